@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use levada_model::{Offset, Timestamp, cancellation_point_now};
+use levada_model::{Offset, Timestamp, WarningCode, cancellation_point_now};
 
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::mixed_kinds::{SeenKinds, ValueUse};
@@ -19,8 +19,6 @@ const CAUSES_MAX: usize = 64;
 const WORK_STEP_BYTES: usize = 64 << 10;
 /// So many bytes that are only read count as one byte of work.
 pub(crate) const READ_BYTES_PER_BYTE: usize = 8;
-/// How the cause of each [failure](FaultKind::Failed) begins.
-pub(crate) const GAVE_NULL: &str = "gave NULL for";
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
 #[derive(Debug)]
@@ -39,7 +37,9 @@ pub struct Faults {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// What happened to them.
-    pub kind: FaultKind,
+    pub code: WarningCode,
+    /// The expression or the column that the cause names.
+    pub subject: String,
     /// The words that follow "3 records".
     pub cause: String,
     /// What is wrong with the first one.
@@ -48,24 +48,12 @@ pub struct Fault {
     pub offsets: Vec<Offset>,
 }
 
-/// What happened to a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultKind {
-    /// An expression or a column failed, and is NULL.
-    Failed,
-    /// It gives no row.
-    Skipped,
-    /// Its value is used, but is probably not what was meant, such as a time in another unit than milliseconds.
-    Doubtful,
-}
-
 /// The numbers of the current record whose unit its schema states, and whether each is a time of day.
 #[derive(Debug, Default)]
 pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
 
 #[derive(Debug)]
 struct Entry {
-    subject: String,
     reason: String,
     fault: Fault,
 }
@@ -100,7 +88,11 @@ impl Faults {
     pub fn fail(&mut self, subject: &str, failure: Failure, value: &Value<'_>) {
         match failure {
             Failure::Null => (),
-            Failure::Invalid(reason) => self.count(FaultKind::Failed, subject, reason, value),
+            Failure::Invalid(reason) => {
+                self.count(WarningCode::NullValue, subject, reason, value, &|| {
+                    format!("gave NULL for {subject}: {reason}")
+                });
+            }
             Failure::TooLarge if self.too_large.is_some() => (),
             Failure::TooLarge if self.work_bytes > SQL_RECORD_WORK_BYTES_MAX => {
                 self.too_large = Some(format!(
@@ -141,12 +133,24 @@ impl Faults {
 
     /// Counts a record that gives no row. The cause is "skipped, because `subject` `reason`".
     pub(crate) fn skip(&mut self, subject: &str, reason: &'static str, value: &Value<'_>) {
-        self.count(FaultKind::Skipped, subject, reason, value);
+        self.count(WarningCode::Skipped, subject, reason, value, &|| format!("skipped, because {subject} {reason}"));
+    }
+
+    /// Counts a tombstone in a stream. It has no row that a result could lack, and Debezium writes one after each
+    /// delete.
+    pub(crate) fn skip_tombstone(&mut self) {
+        let cause = &|| "skipped, because a stream ignores tombstones".to_owned();
+        self.count(WarningCode::TombstonesSkipped, "", "", &Value::Null, cause);
     }
 
     /// Counts a record whose value is used, but is probably not what was meant. The cause is "with `subject` `reason`".
     pub(crate) fn doubt(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
-        self.count(FaultKind::Doubtful, subject, reason, value);
+        self.doubt_part("", subject, reason, value);
+    }
+
+    /// The same for a part of `subject`, such as "a time in ".
+    pub(crate) fn doubt_part(&mut self, part: &str, subject: &str, reason: &str, value: &Value<'_>) {
+        self.count(WarningCode::Misread, subject, reason, value, &|| format!("with {part}{subject} {reason}"));
     }
 
     /// Warns once if the values with one `id` are numbers and texts.
@@ -163,7 +167,7 @@ impl Faults {
     /// Counts a record in which `subject` has met this text and a number.
     #[cold]
     pub(crate) fn warn_of_text(&mut self, subject: &str, text: &Value<'_>, value_use: ValueUse) {
-        self.doubt(&format!("a text among the numbers of {subject}"), value_use.consequence(), text);
+        self.doubt_part("a text among the numbers of ", subject, value_use.consequence(), text);
     }
 
     /// Adds to the work for the record. All work that the size of the record does not bound must pass here.
@@ -203,27 +207,24 @@ impl Faults {
     }
 
     #[cold]
-    fn count(&mut self, kind: FaultKind, subject: &str, reason: &str, value: &Value<'_>) {
-        let known = self.entries.iter().position(|entry| entry.subject == subject && entry.reason == reason);
+    fn count(&mut self, code: WarningCode, subject: &str, reason: &str, value: &Value<'_>, cause: &dyn Fn() -> String) {
+        let known = self
+            .entries
+            .iter()
+            .position(|entry| entry.fault.code == code && entry.fault.subject == subject && entry.reason == reason);
         let index = match known {
             Some(index) => index,
-            None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Failed && !subject.is_empty() => {
-                return self.count(kind, "", "they have more causes than these", value);
+            None if self.entries.len() >= CAUSES_MAX && code == WarningCode::NullValue && !subject.is_empty() => {
+                return self.count(code, "", "", value, &|| "gave NULL for further expressions".to_owned());
             }
-            None if self.entries.len() >= CAUSES_MAX && kind == FaultKind::Doubtful => return,
+            None if self.entries.len() >= CAUSES_MAX && code == WarningCode::Misread => return,
             None => {
-                let cause = match kind {
-                    FaultKind::Failed if subject.is_empty() => format!("{GAVE_NULL} further expressions"),
-                    FaultKind::Failed => format!("{GAVE_NULL} {subject}: {reason}"),
-                    FaultKind::Skipped => format!("skipped, because {subject} {reason}"),
-                    FaultKind::Doubtful => format!("with {subject} {reason}"),
-                };
                 let detail = match value {
                     Value::Null => "the first one".to_owned(),
                     value => format!("the value is {}", excerpt(&value.to_json())),
                 };
-                let fault = Fault { kind, cause, detail, offsets: Vec::new() };
-                self.entries.push(Entry { subject: subject.to_owned(), reason: reason.to_owned(), fault });
+                let fault = Fault { code, subject: subject.to_owned(), cause: cause(), detail, offsets: Vec::new() };
+                self.entries.push(Entry { reason: reason.to_owned(), fault });
                 self.entries.len() - 1
             }
         };

@@ -41,7 +41,7 @@ mod value;
 
 pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};
-pub use faults::{Fault, FaultKind, Faults};
+pub use faults::{Fault, Faults};
 pub use formats::{KeyColumns, ViewLayout};
 pub use functions::{FunctionInfo, FunctionKind, functions};
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};

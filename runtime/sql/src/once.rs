@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use levada_extension::ModuleCallError;
-use levada_model::{Offset, Timestamp};
+use levada_model::{CountUnit, Offset, Timestamp, Warning};
 
 pub(crate) use self::join::{JoinKey, JoinResult, JoinTime, OnceJoin, PairRules};
 pub(crate) use self::sort::{OnceSort, SortKey};
@@ -77,8 +77,8 @@ pub struct OnceRun {
     has_ended: [bool; 2],
     is_done: bool,
     faults: Faults,
-    /// Each cause of failed expressions, with its count and its first example.
-    failed: Vec<(String, usize, String)>,
+    /// One for each cause of failed expressions.
+    failed: Vec<Warning>,
 }
 
 /// The state of an operation.
@@ -99,7 +99,7 @@ trait Operator: Send {
     /// How a user can make it need less memory.
     fn remedy(&self) -> &'static str;
 
-    fn warning(&self) -> Option<String> {
+    fn warning(&self) -> Option<Warning> {
         None
     }
 
@@ -189,9 +189,13 @@ impl OnceRun {
         }
         let rows = step.rows;
         for fault in self.faults.take() {
-            match self.failed.iter_mut().find(|known| known.0 == fault.cause) {
-                Some(known) => known.1 += fault.offsets.len(),
-                None => self.failed.push((fault.cause, fault.offsets.len(), fault.detail)),
+            let rows = fault.offsets.len() as u64;
+            match self.failed.iter_mut().find(|known| known.cause == fault.cause) {
+                Some(known) => known.count = Some((known.number() + rows, CountUnit::Row)),
+                None => {
+                    let warning = Warning { example: Some(fault.detail), ..Warning::new(fault.code, fault.cause) };
+                    self.failed.push(warning.counting(rows, CountUnit::Row));
+                }
             }
         }
         Ok(OnceStep::Gave(rows))
@@ -213,12 +217,8 @@ impl OnceRun {
         self.operator.remedy()
     }
 
-    /// Each with its cause.
-    pub fn warnings(&self) -> Vec<(String, String)> {
-        let failed = self.failed.iter().map(|(cause, count, detail)| {
-            (cause.clone(), format!("{count} row{} {cause} ({detail})", if *count == 1 { "" } else { "s" }))
-        });
-        failed.chain(self.operator.warning().map(|text| (text.clone(), text))).collect()
+    pub fn warnings(&self) -> Vec<Warning> {
+        self.failed.iter().cloned().chain(self.operator.warning()).collect()
     }
 }
 

@@ -121,6 +121,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
         StatementKind::Control { action, name } => Plan::Control { action: *action, name: name.clone() },
         StatementKind::Rebuild(rebuild) => Plan::Rebuild(rebuild.clone()),
         StatementKind::CancelRebuild(name) => Plan::CancelRebuild(name.clone()),
+        StatementKind::AcceptWarnings(name) => Plan::AcceptWarnings(catalog::source(name, catalog)?.0),
         StatementKind::Set { start } => Plan::Set { start: start.clone() },
     })
 }

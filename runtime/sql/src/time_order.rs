@@ -79,7 +79,7 @@ impl<'a> Value<'a> {
 
 /// Counts a record with a time in `subject` that has got a wrong place among others.
 pub(crate) fn warn_of_text_order(subject: &str, value: &Value<'_>, faults: &mut Faults) {
-    faults.doubt(&format!("a time in {subject}"), TEXT_ORDER, value);
+    faults.doubt_part("a time in ", subject, TEXT_ORDER, value);
 }
 
 /// Whether it begins like `2026-01-31`.

@@ -46,6 +46,7 @@ mod topic_summary;
 mod topics;
 mod traffic;
 mod transactions;
+mod warning;
 mod ws;
 
 pub use access::{
@@ -146,6 +147,7 @@ pub use transactions::{
     BeginTransaction, BegunTransaction, ExecuteIn, ExecutedRecord, ExecutedTransaction, OpenTransaction,
     PendingOffsets, TransactionList, TransactionOffsets, TransactionState,
 };
+pub use warning::WarningDetail;
 pub use ws::{
     Authenticate, BadFrame, ClientFrame, Credit, FrameId, Produce, ServerFrame, SkipCause, StreamFilter, StreamForm,
     StreamGap, StreamMember, StreamOf, StreamQueue, StreamStart, Subscribe, WsLimits, read_frame,

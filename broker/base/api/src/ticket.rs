@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::WarningCode;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -90,6 +91,10 @@ pub struct TicketWarning {
     pub query: String,
     /// What needs attention, and why.
     pub detail: String,
+    /// Its stable code, as in `WarningDetail`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, nullable = false)]
+    pub code: Option<WarningCode>,
 }
 
 /// The request of a ticket's holder for one of its queries. Its fields are the same in a body, in a URL and in a

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::WarningDetail;
 use crate::store::{IcebergTable, Tier};
 use crate::strict::{objects, unique_names, whole, whole_if_there};
 
@@ -166,6 +167,9 @@ pub struct Topic {
     /// if there are none, and in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
+    /// The warnings of `omissions`, each with its code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
     /// Sentences about its schemas, such as that the rules of a JSON Schema are not applied. Absent if there are none,
     /// and in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -42,6 +42,7 @@ pub use records::schema::{
     SchemaReference, SchemaType, WireFormat,
 };
 pub use records::transaction::TransactionOutcome;
+pub use records::warning::{Consequence, CountUnit, Warning, WarningCode, WarningKey, WarningKind, WarningSubject};
 pub use settings::config::{
     CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
     TimestampType, TopicConfig, TopicModule,

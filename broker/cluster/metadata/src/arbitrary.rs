@@ -154,6 +154,10 @@ impl Draw<'_> {
                             ResultUpdate::Add(Flaw::MixedDefinitions),
                             ResultUpdate::Remove(Flaw::LacksRecords),
                             ResultUpdate::AcceptMixed,
+                            ResultUpdate::Accept(Box::new(crate::AcceptedWarnings {
+                                of_topics: [(topic.name.clone(), levada_model::WarningCode::MixedDefinitions)].into(),
+                                ..Default::default()
+                            })),
                             ResultUpdate::Add(Flaw::CountedTwice),
                             ResultUpdate::Redriven,
                             ResultUpdate::Repeated(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),

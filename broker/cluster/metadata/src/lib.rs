@@ -6,6 +6,7 @@
 //! Commands and their results have a serialized form ([`Command::to_bytes`], [`encode_result`]). Not here: I/O, clocks,
 //! random numbers, and how an image is stored.
 
+mod accepted_warnings;
 mod apply;
 #[cfg(feature = "arbitrary")]
 pub mod arbitrary;
@@ -42,6 +43,7 @@ mod uses;
 mod versions;
 mod webhook;
 
+pub use accepted_warnings::{AcceptedOfProcessor, AcceptedWarnings, Occurrence};
 pub use command::{Applied, Command};
 pub use cycle::{Cycle, find_cycle};
 pub use features::DocumentFeature;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
-use levada_model::{ProcessorName, TopicName};
+use levada_model::{ProcessorName, TopicName, WarningCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{Image, OperatorSpec, ProcessorSpec, Restored};
@@ -91,7 +91,14 @@ impl Image {
         let mut all = self.misfits.get(name).cloned().unwrap_or_default();
         let is_new = Arc::make_mut(&mut all).insert(misfit);
         self.misfits.insert(name.clone(), all);
+        self.note_restore(name);
         is_new
+    }
+
+    /// Lets the results of a processor warn of a restore, although a user has accepted an earlier one.
+    pub(crate) fn note_restore(&mut self, name: &ProcessorName) {
+        let Some(last) = self.stages(name).last().and_then(|last| self.processors.get(last)).cloned() else { return };
+        last.spec.sinks().for_each(|sink| self.warn_again(sink, WarningCode::Restored));
     }
 
     /// Forgets that a processor has lost its rules. The operator who resumes it has written them again, or wants none.

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
-use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
+use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, Command, Image};
+use crate::{AcceptedWarnings, Applied, Command, Image};
 
 /// The history of a topic that persistent queries write.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub struct ResultImage {
     /// Where its queries began, by the name of the source. A query from before feature level 17 has no entries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_starts: BTreeMap<TopicName, SourceStart>,
+    /// What its last `ACCEPT WARNINGS` has acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted: Option<AcceptedWarnings>,
 }
 
 /// What a source had when a query began to read it.
@@ -83,6 +86,8 @@ pub enum ResultUpdate {
     Remove(Flaw),
     /// A user wants to keep the rows of earlier definitions.
     AcceptMixed,
+    /// A user accepts all warnings about the past. The flaws of the result end.
+    Accept(Box<AcceptedWarnings>),
     /// A query begins to read these sources. A source that has an entry keeps it.
     Began(BTreeMap<TopicName, SourceStart>),
     /// A query with these sources was deleted.
@@ -111,6 +116,7 @@ impl ResultUpdate {
                 Feature::RedriveFlaws
             }
             Self::Add(Flaw::MirrorLookUps) | Self::Remove(Flaw::MirrorLookUps) => Feature::Mirrors,
+            Self::Accept(_) => Feature::AcceptedWarnings,
             _ => Feature::ResultFlaws,
         }
     }
@@ -146,6 +152,19 @@ impl Flaw {
     /// Whether each row is right for the definition that has made it.
     pub fn is_mixture(&self) -> bool {
         matches!(self, Self::MixedDefinitions | Self::MissingColumn(_))
+    }
+
+    pub fn code(&self) -> WarningCode {
+        match self {
+            Self::DoubledRows => WarningCode::DoubledRows,
+            Self::OldKeys => WarningCode::OldKeys,
+            Self::MixedDefinitions => WarningCode::MixedDefinitions,
+            Self::MissingColumn(_) => WarningCode::MissingColumn,
+            Self::LacksRecords => WarningCode::IncompleteSource,
+            Self::CountedTwice => WarningCode::Redriven,
+            Self::NewTopic => WarningCode::TopicRecreated,
+            Self::MirrorLookUps => WarningCode::MirrorLookup,
+        }
     }
 
     /// What it means for a result, as the words after its name.
@@ -258,6 +277,12 @@ impl Image {
             ResultUpdate::Add(flaw) => {
                 result.flaws.retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(flaw));
                 result.flaws.insert(flaw.clone());
+                self.warn_again(topic, flaw.code());
+            }
+            ResultUpdate::Accept(accepted) => {
+                result.flaws.clear();
+                result.repeated_ends.clear();
+                result.accepted = Some(AcceptedWarnings::clone(accepted));
             }
             ResultUpdate::Remove(flaw) => result.flaws.retain(|earlier| earlier != flaw),
             ResultUpdate::AcceptMixed => result.flaws.retain(|flaw| !flaw.is_mixture()),
@@ -281,12 +306,14 @@ impl Image {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
                 // The rows of the table keep their times, so the same join gives the same result again.
                 let flaws = result.flaws.take(&Flaw::MirrorLookUps).into_iter().collect();
-                result = ResultImage { flaws, rebuilds: result.rebuilds + 1, ..ResultImage::default() };
+                let accepted = result.accepted.take();
+                result = ResultImage { flaws, rebuilds: result.rebuilds + 1, accepted, ..ResultImage::default() };
                 if counts_twice {
                     result.flaws.insert(Flaw::CountedTwice);
                 }
                 if *lacks_records {
                     result.flaws.insert(Flaw::LacksRecords);
+                    self.warn_again(topic, WarningCode::IncompleteSource);
                 }
             }
         }

@@ -198,6 +198,7 @@ impl Image {
                 let restored = if has_lost_records { Restored::WithoutFirstRecords } else { Restored::WithAllRecords };
                 self.states
                     .insert(name.clone(), Arc::new(StateImage { restored: Some(restored), ..(**state).clone() }));
+                self.note_restore(name);
             }
             for own in [StateLayout::change_log_name(name), StateLayout::groups_name(name)] {
                 let Some(mut topic) = self.topics.get(&own).cloned() else { continue };

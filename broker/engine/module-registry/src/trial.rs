@@ -258,9 +258,11 @@ impl Stateful for OnTrial<dyn Stateful> {
 
 /// Whether the call or its result exceeds a limit that is for all records together.
 fn is_too_large(fault: &ModuleCallError) -> bool {
-    match fault {
-        ModuleCallError::TooLarge { .. } | ModuleCallError::InvalidResult(ModuleResultError::TooLarge { .. }) => true,
-        ModuleCallError::InvalidResult(ModuleResultError::TooMany { part, .. }) => part.ends_with("in all"),
-        _ => false,
-    }
+    matches!(
+        fault,
+        ModuleCallError::TooLarge { .. }
+            | ModuleCallError::InvalidResult(
+                ModuleResultError::TooLarge { .. } | ModuleResultError::TooManyInAll { .. }
+            )
+    )
 }

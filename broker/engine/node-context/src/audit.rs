@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
 use levada_metadata::{
-    Command, Image, MirrorChange, RebalanceChange, RebuildChange, RegistryChange, Rollback, StoreChange,
+    Command, Image, MirrorChange, RebalanceChange, RebuildChange, RegistryChange, ResultUpdate, Rollback, StoreChange,
 };
 use levada_model::{Compatibility, CredentialId, Feature, Principal, RegistryMode, TableConfig};
 use levada_replication::{ReplicaChange, RowChange};
@@ -124,6 +124,7 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
             let results = image.rebuilds.get(id).into_iter().flat_map(|rebuild| &rebuild.results);
             return results.map(|result| ("cancel rebuild", result.name.to_string())).collect();
         }
+        Command::MarkResult { topic, update: ResultUpdate::Accept(_) } => ("accept warnings", topic.to_string()),
         Command::ChangeRegistry(change) => registry_action(change),
         // Without the URL, which may have a token.
         Command::PutWebhook { queue, .. } => ("put webhook", queue.to_string()),

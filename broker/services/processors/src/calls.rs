@@ -3,3 +3,4 @@
 mod modules;
 mod processors;
 mod rebuilds;
+mod warnings;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{
-    Guarantee, Image, PartitionImage, ProcessorImage, Rebuild, ResetImage, SourcePosition, Stage, StateImage,
-    StateLayout,
+    AcceptedOfProcessor, Guarantee, Image, PartitionImage, ProcessorImage, Rebuild, ResetImage, SourcePosition, Stage,
+    StateImage, StateLayout,
 };
 use levada_model::{
     LeaderEpoch, ModuleDigest, NodeId, PartitionIndex, ProcessorName, TopicId, TopicName, TransactionalId,
@@ -113,6 +113,17 @@ impl Definition {
     /// As [`find`](Self::find), with the error for an operator.
     pub(crate) fn get(metadata: &Image, name: &ProcessorName) -> Result<Self, ProcessorError> {
         Self::find(metadata, name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
+    }
+
+    /// What `ACCEPT WARNINGS` of its own result has acknowledged. A processor with several results has that only if
+    /// all of them agree.
+    pub(crate) fn accepted_warnings<'a>(&self, metadata: &'a Image) -> Option<&'a AcceptedOfProcessor> {
+        let last = self.image.spec.sql.query.as_ref().and_then(|query| metadata.processors.get(query.name()));
+        let sinks = last.unwrap_or(&self.image).spec.sinks();
+        let mut accepted =
+            sinks.map(|sink| metadata.accepted_warnings(sink)?.of_processor(&self.name, self.reset_epoch()));
+        let first = accepted.next()??;
+        accepted.all(|other| other == Some(first)).then_some(first)
     }
 
     /// Whether no command has changed the processor. Its tasks may have moved.

@@ -19,6 +19,14 @@ pub enum ProcessorError {
     /// Fields of the document are wrong, or name something that does not exist: JSON pointers, each with the reason.
     #[error("{} fields of the document are wrong", .0.len())]
     Document(Vec<(String, String)>),
+    /// With this document, records would return to a topic from which they came.
+    #[error("{reason}")]
+    Cycle {
+        /// A JSON pointer into the document.
+        field: String,
+        /// The topics and processors of the cycle.
+        reason: String,
+    },
     /// The call needs a processor that is paused or failed.
     #[error("the processor runs; pause it first")]
     Running,

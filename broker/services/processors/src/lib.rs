@@ -86,15 +86,14 @@ pub use record_steps::{RecordSteps, StepsFailure};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::lost_rows::lost_rows;
-pub use status::omissions::Freshness;
-pub use status::omissions::rebuilds::old_rows_warning;
 pub use status::repeated_records::{adds_records, repeat_warning};
+pub use status::result_warnings::rebuilds::old_rows_warning;
+pub use status::result_warnings::{Freshness, ResultWarnings};
+pub use status::stalls::StallWatch;
 pub use status::writers::WriterLag;
 pub use steps::routes::RouteReader;
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
 pub use stored_queries::{column_faults, has_wrong_rows, stored_meanings};
-pub use types::{
-    FailedRecord, Omission, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome,
-};
+pub use types::{FailedRecord, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome};
 pub use views::{FlawedValues, RowHash, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};

@@ -15,7 +15,7 @@ use levada_api::ProcessorJoin;
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
 use levada_metadata::{OperatorSpec, ProcessorSpec};
-use levada_model::{ModuleRef, Timestamp, span_text};
+use levada_model::{ModuleRef, Timestamp, WarningCode, span_text};
 use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions};
 
 use crate::kinds::aggregate::window_options;
@@ -201,17 +201,17 @@ impl OperatorPlan {
         for late in &outcome.late {
             let output = &outputs[late.index];
             let behind_ms = late.stream_time.0.saturating_sub(output.timestamp.0);
-            let (cause, rule) = self.late_cause(behind_ms);
-            counts.findings.count(cause, rule, 1, || {
+            let (code, cause, rule) = self.late_cause(behind_ms);
+            counts.findings.count(code, cause, rule, 1, || {
                 (locate(output), format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())))
             });
-            counts.findings.note_key(cause, output.record.key.as_deref());
+            counts.findings.note_key(code, output.record.key.as_deref());
         }
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
-            let Some((cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
-            counts.findings.count(cause, WarningRule::Recent, 1, || (locate(output), detail.to_owned()));
-            counts.findings.note_key(cause, output.record.key.as_deref());
+            let Some((code, cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
+            counts.findings.count(code, cause, WarningRule::Recent, 1, || (locate(output), detail.to_owned()));
+            counts.findings.note_key(code, output.record.key.as_deref());
         }
         self.count_not_numbers(outputs, locate, &mut counts);
         counts
@@ -224,13 +224,17 @@ impl OperatorPlan {
 
     /// The finding for a late record that is so far behind stream time. One unsorted record can change all later
     /// results of its key.
-    fn late_cause(&self, behind_ms: i64) -> (&'static str, WarningRule) {
+    fn late_cause(&self, behind_ms: i64) -> (WarningCode, &'static str, WarningRule) {
         match self.options {
-            OperatorOptions::Stateful { grace_ms, .. } if behind_ms <= grace_ms => {
-                ("from before the change of sorted or grace_ms, which the module got unsorted", WarningRule::Recent)
+            OperatorOptions::Stateful { grace_ms, .. } if behind_ms <= grace_ms => (
+                WarningCode::Unsorted,
+                "from before the change of sorted or grace_ms, which the module got unsorted",
+                WarningRule::Recent,
+            ),
+            OperatorOptions::Stateful { .. } => {
+                (WarningCode::Unsorted, self.properties.wording.late, WarningRule::Recent)
             }
-            OperatorOptions::Stateful { .. } => (self.properties.wording.late, WarningRule::Recent),
-            _ => (self.properties.wording.late, WarningRule::Many),
+            _ => (WarningCode::Late, self.properties.wording.late, WarningRule::Many),
         }
     }
 
@@ -242,7 +246,7 @@ impl OperatorPlan {
         let Some(first) = without.next() else { return };
         counts.not_numbers = 1 + without.count() as u64;
         let cause = format!("ignored, because {} finds no number at {pointer}", self.spec.kind.name());
-        counts.findings.count(&cause, WarningRule::Recent, counts.not_numbers, || {
+        counts.findings.count(WarningCode::FieldMissing, &cause, WarningRule::Recent, counts.not_numbers, || {
             let pointer = pointer.parse().expect("the document was checked");
             (locate(first), describe_field(&pointer, first.record.value.as_deref()))
         });
@@ -278,11 +282,19 @@ fn number(output: &Output) -> Option<&[u8]> {
     Some(&output.record.value.as_ref()?[output.number.clone()])
 }
 
-/// The cause for a finding, and what is wrong with one record.
-fn describe_skip(cause: SkipCause) -> (&'static str, &'static str) {
+/// The code and the cause for a finding, and what is wrong with one record.
+fn describe_skip(cause: SkipCause) -> (WarningCode, &'static str, &'static str) {
     match cause {
-        SkipCause::Time => ("skipped, because a window would be before 1970 or end too late", "check its time"),
-        SkipCause::LongGroup => ("skipped, because the group key is too long", "it has more than 64 KiB"),
-        SkipCause::Tombstone => ("skipped, because this aggregate does not count tombstones", "it has no value"),
+        SkipCause::Time => {
+            (WarningCode::Skipped, "skipped, because a window would be before 1970 or end too late", "check its time")
+        }
+        SkipCause::LongGroup => {
+            (WarningCode::Skipped, "skipped, because the group key is too long", "it has more than 64 KiB")
+        }
+        SkipCause::Tombstone => (
+            WarningCode::TombstonesSkipped,
+            "skipped, because this aggregate does not count tombstones",
+            "it has no value",
+        ),
     }
 }

@@ -1,11 +1,11 @@
 //! What the statement of a stored query and its documents show: what its columns mean, and why its result can
-//! be wrong. Not here: the rules (`levada_sql::plan::review`), and who may read the answer (`status::omissions`).
+//! be wrong. Not here: the rules (`levada_sql::plan::review`), and who may read the answer (`status::result_warnings`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{ModuleName, ProcessorName, RecordPart, TopicName};
+use levada_model::{ModuleName, ProcessorName, RecordPart, TopicName, Warning, WarningCode};
 use levada_sql::plan::{
     Catalog, ColumnMeanings, Declaration, FunctionDeclaration, NamedSchema, Review, SchemaFacts, TopicFacts,
     lost_columns, review,
@@ -34,15 +34,15 @@ pub fn has_wrong_rows(image: &Image, name: &str) -> bool {
     own_query(image, name).is_some_and(|query| WholeCatalog::new(image).review(query).has_wrong_rows)
 }
 
-/// Each is a cause with its remedy, and quotes the statement.
-pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
-    let mut faults = WholeCatalog::new(image).review(query).faults;
-    faults.extend(column_faults(image, query));
-    faults
+/// The warnings that follow from the statement and the declarations. They quote the statement.
+pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
+    let of_text = WholeCatalog::new(image).review(query).faults;
+    let of_text = of_text.into_iter().map(|cause| Warning::new(WarningCode::DoubtfulQuery, cause));
+    of_text.chain(column_faults(image, query)).collect()
 }
 
 /// The cause and the remedy for each source that no longer has a column as the query reads it.
-pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
+pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
     let catalog = WholeCatalog::new(image);
     let sources: Vec<_> = query.reads.iter().filter_map(|name| catalog.declaration(name.as_str())).collect();
     let mut faults = Vec::new();
@@ -54,13 +54,14 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
         let documents = stages.filter_map(|stage| serde_json::from_str(&stage.spec.document).ok());
         let lost: BTreeSet<String> = documents.flat_map(|document| lost_columns(document, source)).collect();
         if !lost.is_empty() {
-            faults.push(format!(
+            let cause = format!(
                 "its query reads {columns} of {source}, which a replacement has removed or changed, so new rows can give NULL: \
                  correct the query, and REBUILD {result}",
                 columns = lost.into_iter().collect::<Vec<_>>().join(", "),
                 source = source.name,
                 result = query.writes,
-            ));
+            );
+            faults.push(Warning::new(WarningCode::SourceChanged, cause));
         }
     }
     faults

@@ -2,7 +2,9 @@
 
 use levada_api::{ProcessorTask, RebuildStatus};
 use levada_metadata::{QuerySpec, StartPosition};
-use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName};
+use levada_model::{
+    Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName, Warning, WarningCode,
+};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug)]
@@ -22,10 +24,10 @@ pub struct ProcessorInfo {
     pub rebuild: Option<RebuildStatus>,
     pub state: ProcessorState,
     /// What needs attention although it runs.
-    pub warning: Option<String>,
-    /// The records that its result lacks, also because of earlier processors. The warning may have some of the same
-    /// causes.
-    pub omissions: Vec<Omission>,
+    pub warnings: Vec<Warning>,
+    /// What the readers of its result are told, also because of earlier processors. `warnings` may have some of the
+    /// same causes.
+    pub result_warnings: Vec<Warning>,
     /// One for each source partition, then one for each partition of its regrouped records; none while its positions
     /// are being loaded. They report only what is committed and can be read.
     pub tasks: Vec<ProcessorTask>,
@@ -98,28 +100,22 @@ pub struct ResetOutcome {
     /// The accumulators that the reset discards.
     pub discarded_entries: u64,
     /// What is wrong with the result of a query afterwards.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
-/// A sentence about records that a result lacks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Omission {
-    /// It has only what its reader may know.
-    pub text: String,
-    /// The same for all sentences about one cause, whatever their counts are.
-    pub key: String,
-    /// False if the sentence says that a coordinator has not answered.
-    pub is_known: bool,
-    /// How many keys the omitted records of its processor have; 0 if they are not known. For a view, it is a checksum
-    /// of its flawed values. When it changes, the sentence may apply to further readers.
-    pub record_keys: usize,
-    /// The cause, if the result's own processor or query has omitted the records.
-    pub(crate) own_cause: Option<String>,
-}
+impl ProcessorInfo {
+    /// Its own warnings as one text.
+    pub fn warning(&self) -> Option<String> {
+        Warning::join(&self.warnings)
+    }
 
-impl Omission {
-    /// Whether the warning of the result's processor has this cause too.
-    pub fn is_named_in(&self, warning: &str) -> bool {
-        self.own_cause.as_ref().is_some_and(|cause| warning.contains(cause))
+    /// The warnings of its result whose causes are not among `shown`, which are warnings of its own stages.
+    pub fn further_warnings<'a>(&'a self, shown: &'a [Warning]) -> impl Iterator<Item = &'a Warning> {
+        self.result_warnings.iter().filter(|warning| {
+            let is_inherited = warning.subject.as_ref().is_some_and(|subject| subject.origin.is_some());
+            // The warning about a restore only refers to that of the processor.
+            let has_cause = |own: &Warning| own.cause == warning.cause || own.code == WarningCode::Restored;
+            is_inherited || !shown.iter().any(|own| own.code == warning.code && has_cause(own))
+        })
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_metadata::ProcessorSpec;
-use levada_model::{Principal, Timestamp, TopicId};
+use levada_model::{Principal, Timestamp, TopicId, Warning};
 use sha2::{Digest, Sha256};
 
 pub use self::flawed_values::FlawedValues;
@@ -41,8 +41,8 @@ pub struct ViewVersion {
     pub changes: Vec<(Bytes, Option<Bytes>)>,
     /// Whether there is no version before it, so that `changes` has all rows.
     pub is_whole: bool,
-    /// Those of its rows. They may quote records.
-    pub warnings: Vec<String>,
+    /// The warnings that affect its rows. They may quote records.
+    pub warnings: Vec<Warning>,
     /// Whose rows these concern.
     pub flawed_values: FlawedValues,
     /// Whether the clock can change it.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
 use levada_engine::{FetchError, Idempotence, Topic};
 use levada_metadata::MirrorImage;
-use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName};
+use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName, Warning};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
 use levada_sql::syntax::{Statement, parse_statements};
@@ -86,7 +86,7 @@ impl QueryService {
             }
             self.wait_for_publishing(topics).await?;
             let mut found = look_up(self, who, &topic, key).await?;
-            found.warnings.extend(outset.texts().cloned());
+            found.warnings.extend(outset.all_warnings().cloned());
             Ok::<_, QueryCause>(found)
         };
         let check = &|| self.engine.check_access(who, Operation::Read, Resource::Topic(topic.name()));
@@ -222,7 +222,7 @@ impl QueryService {
         &self,
         context: &RequestContext,
         statement: &Statement,
-    ) -> Result<Vec<String>, QueryCause> {
+    ) -> Result<Vec<Warning>, QueryCause> {
         let (planned, _) = self.plan_with_own_image(context, &Arc::new(statement.clone())).await?;
         Ok(statements::preview(self, &context.who, planned, context.text_of(statement), statement.span).await)
     }

@@ -18,7 +18,7 @@ use levada_api::SqlDone;
 use levada_engine::{Idempotence, Topic, Turn};
 use levada_extension::murmur2;
 use levada_metadata::Image;
-use levada_model::{Backoff, Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
+use levada_model::{Backoff, Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName, Warning};
 use levada_processors::ProcessorError;
 use levada_sql::SqlError;
 use levada_sql::plan::{ChangePlan, Plan, RowEdit};
@@ -59,7 +59,7 @@ struct Change<'a> {
     form: KeyForm,
     once: Idempotence,
     changed_rows: u64,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 /// A row that the query has selected.
@@ -82,7 +82,7 @@ pub(crate) async fn run(
     context: &RequestContext,
     statement: &Statement,
     planned: Planned,
-) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
+) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let who = &context.who;
     let warnings = service.target_warnings(who, &planned, context.text_of(statement), statement.span).await;
     let Planned { plan: Plan::Change(plan), image, used_names, .. } = planned else {
@@ -104,7 +104,7 @@ pub(crate) async fn run(
         used_names,
         topic,
         changed_rows: 0,
-        warnings,
+        warnings: warnings.into_iter().map(Warning::advice).collect(),
     };
     let prepared = change.prepare(None).await?;
     if prepared.is_rebuilt(&service.engine.image()) {
@@ -242,7 +242,7 @@ impl Change<'_> {
         }
     }
 
-    fn warn(&mut self, warning: String) {
+    fn warn(&mut self, warning: Warning) {
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }

@@ -10,7 +10,7 @@ mod lines;
 use std::sync::Arc;
 
 use levada_api::{NamedQuery, SqlRequest};
-use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery, Warning};
 use levada_sql::SqlError;
 use levada_sql::limits::SQL_INTERVAL_MS_MAX;
 use levada_sql::syntax::parse_statements;
@@ -33,7 +33,7 @@ impl QueryService {
     /// # Errors
     /// See [`QueryCause`].
     #[boxed]
-    pub async fn check_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<String>, QueryError> {
+    pub async fn check_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<Warning>, QueryError> {
         self.plan_ticket_query(who, query).await.map_err(|cause| QueryError::in_text(cause, &query.sql, false))
     }
 
@@ -67,7 +67,7 @@ impl QueryService {
         Ok(HolderLines::new(lines, name, query, secret))
     }
 
-    async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<String>, QueryCause> {
+    async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<Warning>, QueryCause> {
         let context = context_of(who, query, request_of(query, Vec::new()));
         let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {

@@ -30,7 +30,7 @@ use std::time::Duration;
 use levada_engine::{Topic, refresh_marks};
 use levada_extension::{CallRecord, SectionWriter};
 use levada_metadata::Image;
-use levada_model::{Principal, TopicName};
+use levada_model::{Principal, TopicName, Warning, WarningCode};
 use levada_processors::{ProcessorService, ReadSize};
 use levada_sql::limits::SQL_INDEX_WAIT_MS;
 use levada_sql::{Rank, RouteValue};
@@ -443,7 +443,7 @@ impl PlacePages {
 }
 
 /// The warning about a [hidden](FoundPlaces::hidden) value.
-pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: Place) -> String {
+pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: Place) -> Warning {
     // An offset would tell the holder of a ticket how much others write.
     let example = if who.acts_for_ticket() {
         String::new()
@@ -455,7 +455,8 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
     } else {
         "DELETE the key, and write its row again with one partitioner"
     };
-    format!("{topic} has a key in two partitions, so a replaced or deleted row can come back{example}: {remedy}")
+    let effect = format!("{topic} has a key in two partitions, so a replaced or deleted row can come back{example}");
+    Warning::new(WarningCode::SplitKey, remedy).about(topic, effect)
 }
 
 /// None if the index cannot tell the rows at the cut. It does not test the column of a replaced row, so it may give

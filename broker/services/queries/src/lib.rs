@@ -21,7 +21,6 @@ mod lookup;
 mod memory;
 mod mirrors;
 mod misfits;
-mod omission_watches;
 mod planning;
 mod prepared;
 mod query;
@@ -39,6 +38,7 @@ mod stored_params;
 mod tombstones;
 mod views;
 mod waiting;
+mod warning_watches;
 mod watcher;
 mod weak_map;
 

@@ -8,9 +8,11 @@ mod viewer;
 use std::future::pending;
 use std::sync::Arc;
 
-use levada_api::SqlChunk;
+use levada_api::{SqlChunk, WarningDetail};
 use levada_engine::EngineHandle;
-use levada_model::{Denied, ModuleName, Operation, Principal, Resource, TopicName};
+use levada_model::{
+    Denied, ModuleName, Operation, Principal, Resource, Timestamp, TopicName, Warning, WarningCode, json,
+};
 use levada_processors::WriterLag;
 
 use crate::error::{QueryCause, QueryError};
@@ -175,14 +177,31 @@ impl Permissions {
 
     /// The warning after a wait for the writers that has timed out. It names only a processor that the principal may
     /// see.
-    pub(crate) fn writer_warning(&self, lag: &WriterLag) -> String {
+    pub(crate) fn writer_warning(&self, lag: &WriterLag) -> Warning {
         let is_visible =
             self.engine.check_access(&self.who, Operation::Describe, Resource::Processor(&lag.processor)).is_ok();
         let writer = if is_visible { lag.to_string() } else { "a processor that writes a source is behind".to_owned() };
-        format!("the result may lack the effect of earlier writes: {writer}")
+        Warning::new(WarningCode::WriterBehind, format!("the result may lack the effect of earlier writes: {writer}"))
     }
 
     pub(crate) fn chunk_size(&self) -> ChunkSize {
         ChunkSize { lines: CHUNK_LINES, bytes: self.engine.access().meter(&self.who).limit_read(CHUNK_BYTES) }
     }
+}
+
+/// The object in a `row` line of an inner query.
+pub(crate) fn row_of(line: &[u8]) -> &str {
+    let mut fields = json::members(str::from_utf8(line).expect("a line is JSON"));
+    fields.find(|(name, _)| name == "row").expect("the line has a row").1
+}
+
+/// The warning in a `warning` line of an inner query. It has the same code, result and text as the original.
+pub(crate) fn warning_of(line: &[u8]) -> Warning {
+    let WarningDetail { detail, code, result, last_at, .. } =
+        serde_json::from_slice(line).expect("the line has a warning");
+    let warning = match result.and_then(|name| TopicName::new(&name).ok()) {
+        Some(result) => Warning::new(code, "").about(&result, detail),
+        None => Warning::new(code, detail),
+    };
+    Warning { last_at: last_at.map(Timestamp), ..warning }
 }

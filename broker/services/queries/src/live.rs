@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::FetchError;
-use levada_model::{Backoff, TopicName};
+use levada_model::{Backoff, TopicName, Warning};
 use levada_processors::{FlawedValues, ProcessorError, WriterLag};
 use levada_sql::syntax::Statement;
 use levada_threads::{TIME_SLICE, core_count, is_simulated, spawn_task};
@@ -91,7 +91,7 @@ struct LiveQuery {
     /// Those of the last computation.
     flawed_values: FlawedValues,
     /// The warnings of that computation.
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
     /// What that computation has seen of the clock.
     clock: Arc<[ClockReading]>,
     /// When the clock may change the result.
@@ -148,7 +148,7 @@ impl LiveQuery {
             outer: None,
             alarm: Arc::default(),
             watches: Vec::new(),
-            writers: service.omission_watches.watch(&topics),
+            writers: service.warning_watches.watch(&topics),
             topics,
             must_check_writers: false,
             writer_lag: None,

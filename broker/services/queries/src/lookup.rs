@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_model::{Principal, RecordPart, json};
+use levada_model::{Principal, RecordPart, Warning, json};
 use levada_processors::{is_table_topic, lost_rows};
 use levada_threads::run_schema_work;
 
@@ -20,7 +20,7 @@ pub struct LookedUp {
     /// The last committed record of the key, as a read of one record; none if the key is missing or deleted.
     pub record: Option<Fetched>,
     /// About the key, the retention of its table, and its mirror. What processors have left out is not among them.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// A key with a schema may be given as its text, or as its stored bytes.
@@ -43,7 +43,7 @@ pub(crate) async fn look_up(
     if found.record.is_none() && has_space {
         found = find(service, who, topic, &form, compact).await?;
     }
-    found.warnings.extend(lost_rows(&service.engine, topic.name()).map(|lost| lost.text));
+    found.warnings.extend(lost_rows(&service.engine, topic.name()));
     // A look-up also finds the last event of a key in a stream, whose older events are no fault.
     if !found.warnings.is_empty() && !is_table_topic(&service.engine.image(), topic.name()) {
         found.warnings.clear();

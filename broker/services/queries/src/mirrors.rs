@@ -26,7 +26,6 @@ use log::{CommitLog, last_value, only_partition};
 pub use record::{CommitRecord, DeclarationHash, TableCommit};
 pub(crate) use waits::MirrorLag;
 pub use waits::{MirrorFuture, MirrorProgress};
-pub(crate) use warnings::MirrorWarning;
 
 /// A query gives up after so many commits that it could not read.
 pub(crate) const COMMIT_ATTEMPTS_MAX: usize = 4;

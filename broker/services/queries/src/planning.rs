@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
-use levada_model::{Feature, Principal};
+use levada_model::{Feature, Principal, Warning};
 use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
@@ -42,7 +42,7 @@ impl QueryService {
         &self,
         context: &RequestContext,
         statement: &Arc<Statement>,
-    ) -> Result<(Planned, Vec<String>), QueryCause> {
+    ) -> Result<(Planned, Vec<Warning>), QueryCause> {
         self.engine.catch_up().await?;
         self.plan_with_own_image(context, statement).await
     }
@@ -52,7 +52,7 @@ impl QueryService {
         &self,
         context: &RequestContext,
         statement: &Arc<Statement>,
-    ) -> Result<(Planned, Vec<String>), QueryCause> {
+    ) -> Result<(Planned, Vec<Warning>), QueryCause> {
         let fields = self.sampled_fields(&context.who, statement).await;
         // Otherwise the record of one customer would decide what a name means in the queries of all others.
         if context.page_params.is_some()
@@ -107,7 +107,7 @@ impl QueryService {
 }
 
 impl PlanJob {
-    fn run(self) -> Result<(Planned, Vec<String>), QueryCause> {
+    fn run(self) -> Result<(Planned, Vec<Warning>), QueryCause> {
         let Self { engine, who, request, statement, set, page_params, members, fields } = self;
         let settings = Settings {
             params: &request.params,
@@ -136,6 +136,6 @@ impl PlanJob {
         let Planned { plan, image, .. } = &planned;
         let of_mirrors = mirrored_join_warnings(plan, image, &|table| image.mirror_of(table).is_some());
         let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
-        Ok((planned, warnings))
+        Ok((planned, warnings.into_iter().map(Warning::advice).collect()))
     }
 }

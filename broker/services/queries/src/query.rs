@@ -10,12 +10,12 @@ mod costs;
 mod cursor;
 mod members;
 mod names;
-mod omissions;
 mod once;
 mod outset;
 mod partition_part;
 mod preparation;
 mod results;
+mod source_warnings;
 mod sources;
 mod stages;
 mod start;
@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use levada_api::SqlLine;
 use levada_engine::{FetchError, Permit};
+use levada_model::{WarningCode, WarningKey};
 use levada_sql::limits::{SQL_BACKLOG_BYTES_MAX, SQL_IDLE_RUN_MS, SQL_LONE_ROWS_BYTES_MAX};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -73,8 +74,8 @@ struct Query {
     restarts_left: usize,
     results: Results,
     lines: LineSender,
-    /// The causes for which the run has sent a warning.
-    warned: Vec<String>,
+    /// The warnings that the run has sent.
+    warned: Vec<WarningKey>,
     share: Share,
     /// The memory of the run without any record, unless the limit of queries or of viewers is enough to bound that.
     fixed_bytes: usize,
@@ -109,7 +110,7 @@ impl Query {
             memory_bytes: share.bytes_max(),
         };
         let mut stages = Stages::new(service, inputs).await?;
-        stages.omissions.note_mirror_warnings(&outset.warnings);
+        stages.source_warnings.note_mirror_warnings(&outset.warnings);
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if permit.is_none() && cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
@@ -318,25 +319,26 @@ impl Query {
 
     /// Adds one warning for each new cause.
     fn warn(&mut self) {
-        for (cause, detail) in self.stages.warnings() {
-            if self.warned.contains(&cause) {
+        for warning in self.stages.warnings() {
+            let key = warning.key();
+            if self.warned.contains(&key) {
                 continue;
             }
-            if cause == sources::WRITER_CAUSE {
-                self.stages.omissions.note_writer_warning(Some(detail));
+            if warning.code == WarningCode::WriterBehind {
+                self.stages.source_warnings.note_writer_warning(Some(warning));
                 self.warn_of_writer();
             } else {
-                self.lines.warn(detail, true);
+                self.lines.warn(&warning, true);
             }
-            self.warned.push(cause);
+            self.warned.push(key);
         }
         self.warn_of_writer();
     }
 
     /// A later viewer does not get these warnings, because it waits for the writers and the mirrors by itself.
     fn warn_of_writer(&mut self) {
-        for detail in self.stages.omissions.take_writer_warnings() {
-            self.lines.warn(detail, false);
+        for warning in self.stages.source_warnings.take_writer_warnings() {
+            self.lines.warn(&warning, false);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_api::{SqlChunk, SqlColumns, SqlDone, SqlKind, SqlLine, SqlRequest};
 use levada_engine::Idempotence;
-use levada_model::Principal;
+use levada_model::{Principal, Warning};
 use levada_processors::{START_RULE, named_start};
 use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_sql::syntax::Statement;
@@ -75,9 +75,9 @@ impl RequestContext {
         self.lines.push(&SqlLine::Done(SqlDone { statement: "SET".to_owned(), ..SqlDone::default() }));
     }
 
-    pub(crate) fn add(&mut self, answer: Answer, warnings: Vec<String>) {
+    pub(crate) fn add(&mut self, answer: Answer, warnings: Vec<Warning>) {
         let further = if let Answer::Warned(_, further) = &answer { further.clone() } else { Vec::new() };
-        let warnings = warnings.into_iter().chain(further).map(|detail| SqlLine::Warning { detail });
+        let warnings = warnings.iter().chain(&further).map(SqlLine::from);
         match answer {
             Answer::Done(done) | Answer::Warned(done, _) => {
                 self.is_partial = true;

@@ -17,8 +17,8 @@ use crate::feed::Feeds;
 use crate::key_index::{KeyHash, KeyIndexes};
 use crate::live_run::LiveRuns;
 use crate::mirrors::{MirrorProgress, Mirrors};
-use crate::omission_watches::OmissionWatches;
 use crate::runs::Runs;
+use crate::warning_watches::WarningWatches;
 use crate::watcher::Watchers;
 use crate::weak_map::WeakMap;
 
@@ -29,7 +29,7 @@ pub struct QueryService {
     pub(crate) indexes: Arc<KeyIndexes>,
     pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) feeds: Feeds,
-    pub(crate) omission_watches: OmissionWatches,
+    pub(crate) warning_watches: WarningWatches,
     pub(crate) runs: Runs,
     pub(crate) watchers: Watchers,
     pub(crate) live_runs: LiveRuns,
@@ -82,7 +82,7 @@ impl QueryService {
             watchers: Watchers::new(processors.clone(), indexes.clone()),
             indexes,
             feeds: Feeds::new(processors.engine().clone()),
-            omission_watches: OmissionWatches::new(processors.clone(), mirrors.clone()),
+            warning_watches: WarningWatches::new(processors.clone(), mirrors.clone()),
             mirrors,
             runs: Runs::default(),
             live_runs: LiveRuns::default(),

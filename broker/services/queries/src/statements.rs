@@ -10,10 +10,10 @@ mod functions;
 mod lists;
 mod materialized;
 mod mirrored_joins;
-mod omissions;
 mod persistent;
 mod project;
 mod rebuilds;
+mod result_warnings;
 mod retention;
 mod schemas;
 mod texts;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 use levada_api::{SqlChange, SqlColumn, SqlDone};
 use levada_metadata::Image;
 use levada_model::limits::PROCESSORS_MAX;
-use levada_model::{Denied, Operation, Principal, Resource, ShareUse, check_share};
+use levada_model::{Denied, Operation, Principal, Resource, ShareUse, Warning, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
 use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
@@ -45,7 +45,7 @@ pub(crate) use project::apply_files;
 pub(crate) enum Answer {
     Done(SqlDone),
     /// With warnings about what it has left behind.
-    Warned(SqlDone, Vec<String>),
+    Warned(SqlDone, Vec<Warning>),
     /// Each row is a JSON object.
     Rows {
         columns: Vec<SqlColumn>,
@@ -75,12 +75,12 @@ pub(crate) async fn run(
     planned: Planned,
     text: &str,
     span: Span,
-) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
+) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
-    let mut warnings = attempt.warnings(&planned.plan).await;
+    let mut warnings: Vec<_> = attempt.warnings(&planned.plan).await.into_iter().map(Warning::advice).collect();
     warnings.extend(attempt.result_warnings(&planned.plan).await);
-    warnings.extend(attempt.view_warning(&planned.plan));
-    warnings.extend(attempt.unreadable_warnings(&planned.plan));
+    warnings.extend(attempt.view_warning(&planned.plan).map(Warning::advice));
+    warnings.extend(attempt.unreadable_warnings(&planned.plan).into_iter().map(Warning::advice));
     let answer = match planned.plan {
         Plan::Create(plan) => attempt.create(*plan).await,
         Plan::CreateFunction { declaration, span, if_exists } => {
@@ -100,6 +100,7 @@ pub(crate) async fn run(
         Plan::Control { action, name } => attempt.control(action, &name).await.map(Some),
         Plan::Rebuild(statement) => attempt.rebuild(&statement).await,
         Plan::CancelRebuild(name) => attempt.cancel_rebuild(&name).await,
+        Plan::AcceptWarnings(declaration) => attempt.accept_warnings(&declaration).await,
         Plan::Show(kind) => attempt.show(kind).await.map(Some),
         Plan::ShowCreate(kind, name) => attempt.show_create(kind, name).await.map(Some),
         Plan::Describe { declaration, .. } => attempt.describe(&declaration).await.map(Some),
@@ -118,13 +119,13 @@ pub(crate) async fn preview(
     planned: Planned,
     text: &str,
     span: Span,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
     attempt.preview(planned.plan).await.unwrap_or_else(|cause| match cause {
         QueryCause::Processor(ProcessorError::StateConflict { reason, .. }) => {
-            vec![format!("the statement would fail: {reason}")]
+            vec![Warning::advice(format!("the statement would fail: {reason}"))]
         }
-        cause => vec![format!("the statement would fail: {cause}")],
+        cause => vec![Warning::advice(format!("the statement would fail: {cause}"))],
     })
 }
 
@@ -210,7 +211,7 @@ fn kept(done: SqlDone, is_same: bool) -> Answer {
         return Answer::Done(done);
     }
     let warning = "the stored definition differs, and stays: write OR REPLACE in place of IF NOT EXISTS to change it";
-    Answer::Warned(done, vec![warning.to_owned()])
+    Answer::Warned(done, vec![Warning::advice(warning)])
 }
 
 /// An invalid name, as an error in the text.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_model::Warning;
 use levada_sql::SqlError;
 use levada_sql::plan::{PersistentQuery, with_values};
 use levada_sql::syntax::{Statement, parse_statements, split_statements};
@@ -34,7 +35,7 @@ pub(crate) async fn run_in_request(
     context: &RequestContext,
     statement: &Statement,
     planned: Planned,
-) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
+) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let mut text = context.text_of(statement).to_owned();
     let mut warning = None;
     if let Some(query) = query_of(&planned.plan)
@@ -50,7 +51,7 @@ pub(crate) async fn run_in_request(
             None if query.view.is_some() => {
                 return Err(SqlError::invalid(statement.span, VIEW_KEEPS_PLACEHOLDERS).into());
             }
-            None => warning = Some(KEEPS_PLACEHOLDERS.to_owned()),
+            None => warning = Some(Warning::advice(KEEPS_PLACEHOLDERS)),
         }
     }
     let mut answer = statements::run(service, &context.who, planned, &text, statement.span).await?;

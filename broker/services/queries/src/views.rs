@@ -92,7 +92,7 @@ impl ViewQuery {
             as_of,
             changes: Vec::new(),
             is_whole: false,
-            warnings: version.warnings.clone(),
+            warnings: version.warnings.iter().filter(|warning| warning.code.affects_rows()).cloned().collect(),
             flawed_values: open.run.flawed_values().clone(),
             reads_clock: !open.run.prepared().plan.live.clock_uses.is_empty(),
             read: open.run.read() - read_before,

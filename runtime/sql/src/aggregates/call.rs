@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use levada_model::WarningCode;
+
 use super::encoding::StateError;
 use super::key::write_order_key;
 use super::list::{ListRule, Order, ValueList};
@@ -10,7 +12,7 @@ use super::split::{self, Split};
 use super::state::{GroupState, Layout};
 use super::tail::Tails;
 use crate::expression::Bound;
-use crate::faults::{Fault, FaultKind, Faults};
+use crate::faults::{Fault, Faults};
 use crate::functions::{Aggregate, Statistic, with_texts};
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::mixed_kinds::{ValueUse, text_beside_number};
@@ -147,7 +149,7 @@ impl AggregateCall {
 
     /// Whether a fault says that its list has a time in the wrong place.
     pub(super) fn has_misplaced(&self, fault: &Fault) -> bool {
-        self.is_extreme && fault.kind == FaultKind::Doubtful && fault.cause.contains(&self.label)
+        self.is_extreme && fault.code == WarningCode::Misread && fault.subject == self.label
     }
 
     #[inline]

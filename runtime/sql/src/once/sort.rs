@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use levada_model::json;
+use levada_model::{Warning, WarningCode, json};
 
 use super::{OnceRow, Operator, Step};
 use crate::error::SqlError;
@@ -180,8 +180,9 @@ impl Operator for Sort {
         "add LIMIT to ORDER BY, select fewer columns, let fewer rows pass WHERE"
     }
 
-    fn warning(&self) -> Option<String> {
-        self.has_misordered_times.then(|| format!("ORDER BY has a time {TEXT_ORDER}"))
+    fn warning(&self) -> Option<Warning> {
+        self.has_misordered_times
+            .then(|| Warning::new(WarningCode::Misread, format!("ORDER BY has a time {TEXT_ORDER}")))
     }
 
     fn last_rank(&self) -> Option<Rank> {

@@ -123,6 +123,8 @@ pub enum Plan {
     Rebuild(RebuildStatement),
     /// `CANCEL REBUILD`, with the name as it was written.
     CancelRebuild(Name),
+    /// `ACCEPT WARNINGS`, with the stream, table or topic that it names.
+    AcceptWarnings(Declaration),
     /// `SET 'auto.offset.reset'`.
     Set {
         /// `earliest` or `latest`.

@@ -171,7 +171,7 @@ impl<'a> Run<'a> {
             self.read_value(value, layout)?;
         }
         if reader.is_source && !reader.is_table && self.input.value.is_none() {
-            self.faults.skip("a stream", "ignores tombstones", &Value::Null);
+            self.faults.skip_tombstone();
             return Ok(false);
         }
         match (&reader.key, self.input.key) {

@@ -74,6 +74,7 @@ pub(crate) enum StatementKind {
     },
     Rebuild(RebuildStatement),
     CancelRebuild(Name),
+    AcceptWarnings(Name),
     Set {
         start: String,
     },

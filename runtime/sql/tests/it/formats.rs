@@ -1,8 +1,8 @@
 //! Keys and values in each format, in both directions, and records as people write them.
 
 use levada_api::{ProcessorRow, SinkRow};
-use levada_model::Header;
-use levada_sql::{Columns, FaultKind, RowChain, RowOutcome};
+use levada_model::{Header, WarningCode};
+use levada_sql::{Columns, RowChain, RowOutcome};
 use proptest::prelude::any;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use serde_json::{Value as Json, json};
@@ -23,7 +23,8 @@ fn write_and_read(columns: &str, format: &Json, row: &str) -> (Option<Vec<u8>>, 
     let record = written.outputs[0].record.clone();
     let reader = RowChain::of_source(&part(json!({"columns": columns, "format": format}))).expect(columns);
     let read = reader.into_rows().run(&next_batch(written)).expect("a valid batch");
-    let has_doubts_only = read.rejected.is_empty() && read.faults.iter().all(|fault| fault.kind == FaultKind::Doubtful);
+    let has_doubts_only =
+        read.rejected.is_empty() && read.faults.iter().all(|fault| fault.code == WarningCode::Misread);
     assert!(has_doubts_only, "{row} as {format}: {:?}", problems(&read));
     assert_eq!(String::from_utf8_lossy(read.outputs[0].record.value.as_ref().expect("a row")), row, "{format}");
     (record.key.map(Vec::from), record.value.expect("a value").into())

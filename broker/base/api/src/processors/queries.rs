@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::ModuleLogLevel;
+use crate::{ModuleLogLevel, WarningDetail};
 
 /// A page of the committed state of a processor.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -17,6 +17,9 @@ pub struct StatePage {
     /// Sentences about late, skipped, failed and lost records that the state lacks; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
+    /// The warnings of `omissions`, each with its code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
 }
 
 /// The value of one group in one window.
@@ -70,6 +73,9 @@ pub struct WindowExplanation {
     /// Sentences about records that the state lacks, in any window; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
+    /// The warnings of `omissions`, each with its code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
     /// The records of the window in their sources, in the order in which they were processed; at most 1000.
     pub offsets: Vec<ExplainedRecord>,
     /// The modules that processed these records; empty if everything is built in.

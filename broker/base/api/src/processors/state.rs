@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::ProcessorDocument;
 use super::RebuildStatus;
+use crate::WarningDetail;
 use crate::forecast::Forecast;
 use crate::record_schema::ReadRecord;
 
@@ -59,6 +60,9 @@ pub struct Processor {
     /// few or old ones, and those of earlier processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
+    /// The warnings of `warning` and `omissions`, each with its code. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
     /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also
     /// one for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
     pub tasks: Vec<ProcessorTask>,

@@ -142,7 +142,7 @@ mod tests {
             r#"{"type":"progress","age_ms":2000}"#,
             r#"{"type":"delete","key":"\"a\""}"#,
             r#"{"type":"progress","read":9,"lag":0,"cursor":null}"#,
-            r#"{"type":"warning","detail":"x"}"#,
+            r#"{"type":"warning","detail":"x","code":"late","result":"t","last_at":7,"acceptable":true}"#,
             r#"{"type":"end","rows":1,"read":9,"skipped":0}"#,
         ];
         let mut lines = SqlChunk::default();

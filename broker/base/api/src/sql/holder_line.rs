@@ -1,5 +1,6 @@
 //! The lines that the holder of a ticket gets from a named query, besides its rows and deletions.
 
+use levada_model::{Warning, WarningCode};
 use serde::Serialize;
 
 use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
@@ -44,6 +45,11 @@ struct ColumnsLine<'a> {
 }
 
 impl HolderLine<'_> {
+    /// The warning that replaces all warnings about the rows.
+    pub fn warning() -> Warning {
+        Warning::new(WarningCode::Incomplete, HOLDER_WARNING)
+    }
+
     /// Adds this line to a chunk.
     pub fn write(self, chunk: &mut SqlChunk) {
         match self {
@@ -61,10 +67,10 @@ impl HolderLine<'_> {
             Self::Progress { cursor: None } => {
                 chunk.push_parts(SqlLineType::Progress, &[br#"{"type":"progress","cursor":null}"#]);
             }
-            Self::Incomplete => chunk.push(&SqlLine::Warning { detail: HOLDER_WARNING.to_owned() }),
-            Self::Version(SqlVersion { as_of, warnings, order }) => {
-                let warnings = if warnings.is_empty() { Vec::new() } else { vec![HOLDER_WARNING.to_owned()] };
-                chunk.push(&SqlLine::Version(SqlVersion { as_of: *as_of, warnings, order: order.clone() }));
+            Self::Incomplete => chunk.push(&SqlLine::from(&Self::warning())),
+            Self::Version(SqlVersion { as_of, warnings, order, .. }) => {
+                let warnings = if warnings.is_empty() { Vec::new() } else { vec![Self::warning()] };
+                chunk.push(&SqlLine::Version(SqlVersion::new(*as_of, &warnings, order.clone())));
             }
             Self::Age { age_ms } => chunk.push(&SqlLine::Age { age_ms }),
             Self::End { rows } => {

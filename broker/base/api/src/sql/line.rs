@@ -1,10 +1,11 @@
 //! The lines of a response to SQL.
 
+use levada_model::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::Problem;
+use crate::{Problem, WarningDetail};
 
 /// A line of a response to SQL. A query's last line is `End` or `Problem`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,10 +49,7 @@ pub enum SqlLine {
         cursor: Option<String>,
     },
     /// Something needs attention, and the query continues.
-    Warning {
-        /// What, and why.
-        detail: String,
-    },
+    Warning(WarningDetail),
     /// The result is complete.
     End {
         /// Number of `Row` lines.
@@ -125,6 +123,9 @@ pub struct SqlVersion {
     pub as_of: i64,
     /// They replace those of the earlier version.
     pub warnings: Vec<String>,
+    /// The same warnings with their codes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
     /// The keys of all rows, if the query has `ORDER BY` and they differ from those of the earlier version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<Vec<String>>,
@@ -221,6 +222,9 @@ pub struct SqlLineFields {
     /// `caught_up` of a live query: all warnings of this version.
     #[schema(nullable = false)]
     warnings: Option<Vec<String>>,
+    /// `caught_up` of a live query: the same warnings with their codes; absent if there are none.
+    #[schema(nullable = false)]
+    warning_details: Option<Vec<WarningDetail>>,
     /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. It is absent if it has not changed.
     #[schema(nullable = false)]
     order: Option<Vec<String>>,
@@ -245,6 +249,18 @@ pub struct SqlLineFields {
     /// `warning`: what needs attention, and why.
     #[schema(nullable = false)]
     detail: Option<String>,
+    /// `warning`: its stable code, as in `WarningDetail`.
+    #[schema(value_type = Option<String>, nullable = false)]
+    code: Option<WarningCode>,
+    /// `warning`: the stream or table that it is about; absent if it is about the query itself.
+    #[schema(nullable = false)]
+    result: Option<String>,
+    /// `warning`: the time of its last occurrence, in milliseconds since 1970; absent if it is not known.
+    #[schema(nullable = false)]
+    last_at: Option<i64>,
+    /// `warning`: true if `ACCEPT WARNINGS` can end it.
+    #[schema(nullable = false)]
+    acceptable: Option<bool>,
     /// `end`: number of `row` lines. `done`: number of records that were written.
     #[schema(nullable = false)]
     rows: Option<u64>,
@@ -288,16 +304,26 @@ impl TryFrom<SqlLineFields> for SqlLine {
             }),
             SqlLineType::Row => Self::Row { key: line.key, row: line.row.ok_or(MISSING)? },
             SqlLineType::Delete => Self::Delete { key: line.key.ok_or(MISSING)? },
-            SqlLineType::CaughtUp if let Some(as_of) = line.as_of => {
-                Self::Version(SqlVersion { as_of, warnings: line.warnings.ok_or(MISSING)?, order: line.order })
-            }
+            SqlLineType::CaughtUp if let Some(as_of) = line.as_of => Self::Version(SqlVersion {
+                as_of,
+                warnings: line.warnings.ok_or(MISSING)?,
+                warning_details: line.warning_details.unwrap_or_default(),
+                order: line.order,
+            }),
             SqlLineType::CaughtUp => Self::CaughtUp,
             SqlLineType::Progress if let Some(age_ms) = line.age_ms => Self::Age { age_ms },
             // The holder of a ticket gets no counts of records.
             SqlLineType::Progress => {
                 Self::Progress { read: line.read.unwrap_or(0), lag: line.lag.unwrap_or(0), cursor: line.cursor }
             }
-            SqlLineType::Warning => Self::Warning { detail: line.detail.ok_or(MISSING)? },
+            SqlLineType::Warning => Self::Warning(WarningDetail {
+                detail: line.detail.ok_or(MISSING)?,
+                // Brokers before 0.4.0 send no code.
+                code: line.code.unwrap_or(WarningCode::Unknown),
+                result: line.result,
+                last_at: line.last_at,
+                acceptable: line.acceptable.unwrap_or(false),
+            }),
             SqlLineType::End => Self::End {
                 rows: line.rows.ok_or(MISSING)?,
                 read: line.read.unwrap_or(0),
@@ -305,6 +331,20 @@ impl TryFrom<SqlLineFields> for SqlLine {
             },
             SqlLineType::Problem => Self::Problem { problem: line.problem.ok_or(MISSING)? },
         })
+    }
+}
+
+impl From<&Warning> for SqlLine {
+    fn from(warning: &Warning) -> Self {
+        Self::Warning(warning.into())
+    }
+}
+
+impl SqlVersion {
+    /// The end of a version with these warnings.
+    pub fn new(as_of: i64, warnings: &[Warning], order: Option<Vec<String>>) -> Self {
+        let warning_details = warnings.iter().map(WarningDetail::from).collect();
+        Self { as_of, warnings: warnings.iter().map(Warning::to_string).collect(), warning_details, order }
     }
 }
 
@@ -329,7 +369,7 @@ impl SqlLine {
             Self::Delete { .. } => SqlLineType::Delete,
             Self::CaughtUp | Self::Version(_) => SqlLineType::CaughtUp,
             Self::Progress { .. } | Self::Age { .. } => SqlLineType::Progress,
-            Self::Warning { .. } => SqlLineType::Warning,
+            Self::Warning(_) => SqlLineType::Warning,
             Self::End { .. } => SqlLineType::End,
             Self::Problem { .. } => SqlLineType::Problem,
         }

@@ -101,6 +101,17 @@ pub enum ModuleResultError {
         got: usize,
         max: usize,
     },
+    /// All outputs of the call together exceed a limit, so a smaller batch may succeed.
+    #[error("item {item} of the result: {got} {part} in all; at most {max} are allowed")]
+    TooManyInAll {
+        /// Index in the result.
+        item: usize,
+        /// What is limited, with its unit.
+        part: &'static str,
+        /// The number up to that item.
+        got: usize,
+        max: usize,
+    },
     /// The timestamp of a record is out of range. The range is the same as for produced records.
     #[error("item {item} of the result has the timestamp {}; expected 0 to 2^53 - 1", .timestamp.0)]
     Timestamp {

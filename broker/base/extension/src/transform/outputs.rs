@@ -23,7 +23,7 @@ impl OutputRoom {
     /// Reserves space for the verdict on `input`, which has index `item` in the call. Reserves nothing if it fails.
     ///
     /// # Errors
-    /// [`ModuleResultError::TooMany`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp is
+    /// [`ModuleResultError::TooManyInAll`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp is
     /// out of range.
     pub fn take(&mut self, item: usize, input: &Record, verdict: &Verdict) -> Result<(), ModuleResultError> {
         if let Verdict::Emit(emitted) = verdict {
@@ -38,15 +38,15 @@ impl OutputRoom {
         let bytes_left = self.bytes.checked_sub(bytes);
         let max = Self::default();
         *self = Self {
-            records: records_left.ok_or_else(|| ModuleResultError::TooMany {
+            records: records_left.ok_or_else(|| ModuleResultError::TooManyInAll {
                 item,
-                part: "records in all",
+                part: "records",
                 got: (max.records - self.records).saturating_add(records),
                 max: max.records,
             })?,
-            bytes: bytes_left.ok_or_else(|| ModuleResultError::TooMany {
+            bytes: bytes_left.ok_or_else(|| ModuleResultError::TooManyInAll {
                 item,
-                part: "bytes of records in all",
+                part: "bytes of records",
                 got: (max.bytes - self.bytes).saturating_add(bytes),
                 max: max.bytes,
             })?,

@@ -189,7 +189,7 @@ fn copied_input_counts_towards_the_size_of_a_result() {
     assert!(
         matches!(
             fault,
-            Err(ModuleCallError::InvalidResult(ModuleResultError::TooMany { part: "bytes of records in all", .. }))
+            Err(ModuleCallError::InvalidResult(ModuleResultError::TooManyInAll { part: "bytes of records", .. }))
         ),
         "{fault:?}"
     );
@@ -225,6 +225,6 @@ fn the_records_of_a_result_are_counted() {
     let record = Record::default();
     let hundred = Verdict::Emit(vec![input(); 100]);
     (0..1_000).for_each(|item| assert_eq!(room.take(item, &record, &hundred), Ok(())));
-    let error = ModuleResultError::TooMany { item: 1_000, part: "records in all", got: 100_001, max: 100_000 };
+    let error = ModuleResultError::TooManyInAll { item: 1_000, part: "records", got: 100_001, max: 100_000 };
     assert_eq!(room.take(1_000, &record, &Verdict::Pass), Err(error));
 }

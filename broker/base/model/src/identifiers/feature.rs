@@ -160,6 +160,8 @@ features! {
     AssignorVersions = 17, "groups that follow the active version of their assignor";
     Mirrors = 17, "mirrors";
     SqlPostgres = 17, "these operators, casts and functions of PostgreSQL";
+    WarningCodes = 18, "the codes of stored warnings";
+    AcceptedWarnings = 18, "ACCEPT WARNINGS";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -138,8 +138,8 @@ impl<'a> Statements<'a> {
 pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFolder) -> anyhow::Result<()> {
     let mut lines = client.sql(&SqlRequest::new("SHOW CREATE ALL")).await?;
     while let Some(line) = lines.next().await? {
-        if let SqlLine::Warning { detail } = &line {
-            note(format!("warning: the files may be incomplete: {detail}"));
+        if let SqlLine::Warning(warning) = &line {
+            note(format!("warning: the files may be incomplete: {}", warning.detail));
         }
         let SqlLine::Row { row, .. } = line else { continue };
         let Definition { name, kind, statement } = serde_json::from_str(row.get())?;

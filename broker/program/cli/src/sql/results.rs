@@ -119,7 +119,7 @@ impl Results {
                     self.show_progress()?;
                 }
             }
-            SqlLine::Warning { detail } => note(format!("warning: {detail}")),
+            SqlLine::Warning(warning) => note(format!("warning: {}", warning.detail)),
             SqlLine::End { rows, read, .. } => {
                 self.finish()?;
                 self.inform(&format!("{}, {} read", counted(rows, "row"), counted(read, "record")))?;

@@ -13,6 +13,7 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::Quota(error) => super::access::quota_exceeded(&error),
         ProcessorError::NotFound(_) => Problem::new(ErrorCode::ProcessorNotFound, detail),
         ProcessorError::Document(errors) => document(errors),
+        ProcessorError::Cycle { field, reason } => document(vec![(field, reason)]),
         ProcessorError::Running => Problem::new(ErrorCode::ProcessorRunning, detail),
         ProcessorError::StateConflict { field, reason } => {
             Problem::new(ErrorCode::ProcessorStateConflict, detail).at(field, reason)

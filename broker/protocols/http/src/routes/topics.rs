@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_api::{
     AlterTopic, CreateTopic, ErrorCode, Partition, PartitionerFallbacks, Problem, RejectedWrites, Topic, TopicList,
-    TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
+    TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, WarningDetail, echo,
 };
 use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
@@ -265,8 +265,9 @@ async fn described(
     let name = description.name.clone();
     let mut topic = topic(backend, &backup_service.store_health(), description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
-    let omissions = processors.topic_omissions(who, &name, Freshness::Recent).await;
-    topic.omissions = omissions.into_iter().map(|omission| omission.text).collect();
+    let warnings = processors.topic_warnings(who, &name, Freshness::Recent).await;
+    topic.omissions = warnings.iter().map(ToString::to_string).collect();
+    topic.warning_details = warnings.iter().map(WarningDetail::from).collect();
     topic.rejected_writes = rejected_writes;
     topic.schema_notes = engine.schema_notes(who, &name).await;
     ([(header::ETAG, etag)], Json(topic)).into_response()
@@ -328,6 +329,7 @@ async fn topic(
         table: tables.table_status(&description.name, health).await,
         warning: kafka_warning(&description),
         omissions: Vec::new(),
+        warning_details: Vec::new(),
         schema_notes: Vec::new(),
         rejected_writes: Vec::new(),
         name: description.name.to_string(),

@@ -79,7 +79,7 @@ async fn resume_all(node: &Node) {
 }
 
 async fn warning(node: &Node, processor: &str) -> Option<String> {
-    node.processors.processor(&me(), &called(processor)).await.expect("it is there").warning
+    node.processors.processor(&me(), &called(processor)).await.expect("it is there").warning()
 }
 
 #[track_caller]

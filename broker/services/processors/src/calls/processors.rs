@@ -9,8 +9,9 @@ use levada_api::RulesByTopic;
 use levada_engine::{Forecast, Lag, ModuleError};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
-use levada_model::{Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
-use levada_sql::RoutingTerm;
+use levada_model::{
+    Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName, Warning, WarningCode,
+};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
@@ -23,10 +24,10 @@ use crate::error::ProcessorError;
 use crate::node_reports::LogName;
 use crate::service::ProcessorService;
 use crate::status::double_counts::updates_warning;
-use crate::status::omissions::Freshness;
+use crate::status::result_warnings::Freshness;
+use crate::status::stalls::StallWatch;
 use crate::status::writers::WriterLag;
-use crate::steps::findings::join_warnings;
-use crate::types::{Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
+use crate::types::{ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
 
 impl ProcessorService {
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
@@ -52,16 +53,17 @@ impl ProcessorService {
         Ok((self.for_reader(who, info, Freshness::Latest).await, is_new))
     }
 
-    /// Checks the permissions for a document, and the document itself. It stores nothing.
+    /// Checks the permissions for a document, and the document itself. It stores nothing. `new_topics` count as existing.
     #[boxed]
     pub async fn check_put(
         &self,
         who: &Principal,
         name: &ProcessorName,
         spec: &ProcessorSpec,
+        new_topics: &[TopicName],
     ) -> Result<(), ProcessorError> {
         authorize_put(&self.engine, who, (name, self.processors.image(name).ok().as_deref()), spec)?;
-        self.processors.check(who, spec).await.map(drop)
+        check(&self.engine, who, spec, new_topics).await.map(drop)
     }
 
     /// Makes the change of a statement that was planned with the image `known`, and returns when the tasks have
@@ -95,53 +97,16 @@ impl ProcessorService {
         self.processors.wait_for_writers(topics, wait).await
     }
 
-    /// A processor that is paused or has failed while it has records to process, and whose results reach these topics.
-    /// It waits for no processor, and checks no permission.
+    /// A processor whose results reach these topics, and that has records to process, but is stopped or has not moved
+    /// for some seconds. Call it regularly with the same `watch`. It waits for no processor, and checks no permission.
     #[boxed]
-    pub async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
-        self.processors.find_stopped_writer(topics).await
-    }
-
-    /// What the result in a topic lacks: the records that its writers and the processors before them have not used. The
-    /// caller has checked that `who` may see the topic. The details of a cause need the permission to read the sources
-    /// of its processor.
-    #[boxed]
-    pub async fn topic_omissions(&self, who: &Principal, topic: &TopicName, freshness: Freshness) -> Vec<Omission> {
-        self.selected_omissions(who, topic, None, freshness).await
-    }
-
-    /// The same for the rows that a term selects: without the records whose keys show that they belong to other rows.
-    #[boxed]
-    pub async fn selected_omissions(
-        &self,
-        who: &Principal,
-        topic: &TopicName,
-        term: Option<&RoutingTerm>,
-        freshness: Freshness,
-    ) -> Vec<Omission> {
-        let image = self.engine.image();
-        self.processors.omissions(who, &image, Some(topic), term, image.writers_of(topic).collect(), freshness).await
-    }
-
-    /// The same for the result of one processor. The caller has checked that `who` may see the processor.
-    #[boxed]
-    pub async fn processor_omissions(
-        &self,
-        who: &Principal,
-        name: &ProcessorName,
-        freshness: Freshness,
-    ) -> Vec<Omission> {
-        self.processors.omissions(who, &self.engine.image(), None, None, vec![name], freshness).await
+    pub async fn find_stalled_writer(&self, topics: &[TopicName], watch: &mut StallWatch) -> Option<WriterLag> {
+        self.processors.find_stalled_writer(topics, watch).await
     }
 
     /// The warning for a document that takes each update of an earlier aggregate for a new record.
-    pub fn updates_warning(&self, spec: &ProcessorSpec) -> Option<String> {
+    pub fn updates_warning(&self, spec: &ProcessorSpec) -> Option<Warning> {
         updates_warning(&self.engine.image(), spec)
-    }
-
-    /// What a restore has left wrong in a processor or its query, with the remedy. It checks no permission.
-    pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
-        self.engine.image().restore_warning(name)
     }
 
     /// A page of the processors after a name, and whether there are more, without those that `who` may not see.
@@ -356,10 +321,9 @@ impl ProcessorService {
             changed_rules,
         )
         .await?;
-        Ok(ProcessorDryRun {
-            warning: join_warnings(self.updates_warning(&spec).into_iter().chain(run.warning)),
-            ..run
-        })
+        let warnings: Vec<_> =
+            self.updates_warning(&spec).into_iter().chain(run.warning.map(Warning::advice)).collect();
+        Ok(ProcessorDryRun { warning: Warning::join(&warnings), ..run })
     }
 
     /// The same with a script that is not stored in place of the aggregator or the stateful module. `who` must be
@@ -420,11 +384,16 @@ impl ProcessorService {
         Ok(check_sources(&image.spec, &|operation, resource| self.engine.access().authorize(who, operation, resource))?)
     }
 
-    /// Adds the omissions to a description, and removes what `who` may not know: reasons and warnings may quote
+    /// Adds the warnings of the result to a description, and removes what `who` may not know: reasons and warnings may quote
     /// records.
     async fn for_reader(&self, who: &Principal, mut info: ProcessorInfo, freshness: Freshness) -> ProcessorInfo {
         info.rebuild = self.rebuild_status(who, &info.name);
-        info.omissions = self.processor_omissions(who, &info.name, freshness).await;
+        info.result_warnings = self.processor_warnings(who, &info.name, freshness).await;
+        let is_restore_accepted = info.result_warnings.iter().all(|warning| warning.code != WarningCode::Restored)
+            && !self.engine.image().misfits_of(&info.name).is_empty();
+        if is_restore_accepted {
+            info.warnings.retain(|warning| warning.code != WarningCode::Restored);
+        }
         let image = self.processors.image(&info.name).ok();
         let reads_sources = match image.as_ref().filter(|image| image.version == info.version) {
             Some(image) => {
@@ -443,7 +412,8 @@ impl ProcessorService {
         }
         let retries =
             info.tasks.iter_mut().flat_map(|task| &mut task.waiting).filter(|waiting| waiting.attempts.is_some());
-        retries.map(|waiting| &mut waiting.reason).chain(&mut info.warning).for_each(|text| text.clone_from(&hidden));
+        retries.for_each(|waiting| waiting.reason.clone_from(&hidden));
+        info.warnings = info.warnings.into_iter().map(|warning| warning.without_details(&hidden)).collect();
         info
     }
 

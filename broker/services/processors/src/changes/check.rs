@@ -57,7 +57,7 @@ pub(crate) async fn check(
         }
     }
     check_topics(engine, who, spec, new_topics, &mut wrong);
-    check_rules_topics(engine, spec, &mut wrong);
+    check_rules_topics(engine, spec, new_topics, &mut wrong);
     sql::check_sink_schemas(engine, who, spec, &mut wrong).await;
     let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
@@ -119,6 +119,7 @@ fn check_topics(
     }
     let late = spec.late_topic().and_then(|late| match *late == spec.sink {
         true => Some("it is also the sink, so late records would be mixed with the rows".to_owned()),
+        false if new_topics.contains(late) && !named.contains(late) => None,
         false => unusable_output(engine, who, late, &named),
     });
     wrong.extend(late.map(|detail| ("/late/topic".to_owned(), detail)));
@@ -135,7 +136,7 @@ fn check_topics(
     wrong.extend(letters.map(|detail| ("/on_error/topic".to_owned(), detail)));
 }
 
-fn check_rules_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFields) {
+fn check_rules_topics(engine: &EngineHandle, spec: &ProcessorSpec, new_topics: &[TopicName], wrong: &mut WrongFields) {
     for (at, name) in rules_fields(spec) {
         let detail = match engine.topic(name) {
             _ if name.is_internal() => INTERNAL.to_owned(),
@@ -143,6 +144,7 @@ fn check_rules_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut W
             _ if spec.outputs().contains(name) => {
                 "the processor also writes it: write the rules in another processor".to_owned()
             }
+            None if new_topics.contains(name) => continue,
             None => format!("there is no topic {name}"),
             Some(topic) if keeps_rules(&topic) => continue,
             Some(_) => format!("retention would delete the rules in {name}: set its cleanup.policy to compact alone"),

@@ -316,8 +316,8 @@ impl Processors {
         let Refusal::ProcessorCycle(cycle) = refusal else {
             return refusal_error(refusal, self.limit(&self.engine.image()));
         };
-        let at = spec.map(|spec| cycle.pointer(spec)).unwrap_or_default();
-        ProcessorError::Document(vec![(at, describe_cycle(&self.engine, who, &cycle))])
+        let field = spec.map(|spec| cycle.pointer(spec)).unwrap_or_default();
+        ProcessorError::Cycle { field, reason: describe_cycle(&self.engine, who, &cycle) }
     }
 
     /// Fences the tasks that a change has removed. If their node is dead, no later task aborts their transactions.

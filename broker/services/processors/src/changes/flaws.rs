@@ -1,5 +1,5 @@
 //! What the creation, the replacement or the reset of a persistent query leaves wrong in its result. The updates are
-//! stored in the same command as the change. Not here: the warnings of readers (`status::omissions`).
+//! stored in the same command as the change. Not here: the warnings of readers (`status::result_warnings`).
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use levada_api::ProcessorTask;
 use levada_engine::{EngineHandle, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec, ResultUpdate, StartPosition};
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicName};
+use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicName, Warning};
 use levada_sql::plan::Declaration;
 use levada_sql::syntax::have_same_body;
 use levada_threads::boxed;
@@ -150,15 +150,15 @@ pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate
 
 /// What the author of a change must know about the result of the query with this last stage, when the updates are
 /// stored.
-pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<String> {
+pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<Warning> {
     let Some(QuerySpec { writes: name, .. }) = &last.sql.query else { return Vec::new() };
     let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect();
     let mut of_dependants = None;
     for (topic, update) in updates {
         match update {
             ResultUpdate::Add(flaw) if *topic != last.sink => {
-                of_dependants =
-                    Some(format!("a result that is made from {name} {}: {}", flaw.effect(), flaw.advice(name)));
+                let effect = format!("a result that is made from {name} {}", flaw.effect());
+                of_dependants = Some(Warning::new(flaw.code(), format!("{effect}: {}", flaw.advice(name))));
             }
             ResultUpdate::Add(flaw) => _ = flaws.insert(flaw),
             ResultUpdate::Remove(flaw) => _ = flaws.remove(flaw),
@@ -168,7 +168,7 @@ pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName,
     }
     let own = flaws.into_iter().map(|flaw| {
         let advised = if *flaw == Flaw::CountedTwice { &last.sink } else { name };
-        format!("{name} {}: {}", flaw.effect(), flaw.advice(advised))
+        Warning::new(flaw.code(), flaw.advice(advised)).about(name, format!("{name} {}", flaw.effect()))
     });
     own.chain(of_dependants).collect()
 }

@@ -2,6 +2,7 @@
 //! user of SQL has written no document, so the messages of a query get the words of SQL when they are shown.
 
 use levada_metadata::ProcessorSpec;
+use levada_model::Warning;
 
 /// Each phrase about a document or a processor, and the same about a query. A single word could be the name of a
 /// column.
@@ -22,7 +23,17 @@ pub(crate) fn in_words_of(spec: &ProcessorSpec, message: &str) -> String {
     if spec.sql.query.is_some() { in_sql_words(message) } else { message.to_owned() }
 }
 
+/// A warning for the author of a processor.
+pub(crate) fn warning_in_words_of(spec: &ProcessorSpec, warning: Warning) -> Warning {
+    if spec.sql.query.is_some() { warning_in_sql_words(warning) } else { warning }
+}
+
+/// A warning for a user of SQL.
+pub(crate) fn warning_in_sql_words(warning: Warning) -> Warning {
+    Warning { cause: in_sql_words(&warning.cause), example: warning.example.as_deref().map(in_sql_words), ..warning }
+}
+
 /// A message for a user of SQL.
-pub(crate) fn in_sql_words(message: &str) -> String {
+fn in_sql_words(message: &str) -> String {
     SQL_PHRASES.iter().fold(message.to_owned(), |message, (of_document, of_sql)| message.replace(of_document, of_sql))
 }

@@ -9,7 +9,7 @@ use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::limits::{
     DRY_RUN_BYTES_MAX, DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_RECORDS_MAX, DRY_RUN_STATE_BYTES_MAX,
 };
-use levada_model::{Principal, Timestamp};
+use levada_model::{Principal, Timestamp, Warning};
 use levada_threads::{CpuWork, run_for};
 
 use super::history::History;
@@ -21,7 +21,6 @@ use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, Ru
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
 use crate::page_times::PageTimes;
-use crate::steps::findings::join_warnings;
 use crate::steps::slices::Slices;
 
 const UNTIL_WITHOUT_EFFECT: &str = "stream time has no effect on this processor; remove until, which needs stateful, a window or a join \
@@ -61,7 +60,8 @@ pub(crate) async fn dry_run_processor(
         let report = run_document((engine, slices), user, &tried, &histories, until).await?;
         let Some(compared) = &compared else {
             check_until(until, &[&report])?;
-            let warning = join_warnings(warning.into_iter().chain(report.result.warning));
+            let warning =
+                warning.into_iter().chain(report.result.warning).reduce(|first, next| format!("{first}; {next}"));
             return Ok(ProcessorDryRun { warning, ..report.result });
         };
         let other = run_document((engine, slices), user, compared, &histories, until).await?;
@@ -207,8 +207,8 @@ async fn run_document(
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
     let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());
-    report.result.warning =
-        join_warnings(cut_warning.into_iter().chain(waiting_warning).chain(counts.warning(DRY_RUN_MOMENT.time)));
+    let of_run = cut_warning.into_iter().chain(waiting_warning).map(Warning::advice);
+    report.result.warning = Warning::join(&of_run.chain(counts.warnings(DRY_RUN_MOMENT.time)).collect::<Vec<_>>());
     Ok(report)
 }
 

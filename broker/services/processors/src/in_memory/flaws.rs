@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use levada_api::ProcessorDocument;
 use levada_extension::{CallBatch, CallSection};
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Warning};
 use levada_sql::plan::{Column, QueryPlan};
 use levada_sql::{Route, RoutingColumn};
 
@@ -26,9 +26,10 @@ impl MemoryRun {
     }
 
     /// They know no column if one of the query's warnings has another cause than the traced records.
-    pub fn flawed_values(&self, warnings: &[String]) -> FlawedValues {
+    pub fn flawed_values(&self, warnings: &[Warning]) -> FlawedValues {
+        let own = self.record_warnings();
+        let are_own = warnings.iter().all(|warning| own.contains(warning) || !warning.code.affects_rows());
         let counts = &self.tally.lock().counts;
-        let are_own = counts.warnings(Timestamp(0)).count() == warnings.len();
         match counts.flawed_values.as_deref() {
             Some((values, total)) if are_own && *total == counts.findings.total() => values.clone(),
             Some(_) | None => FlawedValues::default(),

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use levada_extension::{ModuleStats, ModuleVersion, ModuleWork};
-use levada_model::{ModuleRef, Offset, PartitionIndex, Timestamp};
+use levada_model::{ModuleRef, Offset, PartitionIndex, Timestamp, Warning, WarningCode};
 use levada_streams::{Calls, StateEntry};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
 use super::tally::Tally;
 use super::{DRY_RUN_MOMENT, MemoryRun};
-use crate::document::wording::in_sql_words;
+use crate::document::wording::warning_in_sql_words;
 use crate::error::ProcessorError;
 use crate::operator::QUIET_WRITER;
 
@@ -51,19 +51,20 @@ impl MemoryRun {
         counts.skipped + counts.errors
     }
 
-    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and
-    /// one record.
-    pub fn warnings(&self) -> Vec<(String, String)> {
-        let mut warnings = Vec::new();
+    /// Why records are not used, or expressions fail, in the words of SQL.
+    pub fn warnings(&self) -> Vec<Warning> {
+        let mut warnings = self.record_warnings();
         if self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_passed_writer()) {
-            warnings.push((QUIET_WRITER.to_owned(), in_sql_words(&format!("records {QUIET_WRITER}"))));
+            warnings
+                .insert(0, warning_in_sql_words(Warning::new(WarningCode::Misread, format!("records {QUIET_WRITER}"))));
         }
-        let tally = self.tally.lock();
-        // No finding has a time, so all of them are recent at time 0.
-        warnings.extend(
-            tally.counts.warnings(Timestamp(0)).map(|warning| (warning.cause.to_owned(), in_sql_words(&warning.text))),
-        );
         warnings
+    }
+
+    /// Those of the warnings that count records.
+    pub(super) fn record_warnings(&self) -> Vec<Warning> {
+        // No finding has a time, so all of them are recent at time 0.
+        self.tally.lock().counts.warnings(Timestamp(0)).map(warning_in_sql_words).collect()
     }
 
     /// What a dry run reports besides its rows.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::RecordLocation;
 use levada_extension::GroupWindow;
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, WarningCode};
 use levada_streams::{RecordPlace, WaitingRecord};
 
 use super::RunError;
@@ -172,12 +172,12 @@ impl Tally {
                 rejection.reason
             )));
         }
-        let cause = match &rejection.module {
-            Some(module) => format!("skipped, because module {module} failed"),
-            None => "skipped, because of an error".to_owned(),
+        let (code, cause) = match &rejection.module {
+            Some(module) => (WarningCode::ModuleFailed, format!("skipped, because module {module} failed")),
+            None => (WarningCode::Skipped, "skipped, because of an error".to_owned()),
         };
         self.counts.errors += 1;
-        self.counts.findings.count(&cause, WarningRule::Recent, 1, || (location, rejection.reason.clone()));
+        self.counts.findings.count(code, &cause, WarningRule::Recent, 1, || (location, rejection.reason.clone()));
         Ok(())
     }
 }

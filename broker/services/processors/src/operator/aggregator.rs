@@ -271,7 +271,7 @@ impl LoadedAggregator {
             fault.offsets.dedup();
             for offset in &fault.offsets {
                 if let Ok(index) = used.binary_search_by_key(offset, |output| output.offset) {
-                    counts.findings.note_key(&fault.cause, used[index].record.key.as_deref());
+                    counts.findings.note_key(fault.code, used[index].record.key.as_deref());
                 }
             }
             let first = fault.offsets.first().and_then(|first| used.iter().find(|output| output.offset == *first));
@@ -292,7 +292,7 @@ fn limited(
         .collect()
 }
 
-fn count_fault(Fault { cause, detail, offsets, .. }: Fault, location: RecordLocation, counts: &mut Counts) {
+fn count_fault(Fault { code, cause, detail, offsets, .. }: Fault, location: RecordLocation, counts: &mut Counts) {
     counts.failed_expressions += offsets.len() as u64;
-    counts.findings.count(&cause, WarningRule::Recent, offsets.len() as u64, || (location, detail));
+    counts.findings.count(code, &cause, WarningRule::Recent, offsets.len() as u64, || (location, detail));
 }

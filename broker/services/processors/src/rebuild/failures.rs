@@ -1,61 +1,59 @@
-//! Counts the records on which queries have failed, so that a broken function does not replace good rows.
+//! Counts the records that queries could not read or compute, so that a broken function or a wrong name does not
+//! replace good rows.
+
+use std::collections::BTreeMap;
 
 use levada_metadata::Image;
-use levada_model::ProcessorName;
+use levada_model::{ProcessorName, Warning, WarningCode, WarningKind};
 
 use crate::definition::Definition;
 use crate::registry::processors::Processors;
-use crate::status::omissions::Freshness;
-use crate::steps::findings::{Fate, GAVE_NULL, Omitted};
+use crate::steps::findings::summary_code;
 use crate::task_error::Halt;
 
 /// What the stages of a result have failed on.
 #[derive(Default)]
 pub(super) struct Failures {
-    /// The records that have no row.
-    failed: Vec<Omitted>,
-    /// The records for which an error gave NULL.
-    nulls: Vec<Omitted>,
+    /// By their summary code: failed records, skipped records, and values that became NULL.
+    errors: BTreeMap<WarningCode, Vec<Warning>>,
     /// The records that the stage with the most has read.
     records_in: u64,
 }
 
 impl Failures {
-    /// Those that these processors have committed.
+    /// The errors that these processors have committed.
     pub(super) async fn of(processors: &Processors, image: &Image, names: &[ProcessorName]) -> Result<Self, Halt> {
         let mut failures = Self::default();
         for definition in names.iter().filter_map(|name| Definition::find(image, name)) {
-            let findings = processors.findings(&definition, Freshness::Latest).await;
+            let findings = processors.findings(&definition).await;
             let findings = findings.ok_or_else(|| Halt::Backoff("the counts of a query cannot be read".to_owned()))?;
             let info = processors.get(&definition.name).await.map_err(|error| Halt::Restart(error.to_string()))?;
             failures.records_in = failures.records_in.max(info.tasks.iter().map(|task| task.records_in).sum());
-            for omitted in findings.omitted() {
-                match omitted.fate {
-                    Fate::Failed => failures.failed.push(omitted),
-                    Fate::Misread if omitted.cause.starts_with(GAVE_NULL) => failures.nulls.push(omitted),
-                    Fate::Misread | Fate::Late | Fate::Skipped | Fate::Lost => {}
-                }
+            for error in findings.of_result().filter(|warning| warning.code.kind() == WarningKind::RecordError) {
+                failures.errors.entry(summary_code(error.code).unwrap_or(error.code)).or_default().push(error);
             }
         }
         Ok(failures)
     }
 
-    /// The count and the first error of a kind that is more frequent than in `old`; none if there is no such kind.
-    /// After retention, the old count can be higher than the number of records. So errors in most records count too.
-    pub(super) fn worse_than(&self, old: &Self) -> Option<&str> {
-        let kinds = [(&self.failed, &old.failed), (&self.nulls, &old.nulls)];
-        let (new, old) = kinds.into_iter().find(|(new_causes, old_causes)| {
-            total(new_causes) > total(old_causes) || (self.is_most(new_causes) && !old.is_most(old_causes))
-        })?;
-        let unknown = new.iter().find(|new| old.iter().all(|old| old.cause != new.cause));
-        unknown.or(new.first()).map(|omitted| omitted.text.as_str())
+    /// An error of a kind that is more frequent than in `old`; none if there is no such kind. After retention, the old
+    /// count can be higher than the number of records. So errors in most records count too.
+    pub(super) fn worse_than(&self, old: &Self) -> Option<&Warning> {
+        self.errors.iter().find_map(|(code, new_errors)| {
+            let old_errors = old.errors.get(code).map_or(&[][..], Vec::as_slice);
+            if total(new_errors) <= total(old_errors) && (!self.is_most(new_errors) || old.is_most(old_errors)) {
+                return None;
+            }
+            let unknown = new_errors.iter().find(|new| old_errors.iter().all(|old| old.cause != new.cause));
+            unknown.or(new_errors.first())
+        })
     }
 
-    fn is_most(&self, causes: &[Omitted]) -> bool {
-        2 * total(causes) > self.records_in
+    fn is_most(&self, errors: &[Warning]) -> bool {
+        2 * total(errors) > self.records_in
     }
 }
 
-fn total(causes: &[Omitted]) -> u64 {
-    causes.iter().map(|omitted| omitted.count).sum()
+fn total(errors: &[Warning]) -> u64 {
+    errors.iter().map(Warning::number).sum()
 }

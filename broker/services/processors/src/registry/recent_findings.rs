@@ -1,12 +1,13 @@
 //! The findings of each processor as its coordinator last reported them, and the faults that the statement of a query
 //! shows.
-//! Not here: who asks, and when (`status::omissions`).
+//! Not here: who asks, and when (`status::result_warnings`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_extension::TopicPartition;
 use levada_metadata::Image;
-use levada_model::ProcessorName;
+use levada_model::{ProcessorName, Warning};
 use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -27,15 +28,15 @@ pub(crate) struct RecentFindings(
 struct Reviewed {
     definition: Definition,
     declarations: Vec<Arc<String>>,
-    faults: Arc<[String]>,
+    faults: Arc<[Warning]>,
 }
 
 #[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) at: Instant,
     pub(crate) definition: Definition,
-    /// None if the coordinator has not answered.
-    pub(crate) findings: Option<Arc<Findings>>,
+    /// The partitions that have findings. None if the coordinator has not answered.
+    pub(crate) findings: Option<Arc<[(TopicPartition, Findings)]>>,
     /// The same for the version of a materialized view. Other processors have none.
     pub(crate) note: Option<Arc<VersionNote>>,
 }
@@ -47,7 +48,7 @@ impl RecentFindings {
     }
 
     /// Why the result of a query can be wrong. It is empty unless the processor is the query's last stage.
-    pub(crate) async fn earlier_faults(&self, image: &Image, definition: &Definition) -> Arc<[String]> {
+    pub(crate) async fn earlier_faults(&self, image: &Image, definition: &Definition) -> Arc<[Warning]> {
         let Some(query) = definition.image.spec.sql.query.as_ref().filter(|query| *query.name() == definition.name)
         else {
             return Arc::default();
@@ -68,7 +69,7 @@ impl RecentFindings {
         let query = query.clone();
         let planned =
             run_for(&definition.image.owner, CpuWork::Parse, usize::MAX, move || stored_faults(&own_image, &query));
-        let faults: Arc<[String]> = planned.await.into();
+        let faults: Arc<[Warning]> = planned.await.into();
         let mut all = self.1.lock();
         all.retain(|name, _| image.processors.contains_key(name));
         all.insert(

@@ -10,16 +10,18 @@ use futures_util::future::try_join_all;
 use levada_api::{ProcessorTask, TaskStandby, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
-use levada_metadata::ProcessorSpec;
-use levada_model::{ClusterError, Feature, GroupName, PartitionIndex, ProcessorName, TopicId, span_text};
+use levada_metadata::{AcceptedOfProcessor, ProcessorSpec};
+use levada_model::{
+    ClusterError, Feature, GroupName, PartitionIndex, ProcessorName, TopicId, Warning, WarningCode, span_text,
+};
 use levada_partition::{Isolation, PartitionKey};
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::double_counts::{unclean_warning, updates_warning};
+use super::double_counts::{unclean_elections, unclean_warning, updates_warning};
 use crate::definition::{Definition, TaskId};
-use crate::document::wording::in_words_of;
+use crate::document::wording::{in_words_of, warning_in_words_of};
 use crate::error::ProcessorError;
 use crate::kinds::properties::Wording;
 use crate::kinds::properties_of;
@@ -28,7 +30,6 @@ use crate::state::positions::{Position, committed_counts};
 use crate::state::progress::Report;
 use crate::state::stores::RESTORING;
 use crate::steps::counts::Counts;
-use crate::steps::findings::join_warnings;
 use crate::steps::pipeline::steps_at;
 use crate::types::{ProcessorInfo, ProcessorProgress, ProcessorState, ProcessorWaiting};
 
@@ -119,7 +120,7 @@ impl Processors {
         Ok(all)
     }
 
-    async fn progress_of(&self, definition: &Definition) -> Result<ProcessorProgress, ProcessorError> {
+    pub(super) async fn progress_of(&self, definition: &Definition) -> Result<ProcessorProgress, ProcessorError> {
         let ClusterReport { state, reports, .. } = self.gather_with(definition, Deferred::Leave).await;
         let reported = match self.committed_reports(definition, reports).await {
             Err(ProcessorError::Busy { .. } | ProcessorError::Cluster(_)) => Vec::new(),
@@ -154,11 +155,15 @@ impl Processors {
         let spec = &definition.image.spec;
         let sources: Vec<_> = spec.sources.iter().map(|source| &source.topic).collect();
         let cycle = image.reply_cycle_warning(&sources, spec.outputs());
-        let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
-        let warnings = [warning, image.restore_warning(&definition.name), updates_warning(&image, spec), cycle]
-            .into_iter()
-            .flatten();
-        let warning = join_warnings(warnings.chain(self.record_warnings(definition, &reported)));
+        let accepted = definition.accepted_warnings(&image);
+        let accepted_elections = accepted.and_then(|accepted| accepted.events.get(&WarningCode::UncleanElection));
+        let is_new_election = accepted_elections != Some(&unclean_elections(&image, &definition.name));
+        let of_election = if is_new_election { unclean_warning(&image, definition) } else { None };
+        let of_wait = waiting.or(warning).map(|reason| Warning::new(WarningCode::ProcessorWaiting, reason));
+        let of_restore = image.restore_warning(&definition.name).map(|text| Warning::new(WarningCode::Restored, text));
+        let warnings = [of_wait.or(of_election), of_restore, updates_warning(&image, spec), cycle.map(Warning::advice)];
+        let warnings = warnings.into_iter().flatten().chain(self.record_warnings(definition, accepted, &reported));
+        let warnings = warnings.map(|warning| warning_in_words_of(spec, warning)).collect();
         if let ProcessorState::Failed { reason, .. } = &mut state {
             *reason = in_words_of(spec, reason);
         }
@@ -172,16 +177,21 @@ impl Processors {
             query: spec.sql.query.clone(),
             is_view: spec.view().is_some(),
             state,
-            warning: warning.map(|warning| in_words_of(spec, &warning)),
+            warnings,
             // They depend on who asks.
-            omissions: Vec::new(),
+            result_warnings: Vec::new(),
             rebuild: None,
             tasks: tasks.collect(),
         })
     }
 
     /// The warnings about records that the present document does not use, and about partitions that keep windows open.
-    fn record_warnings(&self, definition: &Definition, reported: &[Reported]) -> Vec<String> {
+    fn record_warnings(
+        &self,
+        definition: &Definition,
+        accepted: Option<&AcceptedOfProcessor>,
+        reported: &[Reported],
+    ) -> Vec<Warning> {
         let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let mut totals = [Counts::default(), Counts::default()];
@@ -191,16 +201,21 @@ impl Processors {
             .partition_behind;
         for (topic, partition, report) in reported {
             let mut counts = report.counts.clone();
+            if let Some(accepted) = accepted.and_then(|accepted| accepted.in_partition(topic.id(), partition.index())) {
+                counts.findings.drop_accepted(accepted);
+            }
             counts.findings.move_to(definition.image.version);
             totals[usize::from(Some(topic.id()) == groups)].add(&counts);
             warnings.extend(report.behind_ms.map(|ms| {
                 let topic = topic.name();
                 let partition = partition.index();
                 let span = span_text(ms.unsigned_abs());
-                format!("the times of {topic} partition {partition} are {span} behind the others, and {effect}")
+                let cause =
+                    format!("the times of {topic} partition {partition} are {span} behind the others, and {effect}");
+                Warning::new(WarningCode::ProcessorWaiting, cause)
             }));
         }
-        totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
+        totals.iter().flat_map(|counts| counts.warnings(self.engine.now())).chain(warnings).collect()
     }
 
     /// Asks all live nodes, whose tasks first commit their deferred positions. The processor has failed if it has on

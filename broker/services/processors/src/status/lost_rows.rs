@@ -5,32 +5,35 @@
 
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{ResultImage, SourcePosition, SourceStart};
-use levada_model::{Offset, PartitionIndex, TopicConfig, TopicName};
+use levada_model::{Offset, PartitionIndex, TopicConfig, TopicName, Warning, WarningCode};
 
 use crate::definition::Definition;
 use crate::document::{SourceUse, use_of};
-use crate::types::Omission;
 
 const REMEDY: &str =
     "set cleanup.policy=compact for the topic and write the rows again, or set its retention.ms to accept that";
 
 /// The warning for a reader of the table in a topic.
-pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
-    let topic = engine.topic(name)?;
-    (has_default_retention(engine, &topic) && !raised_starts(&topic).is_empty()).then(|| {
-        let text =
-            format!("{name} lacks rows, because its topic has deleted old records by the default retention: {REMEDY}");
-        Omission { key: text.clone(), text, is_known: true, record_keys: 0, own_cause: None }
+pub fn lost_rows(engine: &EngineHandle, name: &TopicName) -> Option<Warning> {
+    let topic = engine.topic(name).filter(|topic| has_default_retention(engine, topic))?;
+    let image = engine.image();
+    let accepted = image.accepted_warnings(name).map_or(&[][..], |accepted| &accepted.log_starts);
+    let is_new = |(partition, start): &(PartitionIndex, Offset)| {
+        !accepted.iter().any(|(index, accepted)| index == partition && accepted >= start)
+    };
+    raised_starts(&topic).iter().any(is_new).then(|| {
+        let effect = format!("{name} lacks rows, because its topic has deleted old records by the default retention");
+        Warning::new(WarningCode::DefaultRetention, REMEDY).about(name, effect)
     })
 }
 
-/// The cause and the remedy, if a processor has missed such rows. One that has read them keeps them. `result` has the
+/// The warning if a processor has missed such rows. One that has read them keeps them. `result` has the
 /// history of the topic that its query writes.
 pub(super) fn missed_rows(
     engine: &EngineHandle,
     definition: &Definition,
     result: Option<&ResultImage>,
-) -> Option<String> {
+) -> Option<Warning> {
     let spec = &definition.image.spec;
     let topics = spec.sources.iter().filter_map(|source| engine.topic(&source.topic));
     let mut deleting = topics.filter(|topic| !topic.name().is_internal() && has_default_retention(engine, topic));
@@ -38,8 +41,10 @@ pub(super) fn missed_rows(
         let noted = result.and_then(|result| result.source_starts.get(topic.name()));
         began_late(&topic, definition.first_positions(), noted) && use_of(spec, topic.name()) != SourceUse::Records
     });
-    has_missed
-        .then(|| format!("it reads a table whose topic has deleted old records by the default retention: {REMEDY}"))
+    has_missed.then(|| {
+        let cause = format!("it reads a table whose topic has deleted old records by the default retention: {REMEDY}");
+        Warning::new(WarningCode::DefaultRetention, cause)
+    })
 }
 
 /// Each new topic stores the `--retention-ms` of the broker, so that value is no choice for the topic.

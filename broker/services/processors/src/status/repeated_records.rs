@@ -4,20 +4,17 @@
 use levada_api::ProcessorTask;
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{Image, ProcessorSpec};
-use levada_model::{Offset, TopicName};
+use levada_model::{Offset, TopicName, Warning, WarningCode};
 
 use crate::kinds::kind_of;
-use crate::types::Omission;
 
 /// The warning for a query that is not stored, and [adds the records](adds_records) of a topic.
-pub fn repeat_warning(engine: &EngineHandle, name: &TopicName) -> Option<Omission> {
+pub fn repeat_warning(engine: &EngineHandle, name: &TopicName) -> Option<Warning> {
     let topic = engine.topic(name)?;
     has_both_copies(&engine.image(), &topic, &[]).then(|| {
-        let text = format!(
-            "this query may count records twice, because a redrive has stored them in {name} a second time: to accept \
-             that, run levada dlq accept {name}"
-        );
-        Omission { key: text.clone(), text, is_known: true, record_keys: 0, own_cause: None }
+        let effect =
+            format!("this query may count records twice, because a redrive has stored them in {name} a second time");
+        Warning::new(WarningCode::Redriven, format!("to accept that, run levada dlq accept {name}")).about(name, effect)
     })
 }
 

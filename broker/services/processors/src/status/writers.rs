@@ -14,7 +14,7 @@ use levada_streams::PendingRows;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::description::{ClusterReport, Deferred, Reported};
+use super::description::{ClusterReport, Reported};
 use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
@@ -77,20 +77,6 @@ impl Processors {
             true
         });
         if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
-    }
-
-    /// The first writer of topics that is stopped and has records to process.
-    pub(crate) async fn find_stopped_writer(&self, topics: &[TopicName]) -> Option<WriterLag> {
-        for name in WriterWait::new(&self.engine.image(), topics.iter()).writers.into_iter().rev() {
-            if let Ok(writer) = self.definition(&name)
-                && self.gather_with(&writer, Deferred::Leave).await.state != ProcessorState::Running
-                && let Some(lag) = WriterWait::of(vec![name]).check(self).await
-                && lag.is_stopped
-            {
-                return Some(lag);
-            }
-        }
-        None
     }
 }
 
@@ -214,7 +200,7 @@ impl WriterLag {
         Self { processor, reason, is_stopped }
     }
 
-    fn behind(processor: &ProcessorName) -> Self {
+    pub(super) fn behind(processor: &ProcessorName) -> Self {
         Self { processor: processor.clone(), reason: "has not processed all records yet".to_owned(), is_stopped: false }
     }
 }

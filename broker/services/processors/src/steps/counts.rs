@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use levada_engine::RecordLocation;
 use levada_extension::CallBatch;
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Fate, Findings, SKIPPED_BY_RULE, Totals, Warning, WarningRule, join_warnings};
+use super::findings::{Findings, Totals, WarningRule};
 use super::outcome::{BatchOutcome, Flaw};
 use crate::views::FlawedValues;
 
@@ -72,21 +72,21 @@ impl Counts {
         self.skipped += count_within(&judged.skipped, done);
         self.add_steps(judged.passed.iter().map(|passed| count_within(passed, done)));
         self.failed_expressions += count_within(&judged.failed_expressions, done);
-        for Flaw { cause, rule, detail, offsets } in judged.flaws.values().chain(&judged.faults) {
+        for Flaw { code, cause, rule, detail, offsets } in judged.flaws.values().chain(&judged.faults) {
             let count = count_within(offsets, done);
-            self.findings.count(cause, *rule, count, || (locate(offsets[0]), detail.clone()));
+            self.findings.count(*code, cause, *rule, count, || (locate(offsets[0]), detail.clone()));
         }
     }
 
     /// Notes the keys of the records that [`add_batch`](Self::add_batch) has counted with a flaw. `batch` has them as
     /// they are stored.
     pub(crate) fn note_keys(&mut self, judged: &BatchOutcome, batch: &CallBatch, done: &Range<Offset>) {
-        for Flaw { cause, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
+        for Flaw { code, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
             let mut records = batch.records().flatten().peekable();
             for offset in within(offsets, done, |offset| *offset) {
                 while records.next_if(|record| record.offset < *offset).is_some() {}
                 let record = records.peek().filter(|record| record.offset == *offset);
-                self.findings.note_key(cause, record.and_then(|record| record.key));
+                self.findings.note_key(*code, record.and_then(|record| record.key));
             }
         }
         self.findings.limit_keys();
@@ -95,25 +95,24 @@ impl Counts {
     /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot
     /// tell: it also counts each further failure of a window.
     pub(crate) fn missing_findings(&self, change_log: &TopicName) -> Findings {
-        let known = self
-            .findings
-            .omitted()
-            .filter(|omission| omission.fate == Fate::Failed && omission.cause != SKIPPED_BY_RULE);
-        let count = self.dead_letters.saturating_sub(known.map(|omission| omission.count).sum());
+        let count = self.dead_letters.saturating_sub(self.findings.known_dead_letters());
         let cause = "failed, and went to the dead letters before an upgrade: remove the cause, and redrive them";
         let location = (change_log.clone(), PartitionIndex(0), Offset(0));
         let mut missing = Findings::default();
-        missing.count(cause, WarningRule::Recent, count, || (location, "each dead letter has its reason".to_owned()));
+        missing.count(WarningCode::DeadLettered, cause, WarningRule::Recent, count, || {
+            (location, "each dead letter has its reason".to_owned())
+        });
         missing
     }
 
-    pub(crate) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning<'_>> {
-        self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
+    /// The warnings for the author of the processor.
+    pub(crate) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning> {
+        self.warnings_with_rules(now).map(|(warning, _)| warning)
     }
 
-    /// All warnings as one text.
-    pub(crate) fn warning(&self, now: Timestamp) -> Option<String> {
-        join_warnings(self.warnings(now).map(|warning| warning.text))
+    /// The same, each with the rule that makes it a warning.
+    pub(crate) fn warnings_with_rules(&self, now: Timestamp) -> impl Iterator<Item = (Warning, WarningRule)> {
+        self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
     }
 
     fn add_steps(&mut self, new: impl ExactSizeIterator<Item = u64>) {
@@ -147,14 +146,14 @@ mod tests {
     fn dead_letters_without_a_finding_get_one_once() {
         let log = StateLayout::change_log_name(&ProcessorName::new("p").expect("a name"));
         let mut counts = Counts { errors: 20, dead_letters: 7, ..Counts::default() };
-        for (cause, count) in [(SKIPPED_BY_RULE, 3), ("failed, and went to the dead letters in d", 1)] {
+        for (code, count) in [(WarningCode::Failed, 3), (WarningCode::DeadLettered, 1)] {
             let first = || ((log.clone(), PartitionIndex(0), Offset(0)), String::new());
-            counts.findings.count(cause, WarningRule::Recent, count, first);
+            counts.findings.count(code, code.as_str(), WarningRule::Recent, count, first);
         }
         let missing = counts.missing_findings(&log);
         assert_eq!(
-            missing.omitted().map(|omission| (omission.fate, omission.count)).collect::<Vec<_>>(),
-            [(Fate::Failed, 6)]
+            missing.of_result().map(|warning| (warning.code, warning.number())).collect::<Vec<_>>(),
+            [(WarningCode::DeadLettered, 6)]
         );
         counts.findings.add(&missing);
         for version in [0, 1] {

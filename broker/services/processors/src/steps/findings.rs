@@ -1,11 +1,15 @@
-//! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here:
-//! which causes there are (`scan/flaws`, `operator`), and how the readers of its result learn of them (`omissions`).
+//! The counts behind a task's warnings: for each cause its code, its number of records, the first record and the last
+//! occurrence. Tasks commit them with their positions. Not here: which causes there are (`scan/flaws`, `operator`), and
+//! how the readers of a result learn of them (`status::result_warnings`).
+
+pub(crate) mod stored_text;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::RecordLocation;
-use levada_model::{Timestamp, limits};
+use levada_metadata::Occurrence;
+use levada_model::{Consequence, CountUnit, Offset, Timestamp, Warning, WarningCode, limits};
 use serde::{Deserialize, Serialize};
 
 /// One of this many records is a large share.
@@ -19,13 +23,6 @@ const QUOTED_CHARS_MAX: usize = 80;
 /// The same for the reason of a failure, which often ends with its remedy.
 const REASON_CHARS_MAX: usize = 300;
 
-/// The only cause of failed records that have no dead letter.
-pub(crate) const SKIPPED_BY_RULE: &str = "failed, and skipped by on_error";
-/// The start of the causes of values that an error has made NULL.
-pub(crate) const GAVE_NULL: &str = "gave NULL";
-/// The cause of records that a result has, although their source does not.
-pub(crate) const TAKEN_BACK: &str = "processed, and then lost in an unclean election";
-
 /// The cause of rows that have no group.
 pub(super) const NULL_GROUP: &str = "skipped, because a column of GROUP BY is NULL";
 /// Counts those of these rows that their table has replaced or deleted since. No result lacks them.
@@ -37,11 +34,21 @@ pub(crate) struct Findings {
     version: u64,
     /// By the words that follow "3 records". The document limits their number.
     causes: BTreeMap<String, Finding>,
-    /// The records that the result lacks from earlier versions.
+    /// The records that the result lacks from earlier versions, by their [summary code](summary_code).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    earlier: BTreeMap<Fate, u64>,
+    earlier: BTreeMap<WarningCode, u64>,
+    /// The last occurrence among those records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_earlier: Option<Occurrence>,
     #[serde(default, skip_serializing_if = "OmittedKeys::is_empty")]
     omitted_keys: OmittedKeys,
+    /// The number of dead letters whose warning a user has accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    accepted_dead_letters: Option<u64>,
+    /// For new findings: what a user has accepted. [`add`](Self::add) then drops it from the totals, so that the next
+    /// warning has a new count and a new example.
+    #[serde(skip)]
+    accepted: Option<Occurrence>,
 }
 
 /// The keys that omitted records have in their source.
@@ -53,41 +60,6 @@ struct OmittedKeys {
     count: u64,
 }
 
-/// The first words of the causes that the readers of a result must know. A new cause that begins with one of them is
-/// shown wherever the result is read.
-const FATES: [(&str, Fate); 7] = [
-    ("late", Fate::Late),
-    ("skipped", Fate::Skipped),
-    ("failed", Fate::Failed),
-    ("lost", Fate::Lost),
-    (GAVE_NULL, Fate::Misread),
-    // Each doubt about a value.
-    ("with ", Fate::Misread),
-    (TAKEN_BACK, Fate::Misread),
-];
-
-/// What became of records that a result lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Fate {
-    Late,
-    Skipped,
-    Failed,
-    Lost,
-    /// A value was NULL or doubtful, so a condition may have dropped the record, or an aggregate may lack its value.
-    /// Or the source has lost the record since.
-    Misread,
-}
-
-/// Records with one cause that a result lacks.
-pub(crate) struct Omitted {
-    pub(crate) fate: Fate,
-    pub(crate) count: u64,
-    pub(crate) cause: String,
-    /// With the count and the example.
-    pub(crate) text: String,
-}
-
 /// The records with one cause.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Finding {
@@ -96,6 +68,15 @@ struct Finding {
     /// The place of the first record, and what is wrong with it.
     example: String,
     last_at: Timestamp,
+    /// Stored from feature level 18 on. Use [`code`](Self::code).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    code: Option<WarningCode>,
+    /// The position of the task after the last record. Stored from feature level 18 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    position: Option<Offset>,
+    /// Whether a user has accepted it, although its count must stay.
+    #[serde(skip)]
+    is_accepted: bool,
 }
 
 /// When a finding is a warning.
@@ -114,14 +95,6 @@ pub(crate) enum WarningRule {
     AllRead(usize),
 }
 
-/// A finding that needs attention.
-pub(crate) struct Warning<'a> {
-    pub(crate) cause: &'a str,
-    pub(crate) rule: WarningRule,
-    /// With the count and the example.
-    pub(crate) text: String,
-}
-
 /// What the rules compare a finding with.
 #[derive(Clone, Copy)]
 pub(super) struct Totals<'a> {
@@ -132,7 +105,7 @@ pub(super) struct Totals<'a> {
 
 impl Findings {
     pub(crate) fn is_empty(&self) -> bool {
-        self.causes.is_empty() && self.earlier.is_empty()
+        self.causes.is_empty() && self.earlier.is_empty() && self.accepted_dead_letters.is_none()
     }
 
     pub(crate) fn processor_version(&self) -> u64 {
@@ -147,6 +120,7 @@ impl Findings {
     /// Counts records. `first` returns the place of the first one, and what is wrong with it.
     pub(crate) fn count(
         &mut self,
+        code: WarningCode,
         cause: &str,
         rule: WarningRule,
         count: u64,
@@ -161,13 +135,15 @@ impl Findings {
                 true => detail,
                 false => format!("offset {offset} of {topic} partition {partition}: {detail}"),
             };
-            self.causes.insert(cause.to_owned(), Finding { count, rule, example, last_at: Timestamp(0) });
+            let last_at = Timestamp(0);
+            let new = Finding { count, rule, example, last_at, code: Some(code), position: None, is_accepted: false };
+            self.causes.insert(cause.to_owned(), new);
         }
     }
 
-    /// Notes the key of one record that is counted with this cause. Only keys of text are kept.
-    pub(crate) fn note_key(&mut self, cause: &str, key: Option<&[u8]>) {
-        if Fate::of(cause).is_some()
+    /// Notes the key of one record that is counted with this code. Only keys of text are kept.
+    pub(crate) fn note_key(&mut self, code: WarningCode, key: Option<&[u8]>) {
+        if code.affects_rows()
             && let Some(Ok(key)) = key.map(str::from_utf8)
             && !key.contains(char::is_control)
         {
@@ -181,7 +157,7 @@ impl Findings {
         if self.omitted_keys.is_empty() {
             return None;
         }
-        let present = self.causes.iter().filter(|(cause, _)| Fate::of(cause).is_some());
+        let present = self.causes.iter().filter(|(cause, finding)| finding.code(cause).affects_rows());
         let count: u64 = present.map(|(_, finding)| &finding.count).chain(self.earlier.values()).sum();
         (count == self.omitted_keys.count).then_some(&self.omitted_keys.keys)
     }
@@ -199,10 +175,56 @@ impl Findings {
         self.omitted_keys = OmittedKeys::default();
     }
 
-    /// Notes for new findings the version of their document, and the time.
-    pub(crate) fn stamp(&mut self, version: u64, now: Timestamp) {
+    /// Notes for new findings the version of their document, when they have occurred, and what a user has accepted.
+    pub(crate) fn stamp(&mut self, version: u64, occurrence: Occurrence, accepted: Option<Occurrence>) {
         self.version = version;
-        self.causes.values_mut().for_each(|finding| finding.last_at = now);
+        self.accepted = accepted;
+        for finding in self.causes.values_mut() {
+            finding.last_at = occurrence.time;
+            finding.position = Some(occurrence.position);
+        }
+    }
+
+    /// Leaves only what nodes below feature level 18 know.
+    pub(crate) fn forget_codes(&mut self) {
+        for finding in self.causes.values_mut() {
+            finding.code = None;
+            finding.position = None;
+        }
+    }
+
+    /// The last occurrence of any cause; none without findings.
+    pub(crate) fn last_occurrence(&self) -> Option<Occurrence> {
+        let earlier = (!self.earlier.is_empty()).then(|| self.last_earlier.unwrap_or_default());
+        self.causes.values().map(Finding::occurrence).chain(earlier).reduce(Occurrence::latest)
+    }
+
+    /// Removes the findings of one partition that have not occurred again since a user accepted them.
+    pub(crate) fn drop_accepted(&mut self, accepted: Occurrence) {
+        if accepted.covers(self.last_earlier.unwrap_or_default()) {
+            let failed = std::mem::take(&mut self.earlier).remove(&WarningCode::Failed);
+            self.accept_dead_letters(failed);
+            self.last_earlier = None;
+        }
+        for (cause, mut finding) in std::mem::take(&mut self.causes) {
+            finding.is_accepted = accepted.covers(finding.occurrence());
+            // Later records subtract from these counts. Without the accepted rows, they would cancel new rows.
+            if !finding.is_accepted || [NULL_GROUP, LEFT_NULL_GROUP].contains(&cause.as_str()) {
+                self.causes.insert(cause, finding);
+            } else if finding.code(&cause) == WarningCode::DeadLettered {
+                self.accept_dead_letters(Some(finding.count));
+            }
+        }
+        if self.of_result().next().is_none() {
+            self.forget_keys();
+        }
+    }
+
+    /// The number of dead letters that have or had a finding. Earlier versions also count skipped failures.
+    pub(crate) fn known_dead_letters(&self) -> u64 {
+        let present = self.causes.iter().filter(|(cause, finding)| finding.code(cause) == WarningCode::DeadLettered);
+        let earlier = self.earlier.get(&WarningCode::Failed).into_iter().chain(&self.accepted_dead_letters);
+        present.map(|(_, finding)| &finding.count).chain(earlier).sum()
     }
 
     /// Makes them the findings for this version. The causes of another version end, and only the numbers of its omitted
@@ -212,12 +234,17 @@ impl Findings {
             return;
         }
         let mut earlier: BTreeMap<_, _> = self.earlier_counts().collect();
-        for (cause, _, count) in self.present() {
-            if let Some(fate) = Fate::of(cause) {
-                *earlier.entry(fate).or_default() += count;
+        let mut last = self.last_earlier;
+        for (cause, finding, count) in self.present() {
+            if let Some(code) = summary_code(finding.code(cause)) {
+                *earlier.entry(code).or_default() += count;
+                if finding.position.is_some() {
+                    last = Some(finding.occurrence().latest(last.unwrap_or_default()));
+                }
             }
         }
         self.earlier = earlier;
+        self.last_earlier = last;
         self.causes.clear();
     }
 
@@ -226,49 +253,53 @@ impl Findings {
         if new.is_empty() {
             return;
         }
+        if let Some(accepted) = new.accepted {
+            self.drop_accepted(accepted);
+        }
         self.move_to(new.version);
+        self.accept_dead_letters(new.accepted_dead_letters);
+        self.last_earlier = self.last_earlier.into_iter().chain(new.last_earlier).reduce(Occurrence::latest);
         self.omitted_keys.keys.extend(new.omitted_keys.keys.iter().cloned());
         self.omitted_keys.count += new.omitted_keys.count;
-        for (fate, count) in &new.earlier {
-            *self.earlier.entry(*fate).or_default() += count;
+        for (code, count) in &new.earlier {
+            *self.earlier.entry(*code).or_default() += count;
         }
         for (cause, new) in &new.causes {
             match self.causes.entry(cause.clone()) {
                 Entry::Vacant(entry) => drop(entry.insert(new.clone())),
                 Entry::Occupied(entry) => {
                     let known = entry.into_mut();
-                    (known.count, known.last_at) = (known.count + new.count, known.last_at.max(new.last_at));
+                    known.count += new.count;
+                    known.last_at = known.last_at.max(new.last_at);
+                    known.position = known.position.max(new.position);
+                    known.code = new.code.or(known.code);
+                    known.is_accepted &= new.is_accepted;
                 }
             }
         }
     }
 
-    pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = Warning<'a>> {
+    /// The findings that need the attention of the processor's author, each with the rule that says so.
+    pub(super) fn warnings<'a>(&'a self, totals: Totals<'a>) -> impl Iterator<Item = (Warning, WarningRule)> {
         let warnings = self.present().filter(move |(_, finding, _)| finding.is_warning(totals));
-        warnings.map(|(cause, finding, count)| Warning {
-            cause,
-            rule: finding.rule,
-            text: finding.describe(cause, count),
-        })
+        warnings.map(|(cause, finding, count)| (finding.to_warning(cause, count), finding.rule))
     }
 
-    /// All records that the result lacks, however few and old they are.
-    pub(crate) fn omitted(&self) -> impl Iterator<Item = Omitted> {
-        let present = self.present().filter_map(|(cause, finding, count)| {
-            let text = finding.describe(cause, count);
-            Some(Omitted { fate: Fate::of(cause)?, count, cause: cause.to_owned(), text })
+    /// The warnings for the readers of the result: all that affect its rows, however few and old the records are.
+    pub(crate) fn of_result(&self) -> impl Iterator<Item = Warning> {
+        let present = self.present().map(|(cause, finding, count)| finding.to_warning(cause, count));
+        let earlier = self.earlier_counts().map(|(code, count)| {
+            let warning = Warning::new(code, format!("{} before the last change of the document", code.as_str()));
+            Warning { last_at: self.last_earlier.map(|last| last.time), ..warning.counting(count, CountUnit::Record) }
         });
-        let earlier = self.earlier_counts().map(|(fate, count)| {
-            let cause = format!("{} before the last change of the document", fate.word());
-            Omitted { fate, count, text: count_records(count, &cause), cause }
-        });
-        present.chain(earlier)
+        present.filter(|warning| warning.code.affects_rows()).chain(earlier)
     }
 
     /// The causes of this version that still have records, with their numbers.
     fn present(&self) -> impl Iterator<Item = (&str, &Finding, u64)> {
         let counted = self.causes.iter().map(|(cause, finding)| {
             let count = match cause.as_str() {
+                _ if finding.is_accepted => 0,
                 NULL_GROUP => finding.count.saturating_sub(self.count_of(LEFT_NULL_GROUP)),
                 LEFT_NULL_GROUP => 0,
                 _ => finding.count,
@@ -279,13 +310,18 @@ impl Findings {
     }
 
     /// The same for the earlier versions, which have skipped the other rows that have left the group NULL.
-    fn earlier_counts(&self) -> impl Iterator<Item = (Fate, u64)> {
+    fn earlier_counts(&self) -> impl Iterator<Item = (WarningCode, u64)> {
         let left = self.count_of(LEFT_NULL_GROUP).saturating_sub(self.count_of(NULL_GROUP));
-        let counted = self
-            .earlier
-            .iter()
-            .map(move |(&fate, &count)| (fate, if fate == Fate::Skipped { count.saturating_sub(left) } else { count }));
+        let counted = self.earlier.iter().map(move |(&code, &count)| {
+            (code, if code == WarningCode::Skipped { count.saturating_sub(left) } else { count })
+        });
         counted.filter(|(_, count)| *count > 0)
+    }
+
+    fn accept_dead_letters(&mut self, count: Option<u64>) {
+        if let Some(count) = count {
+            *self.accepted_dead_letters.get_or_insert(0) += count;
+        }
     }
 
     fn count_of(&self, cause: &str) -> u64 {
@@ -299,34 +335,22 @@ impl OmittedKeys {
     }
 }
 
-impl Fate {
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Self::Late => "late",
-            Self::Skipped => "skipped",
-            Self::Failed => "failed",
-            Self::Lost => "lost",
-            Self::Misread => "misread",
-        }
-    }
-
-    /// The words that follow the name of a result.
-    pub(crate) fn effect(self) -> &'static str {
-        if self == Self::Misread { "may be wrong" } else { "lacks records" }
-    }
-
-    fn of(cause: &str) -> Option<Self> {
-        // A tombstone has no row that a stream or an aggregate could lack, and Debezium writes one after each delete.
-        if cause.ends_with(" tombstones") {
-            return None;
-        }
-        FATES.into_iter().find(|(start, _)| cause.starts_with(start)).map(|(_, fate)| fate)
-    }
-}
-
 impl Finding {
-    fn describe(&self, cause: &str, count: u64) -> String {
-        format!("{} ({})", count_records(count, cause), self.example)
+    fn code(&self, cause: &str) -> WarningCode {
+        self.code.unwrap_or_else(|| stored_text::code_of(cause))
+    }
+
+    fn occurrence(&self) -> Occurrence {
+        Occurrence { position: self.position.unwrap_or_default(), time: self.last_at }
+    }
+
+    fn to_warning(&self, cause: &str, count: u64) -> Warning {
+        Warning {
+            example: Some(self.example.clone()),
+            // Only a commit gives it a time.
+            last_at: (self.last_at != Timestamp(0)).then_some(self.last_at),
+            ..Warning::new(self.code(cause), cause).counting(count, CountUnit::Record)
+        }
     }
 
     fn is_warning(&self, Totals { records_in, steps_out, now }: Totals<'_>) -> bool {
@@ -343,6 +367,18 @@ impl Finding {
     }
 }
 
+/// The one of five general codes that stands for `code` where the cause is not shown; none for advice. Nodes below
+/// feature level 18 read only these five.
+pub(crate) fn summary_code(code: WarningCode) -> Option<WarningCode> {
+    match (code, code.consequence()) {
+        (_, Consequence::Advice) => None,
+        (_, Consequence::Wrong | Consequence::Repeated) => Some(WarningCode::Misread),
+        (WarningCode::Late | WarningCode::Lost | WarningCode::Failed, _) => Some(code),
+        (WarningCode::DeadLettered, _) => Some(WarningCode::Failed),
+        (_, Consequence::Missing) => Some(WarningCode::Skipped),
+    }
+}
+
 /// The start of a text of a record, on one line.
 pub(crate) fn excerpt(text: &str) -> String {
     start_of(text, QUOTED_CHARS_MAX)
@@ -353,17 +389,11 @@ pub(crate) fn short_reason(reason: &str) -> String {
     start_of(reason, REASON_CHARS_MAX)
 }
 
-/// Several warnings as one; none without any.
-pub(crate) fn join_warnings(warnings: impl Iterator<Item = String>) -> Option<String> {
-    warnings.reduce(|all, next| format!("{all}; {next}"))
-}
-
 fn start_of(text: &str, chars_max: usize) -> String {
     let mut chars = text.chars().map(|char| if char.is_control() { ' ' } else { char });
     let start: String = chars.by_ref().take(chars_max).collect();
     if chars.next().is_some() { start + "…" } else { start }
 }
 
-fn count_records(count: u64, cause: &str) -> String {
-    format!("{count} {} {cause}", if count == 1 { "record" } else { "records" })
-}
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, JsonPointerError, JsonPointers, MalformedRecord};
-use levada_model::{Offset, Record, Timestamp};
+use levada_model::{Offset, Record, Timestamp, WarningCode};
 use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
 
@@ -58,7 +58,9 @@ impl Keying {
         if !time.accept(&mut output.timestamp) {
             let cause = "skipped, because the time is before 1970 or too late";
             let detail = output.timestamp.0;
-            judged.skip(FlawKind::TimeRange, output.offset, || Flaw::new(cause.to_owned(), format!("it is {detail}")));
+            judged.skip(FlawKind::TimeRange, output.offset, || {
+                Flaw::new(WarningCode::Skipped, cause.to_owned(), format!("it is {detail}"))
+            });
             return false;
         }
         if let Self::Group(_) = self {
@@ -90,7 +92,9 @@ impl Keying {
         };
         let Some(group) = group else {
             let cause = "skipped, because a row of a table needs a key";
-            judged.skip(FlawKind::NoGroup, output.offset, || Flaw::new(cause.to_owned(), "it has none"));
+            judged.skip(FlawKind::NoGroup, output.offset, || {
+                Flaw::new(WarningCode::Skipped, cause.to_owned(), "it has none")
+            });
             return false;
         };
         (output.role, output.group) = (role, group);
@@ -140,7 +144,7 @@ impl Changes {
                 let rule = WarningRule::AllRead(0);
                 judged.note(FlawKind::LeftNullGroup, offset, || Flaw {
                     rule,
-                    ..Flaw::new(LEFT_NULL_GROUP.to_owned(), "")
+                    ..Flaw::new(WarningCode::Advice, LEFT_NULL_GROUP.to_owned(), "")
                 });
             }
             let stays = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.0 == new.0);
@@ -177,8 +181,9 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
 }
 
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
-    judged
-        .skip(FlawKind::NoGroup, offset, || Flaw::new(NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows"));
+    judged.skip(FlawKind::NoGroup, offset, || {
+        Flaw::new(WarningCode::NullGroup, NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows")
+    });
 }
 
 fn group_of(key: Bytes) -> Bytes {

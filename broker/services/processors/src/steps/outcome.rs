@@ -7,8 +7,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use levada_engine::RecordLocation;
 use levada_extension::MalformedRecord;
-use levada_model::{ModuleRef, Offset, Record, Timestamp};
-use levada_sql::{Fault, FaultKind, GroupRows};
+use levada_model::{ModuleRef, Offset, Record, Timestamp, WarningCode};
+use levada_sql::{Fault, GroupRows};
 use levada_streams::ReleasedTime;
 
 use super::findings::WarningRule;
@@ -62,6 +62,7 @@ pub(super) enum FlawKind {
 
 /// The records of a batch with one kind of flaw.
 pub(super) struct Flaw {
+    pub(crate) code: WarningCode,
     pub(crate) cause: String,
     pub(crate) rule: WarningRule,
     /// What is wrong with the first record.
@@ -183,13 +184,13 @@ impl BatchOutcome {
 
     /// Adds what SQL could not use.
     pub(crate) fn add_faults(&mut self, faults: Vec<Fault>) {
-        for Fault { kind, cause, detail, offsets } in faults {
-            match kind {
-                FaultKind::Failed => self.failed_expressions.extend(&offsets),
-                FaultKind::Skipped => self.skipped.extend(&offsets),
-                FaultKind::Doubtful => (),
+        for Fault { code, cause, detail, offsets, .. } in faults {
+            if code == WarningCode::NullValue {
+                self.failed_expressions.extend(&offsets);
+            } else if matches!(code, WarningCode::Skipped | WarningCode::TombstonesSkipped) {
+                self.skipped.extend(&offsets);
             }
-            self.faults.push(Flaw { offsets, ..Flaw::new(cause, detail) });
+            self.faults.push(Flaw { offsets, ..Flaw::new(code, cause, detail) });
         }
     }
 
@@ -221,8 +222,8 @@ impl BatchOutcome {
 }
 
 impl Flaw {
-    pub(crate) fn new(cause: String, detail: impl Into<String>) -> Self {
-        Self { cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
+    pub(crate) fn new(code: WarningCode, cause: String, detail: impl Into<String>) -> Self {
+        Self { code, cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
     }
 }
 

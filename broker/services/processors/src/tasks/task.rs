@@ -23,6 +23,7 @@ use std::time::Duration;
 use levada_access::QuotaExceeded;
 use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
+use levada_metadata::Occurrence;
 use levada_model::{Backoff, Feature, Offset, TopicId, limits};
 use levada_partition::Isolation;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -32,7 +33,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::registry::batch_permits::BatchPermit;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
-use crate::steps::findings::{Findings, Warning, WarningRule};
+use crate::steps::findings::{Findings, WarningRule};
 use crate::steps::rules::RulesError;
 use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
@@ -421,17 +422,25 @@ impl Task {
         let engine = &processors.engine;
         let keeps_keys =
             self.plan.spec.sql.query.is_some() && self.sources.len() <= limits::OMITTED_KEYS_PARTITIONS_MAX;
+        let definition = &self.plan.definition;
         let mut has_any = false;
-        for findings in
-            self.sources.iter_mut().map(|source| &mut source.counts.findings).filter(|findings| !findings.is_empty())
-        {
+        for source in self.sources.iter_mut().filter(|source| !source.counts.findings.is_empty()) {
+            let image = engine.image();
+            let findings = &mut source.counts.findings;
+            let occurrence = Occurrence { position: source.position.next, time: engine.now() };
+            let accepted = definition.accepted_warnings(&image);
+            let accepted =
+                accepted.and_then(|accepted| accepted.in_partition(source.topic.id(), source.partition.index()));
+            findings.stamp(definition.image.version, occurrence, accepted);
             // Reports and change logs go to other nodes.
-            match engine.image().nodes.has(Feature::Findings) {
-                true => findings.stamp(self.plan.definition.image.version, engine.now()),
-                false => *findings = Findings::default(),
+            if !image.nodes.has(Feature::Findings) {
+                *findings = Findings::default();
             }
-            if !keeps_keys || !engine.image().nodes.has(Feature::OmittedKeys) {
+            if !keeps_keys || !image.nodes.has(Feature::OmittedKeys) {
                 findings.forget_keys();
+            }
+            if !image.nodes.has(Feature::WarningCodes) {
+                findings.forget_codes();
             }
             has_any = true;
         }
@@ -443,8 +452,9 @@ impl Task {
         let definition = &self.plan.definition;
         let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
         for counts in all.filter(|counts| counts.findings.processor_version() == definition.image.version) {
-            for Warning { cause, rule, text } in counts.warnings(processors.engine.now()) {
-                if rule != WarningRule::Many && self.plan.logged.lock().insert(cause.to_owned()) {
+            for (warning, rule) in counts.warnings_with_rules(processors.engine.now()) {
+                if rule != WarningRule::Many && self.plan.logged.lock().insert(warning.cause.clone()) {
+                    let text = warning.to_string();
                     tracing::warn!(processor = %definition.name, warning = text, "a processor does not use some records");
                     self.plan.log(LogLevel::Warn, &text);
                 }

@@ -1,7 +1,7 @@
 //! The task of a materialized view. It commits each version of the view's query in one transaction, with the ends that
 //! the sources had before that version as its positions. It has no state: its first version is compared with its topic.
 //!
-//! Not here: the query (`views`), and the warnings of readers (`status::omissions`).
+//! Not here: the query (`views`), and the warnings of readers (`status::result_warnings`).
 
 mod differences;
 
@@ -158,7 +158,7 @@ impl ViewTask {
         versions: &mut Box<dyn ViewVersions>,
         ends: &Ends,
     ) -> Result<Option<String>, Halt> {
-        let ViewVersion { as_of, changes, is_whole, warnings, flawed_values, reads_clock, read } =
+        let ViewVersion { as_of, changes, is_whole, mut warnings, flawed_values, reads_clock, read } =
             match until_stopped(&self.plan, versions.next()).await? {
                 Ok(version) => version,
                 Err(ViewError::Unavailable(reason)) => return Err(Halt::Restart(reason)),
@@ -183,7 +183,15 @@ impl ViewTask {
         self.counts.records_in += read;
         self.counts.records_out += written;
         let document = self.plan.definition.image.version;
-        let note = VersionNote { document, as_of: Some(as_of), reads_clock, warnings, flawed_values, failure: None };
+        self.note.date_warnings(&mut warnings, self.processors.engine.now());
+        let note = VersionNote {
+            document,
+            as_of: Some(as_of),
+            reads_clock,
+            warnings,
+            flawed_values,
+            ..VersionNote::default()
+        };
         let has_new_note = note != VersionNote { as_of: note.as_of, ..self.note.clone() };
         self.note = note;
         let has_moved = ends.iter().any(|(partition, end)| self.positions.get(&place_of(partition)) != Some(end));

@@ -23,6 +23,7 @@ async fn with_topics(topics: &[&str]) -> Node {
 /// The pointer into the document and the reason for its rejection.
 async fn refused(engine: &Node, spec: ProcessorSpec) -> (String, String) {
     match engine.processors.put_processor(&me(), &called(P), spec).await {
+        Err(ProcessorError::Cycle { field, reason }) => (field, reason),
         Err(ProcessorError::Document(mut faults)) if faults.len() == 1 => faults.remove(0),
         other => panic!("{other:?}"),
     }

@@ -8,7 +8,7 @@ use std::mem::take;
 
 use levada_access::Quota;
 use levada_engine::{Conflicts, Isolation, ProduceError, ProduceRecord, ProduceRequest, leader_deadline};
-use levada_model::Offset;
+use levada_model::{Offset, Warning, WarningCode};
 use tokio::time::Instant;
 
 use super::records::Replacement;
@@ -71,11 +71,12 @@ impl Change<'_> {
         let changed = group.extract_if(.., |row| !current.contains(&(row.old.key, row.old.at())));
         outdated.extend(changed.map(|row| row.key));
         if !places.hidden.is_empty() {
-            self.warn(format!(
+            let cause = format!(
                 "{} has a key in two partitions, so the change of that row is not atomic: write each key with one \
                  partitioner",
                 self.plan.name
-            ));
+            );
+            self.warn(Warning::new(WarningCode::SplitKey, cause));
         }
         Ok(partitions)
     }

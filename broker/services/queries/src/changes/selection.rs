@@ -3,23 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use levada_api::SqlLineType;
 use levada_engine::FetchError;
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
-use levada_model::{Offset, PartitionIndex, Record, RecordPart, Timestamp, json};
+use levada_model::{Offset, PartitionIndex, Record, RecordPart, Timestamp, Warning, WarningCode};
 use levada_processors::ReadSize;
 use levada_sql::plan::ChangePlan;
 use levada_threads::{CpuWork, run_for};
 
 use super::{APPEND_BYTES, APPEND_ROWS_MAX, Change, READS_MAX, Row};
 use crate::error::QueryCause;
+use crate::lines::{row_of, warning_of};
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
 use crate::query::{GAP_OFFSETS_MAX, prepare_plan, start_inner};
-
-/// In the warning of a query whose function has failed for a row.
-const MODULE_FAILED: &str = " skipped, because module ";
-/// Follows the words "3 records" in the warning of a query that could not read or compute a value.
-const VALUE_FAILED: &str = "gave NULL for ";
 
 /// The record of a row.
 pub(super) struct StoredRow {
@@ -55,7 +52,7 @@ impl Change<'_> {
                 }
             }
             if self.add_keys(&mut rows, &mut memory).await? {
-                if !rows.is_empty() && warnings.iter().any(|warning| is_failed_value(warning)) {
+                if !rows.is_empty() && warnings.iter().any(has_dropped_input) {
                     self.check_values(&rows).await?;
                 }
                 warnings.into_iter().for_each(|warning| self.warn(warning));
@@ -87,14 +84,15 @@ impl Change<'_> {
         Ok(found.collect())
     }
 
-    /// Fails if a value that has failed may be in these rows or in an inner query. Its NULL could replace the value, or
-    /// select a row that the user wants to keep. A warning does not name all its records, so the query runs again.
+    /// Fails if a failed value or a skipped record may belong to these rows or to an inner query. It could replace a
+    /// value with NULL, or select a row that the user wants to keep.
+    /// A warning does not name all its records, so the query runs again.
     async fn check_values(&self, rows: &[Row]) -> Result<(), QueryCause> {
         let keys = rows.iter().map(|row| row.key.clone()).collect();
         let prepared = self.prepare(Some(&keys)).await?;
         let mut memory = self.service.indexes.memory.for_query(self.who);
         let (_, warnings) = self.run_query(&prepared, &mut memory).await?;
-        let Some(failure) = warnings.iter().find(|warning| is_failed_value(warning)) else { return Ok(()) };
+        let Some(failure) = warnings.iter().find(|warning| has_dropped_input(warning)) else { return Ok(()) };
         Err(self.invalid(format!(
             "the statement would change rows by a value that has failed: {failure}; correct the expression, or set the \
              value by the key of its row, or read it with TRY_CAST(ROWVALUE->field AS type)"
@@ -106,27 +104,25 @@ impl Change<'_> {
         &self,
         prepared: &Arc<PreparedQuery>,
         memory: &mut Share,
-    ) -> Result<(Vec<Row>, Vec<String>), QueryCause> {
+    ) -> Result<(Vec<Row>, Vec<Warning>), QueryCause> {
         let mut lines = start_inner(self.service, self.who, prepared.clone()).await?;
         let mut rows = Vec::new();
         let mut warnings = Vec::new();
         while let Some(chunk) = lines.next().await {
             let mut bytes = 0;
-            for (_, line) in chunk.map_err(|error| error.cause)?.iter() {
-                for (name, value) in json::members(str::from_utf8(line).expect("a line is JSON")) {
-                    match &*name {
-                        "row" => {
-                            bytes += size_of::<Row>() + value.len();
-                            rows.push(Row::new(value, ChangePlan::place_of(value).expect("each row has a record")));
-                        }
-                        "detail" => warnings.push(serde_json::from_str(value).expect("a warning is a text")),
-                        _ => (),
-                    }
+            for (line_type, line) in chunk.map_err(|error| error.cause)?.iter() {
+                if line_type == SqlLineType::Row {
+                    let values = row_of(line);
+                    bytes += size_of::<Row>() + values.len();
+                    rows.push(Row::new(values, ChangePlan::place_of(values).expect("each row has a record")));
+                } else if line_type == SqlLineType::Warning {
+                    warnings.push(warning_of(line));
                 }
             }
             self.count_memory(memory, bytes)?;
         }
-        if let Some(failure) = warnings.iter().find(|warning: &&String| warning.contains(MODULE_FAILED)) {
+        let mut own = warnings.iter().filter(|warning| warning.subject.is_none());
+        if let Some(failure) = own.find(|warning| warning.code == WarningCode::ModuleFailed) {
             return Err(self.invalid(format!("the statement would leave rows out: {failure}")));
         }
         let plan = self.plan.clone();
@@ -181,7 +177,8 @@ impl Row {
     }
 }
 
-/// The warning about the writer of a source begins with that source, and lasts when its cause is mended.
-fn is_failed_value(warning: &str) -> bool {
-    warning.splitn(3, ' ').nth(2).is_some_and(|cause| cause.starts_with(VALUE_FAILED))
+/// Whether the statement's own query has left out a record or a value. A warning about a stored source does not count:
+/// it lasts when its cause is fixed, and the source has the same rows for every reader.
+fn has_dropped_input(warning: &Warning) -> bool {
+    warning.subject.is_none() && warning.code.drops_input()
 }

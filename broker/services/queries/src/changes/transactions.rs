@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_engine::{Fetched, Isolation, PartitionHandle, refresh_marks};
-use levada_model::{Offset, RecordPart};
+use levada_model::{Offset, RecordPart, Warning, WarningCode};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -37,11 +37,12 @@ impl Change<'_> {
             if let Some(keys) = &self.plan.keys {
                 self.wait_for_keys(&partition, stable..end, keys.iter().cloned().collect(), deadline).await?;
             } else if !wait_for_bound(&partition, Isolation::ReadCommitted, end, deadline).await {
-                self.warn(format!(
+                let cause = format!(
                     "the statement has not seen the records of {} behind an open transaction: end that \
                      transaction, or raise wait_ms",
                     self.plan.name
-                ));
+                );
+                self.warn(Warning::new(WarningCode::WriterBehind, cause));
             }
         }
         Ok(())

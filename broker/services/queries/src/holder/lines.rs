@@ -141,8 +141,8 @@ impl HolderLines {
                     self.write_progress(shown);
                 }
             }
-            SqlLine::Warning { .. } if self.has_warned => {}
-            SqlLine::Warning { .. } => {
+            SqlLine::Warning(warning) if self.has_warned || !warning.code.affects_rows() => {}
+            SqlLine::Warning(_) => {
                 self.has_warned = true;
                 HolderLine::Incomplete.write(shown);
             }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::HOLDER_WARNING;
+use levada_api::HolderLine;
 use levada_engine::Permit;
-use levada_model::Timestamp;
+use levada_model::{Timestamp, Warning};
 use levada_threads::boxed;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ impl LiveQuery {
             self.follow_sample().await?;
         }
         if arrived.is_some() || self.must_check_writers || self.writer_lag.is_some() {
-            self.check_writers().await;
+            self.check_writers(arrived.is_some()).await;
         }
         // The text of a warning depends on permissions, which may have changed.
         if arrived.is_some() && self.has_warnings() {
@@ -97,7 +97,7 @@ impl LiveQuery {
     fn replace_plan(&mut self, prepared: PreparedQuery) {
         self.prepared = Arc::new(prepared);
         self.topics = computed_topics(&self.prepared, self.audience);
-        self.writers = self.service.omission_watches.watch(&self.topics);
+        self.writers = self.service.warning_watches.watch(&self.topics);
         self.must_check_writers = true;
         self.watches.clear();
         self.kept = None;
@@ -146,12 +146,16 @@ impl LiveQuery {
     }
 
     /// Waits as a bounded query does. Most updates need not, because what a writer commits sets the alarm.
-    async fn check_writers(&mut self) {
+    async fn check_writers(&mut self, has_arrival: bool) {
         self.must_check_writers = false;
         if self.prepared.wait.is_zero() {
             return;
         }
-        let lag = self.service.processors.wait_for_writers(&self.topics, self.prepared.wait).await.err();
+        let lag = match self.service.warning_watches.stalled_writer(&self.topics) {
+            // A wait for it would delay each version.
+            Some(lag) if !lag.is_stopped && !has_arrival => Some(lag),
+            _ => self.service.processors.wait_for_writers(&self.topics, self.prepared.wait).await.err(),
+        };
         if lag != self.writer_lag {
             self.writer_lag = lag;
             self.alarm.set();
@@ -253,8 +257,8 @@ impl LiveQuery {
     pub(super) async fn warn_of_mirrors(&mut self, commits: &Commits) {
         if self.audience != Audience::Topic {
             let warnings = self.service.mirrors.warnings(&self.context.who, commits).await;
-            self.service.omission_watches.note_warned(&self.topics, &warnings);
-            self.warnings.extend(warnings.into_iter().map(|warning| warning.text));
+            self.service.warning_watches.note_warned(&self.topics, &warnings);
+            self.warnings.extend(warnings);
             self.warnings.extend(self.prepared.column_warnings(&self.context.who, commits));
         }
     }
@@ -376,7 +380,7 @@ impl LiveQuery {
     }
 
     /// All warnings of a version: about the text, these, about the writers, and those of the last computation.
-    pub(super) fn warnings_after(&self, earlier: &[String]) -> Vec<String> {
+    pub(super) fn warnings_after(&self, earlier: &[Warning]) -> Vec<Warning> {
         let who = &self.context.who;
         let of_writer = self
             .writer_lag
@@ -386,8 +390,15 @@ impl LiveQuery {
         let of_waits = of_mirror.iter().chain(&of_writer);
         let warnings =
             distinct_warnings(self.prepared.slips.iter().chain(earlier).chain(of_waits).chain(&self.warnings));
+        if !who.acts_for_ticket() {
+            return warnings;
+        }
         // Otherwise a holder would get a version whenever a count in a warning changes.
-        if who.acts_for_ticket() && !warnings.is_empty() { vec![HOLDER_WARNING.to_owned()] } else { warnings }
+        if warnings.iter().any(|warning| warning.code.affects_rows()) {
+            vec![HolderLine::warning()]
+        } else {
+            Vec::new()
+        }
     }
 
     fn has_warnings(&self) -> bool {

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock};
 
 use levada_api::{SqlChunk, SqlColumn, SqlLine, SqlLineType, SqlVersion};
-use levada_model::{Principal, Record, Timestamp};
+use levada_model::{Principal, Record, Timestamp, Warning};
 use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
 use levada_threads::{CpuWork, run_for};
 
@@ -27,7 +27,7 @@ pub(crate) struct Version {
     pub(crate) number: u64,
     pub(crate) columns: Vec<SqlColumn>,
     pub(crate) rows: Arc<Rows>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
     /// Only in an outer run: those at which it was first computed.
     pub(crate) commits: Commits,
     /// From the version before it, which most viewers have.
@@ -107,7 +107,7 @@ impl Version {
 
     fn end_line(&self, changes: &Changes, as_of: Timestamp) -> SqlLine {
         let order = changes.has_new_order.then(|| self.rows.keys().map(|key| key.to_string()).collect());
-        SqlLine::Version(SqlVersion { as_of: as_of.0, warnings: self.warnings.clone(), order })
+        SqlLine::Version(SqlVersion::new(as_of.0, &self.warnings, order))
     }
 }
 

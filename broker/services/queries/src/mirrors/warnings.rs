@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_model::{MirrorName, Operation, Principal, Resource, Timestamp, TopicName, span_text};
+use levada_model::{MirrorName, Operation, Principal, Resource, Timestamp, TopicName, Warning, WarningCode, span_text};
 use levada_threads::boxed;
 use tokio::time::{Instant, timeout};
 
@@ -13,24 +13,13 @@ use super::waits::{MirrorLag, NO_ANSWER};
 
 /// A mirror of a quiet database commits each 5 s. So this is the age of a commit after two missing ones.
 const OLD_AGE_MS: u64 = 15_000;
-const MINUTE_MS: u64 = 60_000;
-
-/// One sentence for one principal.
-#[derive(Clone)]
-pub(crate) struct MirrorWarning {
-    pub(crate) text: String,
-    /// The same for all principals, while the cause lasts.
-    pub(crate) key: String,
-    /// The age in the text. A live query gets a new text when this changes.
-    pub(crate) minutes: usize,
-}
 
 impl Mirrors {
-    pub(crate) async fn warnings(&self, who: &Principal, commits: &Commits) -> Vec<MirrorWarning> {
+    pub(crate) async fn warnings(&self, who: &Principal, commits: &Commits) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for commit in &commits.0 {
             if commit.is_delayed(self.engine().now()) {
-                warnings.push(self.delay_warning(who, commit).await);
+                warnings.extend(self.delay_warning(who, commit).await);
             }
             for table in &commit.tables {
                 self.add_table_warnings(who, commit, table, &mut warnings);
@@ -40,13 +29,16 @@ impl Mirrors {
     }
 
     /// Those for the commits of a moment ago.
-    pub(crate) async fn recent_warnings(&self, who: &Principal, topics: &[TopicName]) -> Vec<MirrorWarning> {
+    pub(crate) async fn recent_warnings(&self, who: &Principal, topics: &[TopicName]) -> Vec<Warning> {
         self.warnings(who, &self.recent(topics).await).await
     }
 
-    pub(crate) fn lag_warning(&self, who: &Principal, lag: &MirrorLag) -> String {
+    pub(crate) fn lag_warning(&self, who: &Principal, lag: &MirrorLag) -> Warning {
         let delay = self.describe_cause(who, &lag.mirror, &lag.cause);
-        format!("the result may lack the latest commits of the database: {delay}")
+        Warning::new(
+            WarningCode::MirrorBehind,
+            format!("the result may lack the latest commits of the database: {delay}"),
+        )
     }
 
     pub(crate) fn is_read_at_old_commit(&self, lag: &MirrorLag, commits: &Commits) -> bool {
@@ -65,25 +57,29 @@ impl Mirrors {
     }
 
     #[boxed]
-    async fn delay_warning(&self, who: &Principal, commit: &MirrorCommit) -> MirrorWarning {
+    async fn delay_warning(&self, who: &Principal, commit: &MirrorCommit) -> Option<Warning> {
         let topics: BTreeSet<_> = commit.tables.iter().map(|table| table.read_as.as_str()).collect();
         let topics = topics.into_iter().collect::<Vec<_>>().join(", ");
         let age_ms = commit.age_ms(self.engine().now()).unwrap_or(0);
         let age =
             commit.record.as_ref().map(|record| format!("as of {}, {} ago", record.as_of.to_iso(), span_text(age_ms)));
-        let (kind, state) = match (commit.doubt, age) {
+        let (code, state) = match (commit.doubt, age) {
             (Some(doubt), age) => {
                 let age = age.map_or_else(|| "old".to_owned(), |age| format!("{age},"));
-                ("doubt", format!("may be {age} and have half a transaction until the next copy, because {doubt}"))
+                (
+                    WarningCode::MirrorIncomplete,
+                    format!("may be {age} and have half a transaction until the next copy, because {doubt}"),
+                )
             }
-            (None, Some(age)) => ("age", format!("are {age}")),
-            (None, None) => ("first", "may lack the first copy".to_owned()),
+            (None, Some(age)) => (WarningCode::MirrorBehind, format!("are {age}")),
+            (None, None) => (WarningCode::MirrorIncomplete, "may lack the first copy".to_owned()),
         };
-        MirrorWarning {
-            text: format!("the rows of {topics} {state}: {}", self.describe_delay(who, commit).await),
-            key: format!("{} {kind} {}", commit.name, commit.mirror.paused),
-            minutes: (age_ms / MINUTE_MS) as usize,
-        }
+        let effect = format!("the rows of {topics} {state}");
+        let delay = self.describe_delay(who, commit).await;
+        // The reason why a running mirror is behind can change at any time, and is no new warning.
+        let (effect, cause) =
+            if commit.mirror.paused { (effect, delay) } else { (format!("{effect}: {delay}"), String::new()) };
+        Some(Warning::new(code, cause).about(&commit.tables.first()?.read_as, effect))
     }
 
     fn add_table_warnings(
@@ -91,7 +87,7 @@ impl Mirrors {
         who: &Principal,
         commit: &MirrorCommit,
         table: &UsedTable,
-        warnings: &mut Vec<MirrorWarning>,
+        warnings: &mut Vec<Warning>,
     ) {
         let UsedTable { name, read_as, .. } = table;
         let mut faults = Vec::new();
@@ -102,14 +98,15 @@ impl Mirrors {
         } else if commit.lacks(name) && !commit.is_delayed(self.engine().now()) {
             faults.push(("has no rows yet", "it waits for its first copy".to_owned()));
         }
-        for (number, (effect, cause)) in faults.into_iter().enumerate() {
-            let text = match self.may(who, Operation::Read, name) {
-                true if table.is_read() => format!("{name} {effect}: {cause}"),
-                false if table.is_read() => format!("{name} {effect}"),
-                true => format!("{read_as} is made from {name}, which {effect}: {cause}"),
-                false => format!("{read_as} is made from a table that {effect}"),
+        for (effect, cause) in faults {
+            let (effect, cause) = match self.may(who, Operation::Read, name) {
+                true if table.is_read() => (format!("{name} {effect}"), cause),
+                false if table.is_read() => (format!("{name} {effect}"), String::new()),
+                true => (format!("{read_as} is made from {name}, which {effect}"), cause),
+                false => (format!("{read_as} is made from a table that {effect}"), String::new()),
             };
-            warnings.push(MirrorWarning { text, key: format!("{read_as} {name} {effect} {number}"), minutes: 0 });
+            let origin = (!table.is_read()).then_some(name);
+            warnings.push(Warning::new(WarningCode::MirrorIncomplete, cause).inherited_by(read_as, origin, effect));
         }
     }
 
@@ -150,14 +147,16 @@ impl Mirrors {
 
 impl Commits {
     /// For a reader that wants all columns of some tables. A query that names a missing column fails instead.
-    pub(crate) fn column_warnings(&self, wants_all: &dyn Fn(&TopicName) -> bool) -> Vec<String> {
+    pub(crate) fn column_warnings(&self, wants_all: &dyn Fn(&TopicName) -> bool) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for commit in &self.0 {
             for UsedTable { name, .. } in commit.tables.iter().filter(|table| table.is_read()) {
                 let Some(stored) = commit.table(name) else { continue };
                 if !stored.left_out_columns.is_empty() && wants_all(name) {
                     let columns = stored.left_out_columns.join(", ");
-                    warnings.push(format!("{name} lacks columns: the database does not publish {columns}"));
+                    warnings.push(Warning::advice(format!(
+                        "{name} lacks columns: the database does not publish {columns}"
+                    )));
                 }
             }
         }

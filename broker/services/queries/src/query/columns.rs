@@ -2,7 +2,7 @@
 
 use levada_api::SqlColumn;
 use levada_engine::FetchError;
-use levada_model::{Principal, TopicName};
+use levada_model::{Principal, TopicName, Warning};
 use levada_sql::Type;
 use levada_sql::plan::QueryPlan;
 
@@ -15,7 +15,7 @@ pub(crate) async fn describe(
     service: &QueryService,
     who: &Principal,
     plan: &QueryPlan,
-) -> Result<(Vec<SqlColumn>, Vec<String>), FetchError> {
+) -> Result<(Vec<SqlColumn>, Vec<Warning>), FetchError> {
     let mut columns: Vec<_> =
         plan.columns.iter().map(|planned| column(planned.name.clone(), &planned.sql_type, planned.is_key)).collect();
     // The last records may be those of other users.
@@ -38,7 +38,7 @@ pub(crate) async fn describe(
         let new = names.filter(|name| plan.columns.iter().all(|named| named.name != *name));
         columns.splice(open.at..open.at, new.map(|name| column(name, &Type::Json, false)));
     }
-    Ok((columns, warnings))
+    Ok((columns, warnings.into_iter().map(Warning::advice).collect()))
 }
 
 fn column(name: String, sql_type: &Type, key: bool) -> SqlColumn {

@@ -1,10 +1,11 @@
 //! One computation of a live query: the only round of its bounded plan. Not here: when it happens (`live`).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::Timestamp;
+use levada_model::{Timestamp, Warning};
 use levada_processors::FlawedValues;
 use levada_sql::plan::{ClockUse, GroupEffect, QueryPlan};
 use levada_threads::{CpuWork, run_for};
@@ -22,7 +23,7 @@ use crate::watcher::SourceRead;
 /// What a query gives at one time, and what that depends on.
 pub(crate) struct Computation {
     pub(crate) rows: Arc<Rows>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
     /// Only for a materialized view.
     pub(crate) flawed_values: FlawedValues,
     pub(crate) sources: Vec<SourceRead>,
@@ -101,14 +102,9 @@ pub(crate) async fn compute(
         let remedy = if bytes > share.bytes_max() { stages.memory_remedy() } else { "" };
         share.set(bytes, ("the query", remedy), &|| service.indexes.drop_oldest())?;
     }
-    let mut causes = Vec::new();
-    let mut warnings = Vec::new();
-    for (cause, warning) in stages.warnings() {
-        if !causes.contains(&cause) {
-            causes.push(cause);
-            warnings.push(warning);
-        }
-    }
+    let mut keys = HashSet::new();
+    let mut warnings = stages.warnings();
+    warnings.retain(|warning| keys.insert(warning.key()));
     let flawed_values =
         if traces_flaws { stages.aggregate().flawed_values(&warnings) } else { FlawedValues::default() };
     let replaced = if is_continued { stages.aggregate().take_replaced_rows() } else { None };

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_model::json;
+use levada_model::{Warning, json};
 use levada_sql::limits::{SQL_MEMBERSHIP_VALUES_MAX, SQL_TEXT_BYTES_MAX};
 use serde_json::value::RawValue;
 
@@ -22,7 +22,7 @@ pub(crate) struct Membership {
     /// As JSON.
     values: BTreeSet<String>,
     bytes: usize,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 impl Memberships {
@@ -45,7 +45,7 @@ impl Memberships {
         self.0.iter().map(Membership::list).collect()
     }
 
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &Warning> {
         self.0.iter().flat_map(|membership| &membership.warnings)
     }
 }

@@ -1,6 +1,6 @@
 //! Runs a stage that only a bounded query has, in slices. Not here: what it computes (`levada_sql::OnceRun`).
 
-use levada_model::{Offset, Record, Timestamp};
+use levada_model::{Offset, Record, Timestamp, Warning};
 use levada_processors::{RunStep, SinkRecord, Slices};
 use levada_sql::{OnceOperation, OnceRow, OnceRun, OnceStep};
 
@@ -62,7 +62,7 @@ impl OnceStage {
         self.run.as_deref()
     }
 
-    pub(super) fn warnings(&self) -> Vec<(String, String)> {
+    pub(super) fn warnings(&self) -> Vec<Warning> {
         self.run.as_ref().map(|run| run.warnings()).unwrap_or_default()
     }
 

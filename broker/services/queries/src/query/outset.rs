@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use levada_metadata::Image;
-use levada_model::{Principal, TopicName};
+use levada_model::{Principal, TopicName, Warning};
 use tokio::time::Instant;
 
 use crate::error::QueryCause;
-use crate::mirrors::{Commits, MirrorWarning};
+use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 
@@ -21,8 +21,8 @@ pub(crate) struct Outset {
     pub(super) commits: Commits,
     /// Whether another query has given values at these commits, so that this one must not take later ones.
     pub(super) is_pinned: bool,
-    pub(super) warnings: Vec<MirrorWarning>,
-    lag_warning: Option<String>,
+    pub(super) warnings: Vec<Warning>,
+    lag_warning: Option<Warning>,
     waited: Duration,
 }
 
@@ -58,9 +58,8 @@ impl Outset {
         Ok(Self { commits, ..self })
     }
 
-    /// All its warnings.
-    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
-        self.warnings.iter().map(|warning| &warning.text).chain(&self.lag_warning)
+    pub(crate) fn all_warnings(&self) -> impl Iterator<Item = &Warning> {
+        self.warnings.iter().chain(&self.lag_warning)
     }
 
     /// What is left of the wait for writers.

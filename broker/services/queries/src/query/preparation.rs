@@ -76,9 +76,7 @@ async fn prepare_now(
         prepared.memberships.push(Arc::new(inner));
     }
     if !context.who.acts_for_ticket() {
-        slips.extend(
-            prepared.specs.iter().find_map(|spec| old_rows_warning(&planned.image, spec, &[])).map(str::to_owned),
-        );
+        slips.extend(prepared.specs.iter().find_map(|spec| old_rows_warning(&planned.image, spec, &[])));
     }
     Ok(PreparedQuery { slips, is_sampled: planned.is_sampled, ..prepared })
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
-use levada_model::{Offset, Principal, Timestamp, TopicName};
+use levada_model::{CountUnit, Offset, Principal, Timestamp, TopicName, Warning, WarningCode};
 use levada_processors::{InputRole, ReadSize, WriterLag};
 use levada_sql::RoutingTerm;
 use levada_sql::plan::LookUp;
@@ -42,9 +42,6 @@ pub(crate) use notes::SECOND_MS;
 pub(super) use notes::SourceNotes;
 pub(super) use orders::SourceOrder;
 pub(crate) use subscriptions::can_route;
-
-/// The cause of the warning that a writer is behind.
-pub(super) const WRITER_CAUSE: &str = "writer";
 
 /// All topics of a query.
 pub(super) struct Sources {
@@ -315,25 +312,24 @@ impl Sources {
         scans.chain(ahead).chain(subscriptions.map(FeedSubscription::memory_bytes)).sum()
     }
 
-    /// Each with its cause.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = (String, String)> {
-        let lag = self.writer_lag.as_ref().map(|lag| (WRITER_CAUSE, self.permissions.writer_warning(lag)));
+    pub(super) fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let lag = self.writer_lag.as_ref().map(|lag| self.permissions.writer_warning(lag));
         let counts = [
-            (self.keyless, "record", "skipped, because a row of a table needs a key"),
-            (self.lost, "offset", "lost to damage, or removed before the query came to them"),
+            (self.keyless, CountUnit::Record, WarningCode::Skipped, "skipped, because a row of a table needs a key"),
+            (
+                self.lost,
+                CountUnit::Offset,
+                WarningCode::Lost,
+                "lost to damage, or removed before the query came to them",
+            ),
         ];
         let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
-        let counts = counts.map(|(count, unit, cause)| {
-            (cause, format!("{count} {unit}{} {cause}", if count == 1 { "" } else { "s" }))
-        });
-        let all = lag.into_iter().chain(counts);
-        let hidden = self.hidden.iter().map(|(topic, place)| {
-            (
-                format!("{topic} has a hidden value"),
-                hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place),
-            )
-        });
-        all.map(|(cause, text)| (cause.to_owned(), text)).chain(hidden)
+        let counts = counts.map(|(count, unit, code, cause)| Warning::new(code, cause).counting(count, unit));
+        let hidden = self
+            .hidden
+            .iter()
+            .map(|(topic, place)| hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place));
+        lag.into_iter().chain(counts).chain(hidden)
     }
 }
 

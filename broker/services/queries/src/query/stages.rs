@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use levada_engine::Topic;
 use levada_extension::{CallBatch, CallSection, Moment};
-use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, TopicName, limits};
+use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, TopicName, Warning, limits};
 use levada_processors::{CompiledDocument, MemoryRun, PageTimes, ReadSize, RunStep, SinkRecord};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until};
 
-use super::omissions::Omissions;
 use super::once::OnceStage;
+use super::source_warnings::SourceWarnings;
 use super::sources::{Source, Sources};
 use crate::error::QueryCause;
 use crate::lines::Permissions;
@@ -60,12 +60,12 @@ pub(super) struct Stages {
     look_ups: LookUps,
     /// Only if it may have to begin again: a source has an order, or is read at a commit.
     inputs: Option<Box<Inputs>>,
-    pub(super) omissions: Omissions,
+    pub(super) source_warnings: SourceWarnings,
     /// All that the query reads.
     topics: Arc<[TopicName]>,
     page_times: PageTimes,
     /// For an aggregate over the updates of another one.
-    updates_warning: Option<String>,
+    updates_warning: Option<Warning>,
     /// The number of parts that are inputs of their stages.
     connected: usize,
     is_push: bool,
@@ -119,7 +119,7 @@ impl Stages {
             retry.wait_after(error).await?;
         }
         // After the ends are noted, so that the answer covers all that the round reads.
-        self.omissions.check().await;
+        self.source_warnings.check().await;
         for part in self.connected..self.sources.parts.len() {
             let Source { stage, role, topic, .. } = self.sources.source_of(part);
             if let Run::Document(run) = &mut self.stages[*stage].run {
@@ -228,12 +228,12 @@ impl Stages {
         self.documents().filter_map(MemoryRun::due_at).chain(self.sources.clock.delayed_until()).min()
     }
 
-    /// Waits for new records or omissions. The future may be dropped.
+    /// Waits for new records or warnings. The future may be dropped.
     pub(super) async fn wait_for_news(&mut self) {
         tokio::select! {
             biased;
             () = self.sources.wait_for_news() => {}
-            () = self.omissions.wait_for_more() => {}
+            () = self.source_warnings.wait_for_more() => {}
         }
     }
 
@@ -262,12 +262,10 @@ impl Stages {
         self.sources.keyless + self.documents().map(MemoryRun::skipped).sum::<u64>()
     }
 
-    /// Each with its cause.
-    pub(super) fn warnings(&self) -> Vec<(String, String)> {
-        let omissions = self.omissions.found.iter().map(|omission| (omission.key.clone(), omission.text.clone()));
-        let updates = self.updates_warning.iter().map(|text| (text.clone(), text.clone()));
+    pub(super) fn warnings(&self) -> Vec<Warning> {
+        let of_results = self.source_warnings.found.iter().chain(&self.updates_warning).cloned();
         let of_stages = self.stages.iter().flat_map(|stage| stage.run.warnings());
-        self.sources.warnings().chain(omissions).chain(updates).chain(of_stages).collect()
+        self.sources.warnings().chain(of_results).chain(of_stages).collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -320,7 +318,7 @@ impl Run {
         }
     }
 
-    fn warnings(&self) -> Vec<(String, String)> {
+    fn warnings(&self) -> Vec<Warning> {
         match self {
             Self::Document(run) => run.warnings(),
             Self::Once(run) => run.warnings(),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use levada_api::{SqlChunk, SqlLine};
+use levada_model::Warning;
 
 use super::log::{Entry, Progress, ResumePoint};
 use super::rows::{CurrentRows, RowList, RowPass};
@@ -165,7 +166,7 @@ impl Member {
             self.resume_point.change = change;
         }
         if self.resume_point.is_caught_up && self.run.facts.properties.sharing == Sharing::Table {
-            chunk.push(&SqlLine::Warning { detail: MERGED.to_owned() });
+            chunk.push(&SqlLine::from(&Warning::advice(MERGED)));
             return state.leave(chunk, None, Some(rows.to_list()));
         }
         if !self.resume_point.is_caught_up {
@@ -176,8 +177,8 @@ impl Member {
 
     /// Continues at the end of the log. The chunk gets the warnings that the viewer lacks.
     fn follow(&mut self, state: &mut State, mut chunk: SqlChunk) -> SqlChunk {
-        for detail in &state.warnings[self.resume_point.warnings..state.resume_point.warnings] {
-            chunk.push(&SqlLine::Warning { detail: detail.clone() });
+        for warning in &state.warnings[self.resume_point.warnings..state.resume_point.warnings] {
+            chunk.push(&SqlLine::from(warning));
         }
         chunk.push(&state.resume_point.progress.line());
         self.resume_point.clone_from(&state.resume_point);

@@ -3,7 +3,7 @@
 
 use levada_api::SqlChange;
 use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultUpdate};
-use levada_model::{Operation, Resource, TopicName};
+use levada_model::{Operation, Resource, TopicName, Warning, WarningCode};
 use levada_processors::{
     Dependency, StatementChange, column_faults, declared_by, dependants, flaw_warnings, gives_same_rows,
     is_same_definition, is_same_plan, shortened_warnings, statement_updates, stored_declaration,
@@ -33,7 +33,7 @@ impl Attempt<'_> {
 
     /// Gives a change its updates of results, and returns the warnings about the results.
     #[boxed]
-    pub(super) async fn add_result_updates(&self, change: &mut StatementChange) -> Vec<String> {
+    pub(super) async fn add_result_updates(&self, change: &mut StatementChange) -> Vec<Warning> {
         let declared = change.declaration.as_ref().and_then(declared_by);
         let updates = statement_updates(&self.service.engine, &self.image, &change.stages, declared.as_ref()).await;
         change.result_updates.splice(..0, updates);
@@ -44,14 +44,14 @@ impl Attempt<'_> {
             .unwrap_or_default();
         if change.stages.last().is_some_and(|(name, _)| self.image.query_of(name).is_none()) {
             let shortened = shortened_warnings(&self.service.engine, self.who, &self.image, &change.stages).await;
-            warnings.extend(shortened.into_iter().map(|(_, warning)| warning));
+            warnings.extend(shortened.into_iter().map(|(_, text)| Warning::new(WarningCode::IncompleteSource, text)));
         }
         if let Some((name, last)) = change.stages.last()
             && let Some(query) = &last.sql.query
             && let Some(cycle) =
                 self.image.reply_cycle_warning(&query.topics.iter().collect::<Vec<_>>(), last.outputs())
         {
-            warnings.push(format!("{name}: {cycle}"));
+            warnings.push(Warning::advice(format!("{name}: {cycle}")));
         }
         if self.kind_of_declaration(change) == Some(SqlChange::Replaced)
             && let Some(declaration) = &change.declaration
@@ -66,11 +66,12 @@ impl Attempt<'_> {
             }
             if let Some((writer, flaw)) = declared.and_then(|declared| self.renamed_for_inserts(&declared)) {
                 let name = &writer.writes;
-                warnings.push(format!(
+                let cause = format!(
                     "{} still writes the earlier columns of {name}, so correct it: {}",
                     self.describe_query(writer),
                     flaw.advice(name)
-                ));
+                );
+                warnings.push(Warning::new(flaw.code(), cause));
                 change
                     .result_updates
                     .push((self.image.processors[writer.name()].spec.sink.clone(), ResultUpdate::Add(flaw)));
@@ -89,18 +90,18 @@ impl Attempt<'_> {
     }
 
     /// The warning for a new `INSERT` that may be meant to replace another one.
-    pub(super) fn sibling_warning(&self, change: &StatementChange) -> Option<String> {
+    pub(super) fn sibling_warning(&self, change: &StatementChange) -> Option<Warning> {
         let sibling = *self.siblings_of(change).first()?;
-        Some(format!(
+        Some(Warning::advice(format!(
             "{} also writes the same sources to {target}, so a record that both select is doubled: if the new query replaces it, \
              TERMINATE it and REBUILD {target}. An INSERT with WITH (QUERY_ID='name') replaces the query of that name",
             self.describe_query(sibling),
             target = sibling.writes
-        ))
+        )))
     }
 
     /// For `EXPLAIN`: the warnings of a `CREATE` or an `INSERT` about what exists. It changes nothing.
-    pub(super) async fn preview(&self, plan: Plan) -> Result<Vec<String>, QueryCause> {
+    pub(super) async fn preview(&self, plan: Plan) -> Result<Vec<Warning>, QueryCause> {
         let (name, topic, query, mut schemas, declared) = match plan {
             Plan::Create(plan) if plan.if_exists == IfExists::Replace => {
                 let text = serde_json::to_string(&plan.declaration).expect("plain data has a JSON form");
@@ -125,15 +126,18 @@ impl Attempt<'_> {
         if let Some(text) = declared {
             change.declaration = Some(Command::Declare { name, declaration: Some(text.into()) });
         } else if let Some(twin) = self.twin_of(&change) {
-            return Ok(vec![format!(
+            return Ok(vec![Warning::advice(format!(
                 "the statement would start nothing: it runs already as {}",
                 self.describe_query(twin)
-            )]);
+            ))]);
         } else {
             warnings.extend(self.sibling_warning(&change));
         }
         warnings.extend(self.add_result_updates(&mut change).await);
-        Ok(warnings.into_iter().map(|warning| format!("after the statement, {warning}")).collect())
+        Ok(warnings
+            .into_iter()
+            .map(|warning| Warning::new(warning.code, format!("after the statement, {warning}")))
+            .collect())
     }
 
     fn kind_of_declaration(&self, change: &StatementChange) -> Option<SqlChange> {
@@ -170,14 +174,15 @@ impl Attempt<'_> {
     }
 
     /// About the columns that a query loses with the declarations of `after`.
-    fn reader_warnings(&self, reader: &QuerySpec, after: &Image) -> Vec<String> {
+    fn reader_warnings(&self, reader: &QuerySpec, after: &Image) -> Vec<Warning> {
         let known = column_faults(&self.image, reader);
         let is_visible = self.catalog().sees(Resource::Processor(reader.name()));
         let faults = column_faults(after, reader).into_iter().filter(|fault| !known.contains(fault));
         let warnings = faults.map(|fault| match is_visible {
-            true => format!("{} may be wrong: {fault}", reader.writes),
-            false => "a query that you may not see reads a column that is removed or changed; its readers are warned"
-                .to_owned(),
+            true => fault.about(&reader.writes, format!("{} may be wrong", reader.writes)),
+            false => fault.without_details(
+                "a query that you may not see reads a column that is removed or changed; its readers are warned",
+            ),
         });
         warnings.collect()
     }

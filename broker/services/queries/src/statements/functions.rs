@@ -12,7 +12,7 @@ use levada_engine::{Extension, FromModule, ModuleError};
 use levada_extension::{Aggregator, ModuleWork, Script, Transform};
 use levada_metadata::Command;
 use levada_model::limits::MODULE_CONFIG_BYTES_MAX;
-use levada_model::{ModuleName, ModuleRef, Operation, Resource};
+use levada_model::{ModuleName, ModuleRef, Operation, Resource, Warning};
 use levada_processors::{CatalogEntry, StatementChange};
 use levada_sql::plan::{Catalog as _, FunctionDeclaration, FunctionScript, IfExists};
 use levada_sql::{Span, SqlError};
@@ -64,7 +64,7 @@ impl Attempt<'_> {
         let declaration = Some(Command::DeclareFunction { name, declaration: Some(declaration) });
         let mut answer = self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await?;
         if let Some(Answer::Warned(_, warnings)) = &mut answer {
-            warnings.extend(warning);
+            warnings.extend(warning.map(Warning::advice));
         }
         Ok(answer)
     }

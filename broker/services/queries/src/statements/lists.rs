@@ -1,7 +1,7 @@
 //! `SHOW`, `DESCRIBE` and `EXPLAIN`.
 
 use levada_api::SqlColumn;
-use levada_model::{Resource, TopicName};
+use levada_model::{Resource, TopicName, Warning};
 use levada_processors::{ProcessorInfo, ProcessorState};
 use levada_sql::plan::{Declaration, QueryPlan, ShowKind, Stage};
 use levada_sql::{FunctionKind, functions};
@@ -223,20 +223,16 @@ fn list_queries(processors: &[ProcessorInfo]) -> List {
 
 /// Why a query has failed, the warnings of its stages, why its tasks wait, and what else its result lacks.
 fn query_message(failure: Option<&String>, stages: &[&ProcessorInfo], last: &ProcessorInfo) -> Option<String> {
-    let mut parts: Vec<&str> = Vec::new();
-    let waits = stages.iter().flat_map(|stage| &stage.tasks).filter_map(|task| Some(&task.waiting.as_ref()?.reason));
-    for part in failure.into_iter().chain(stages.iter().filter_map(|stage| stage.warning.as_ref())).chain(waits) {
-        if !parts.iter().any(|known| known.contains(part.as_str())) {
+    let warnings: Vec<_> = stages.iter().flat_map(|stage| stage.warnings.iter().cloned()).collect();
+    let waits =
+        stages.iter().flat_map(|stage| &stage.tasks).filter_map(|task| Some(task.waiting.as_ref()?.reason.clone()));
+    let own = failure.cloned().into_iter().chain(warnings.iter().map(Warning::to_string)).chain(waits);
+    let mut parts = Vec::new();
+    for part in own.chain(last.further_warnings(&warnings).map(Warning::to_string)) {
+        if !parts.contains(&part) {
             parts.push(part);
         }
     }
-    let warnings = parts.join("; ");
-    parts.extend(
-        last.omissions
-            .iter()
-            .filter(|omission| !omission.is_named_in(&warnings))
-            .map(|omission| omission.text.as_str()),
-    );
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 

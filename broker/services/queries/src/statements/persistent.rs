@@ -265,12 +265,13 @@ pub(super) fn in_clauses(error: ProcessorError, query: &ProcessorName, span: Spa
     match error {
         ProcessorError::Document(fields) => {
             let details = fields.into_iter().map(|(field, detail)| match clause_of(&field) {
-                // No single clause closes a cycle.
-                Some(clause) if !detail.starts_with("the processors form a cycle") => format!("{clause}: {detail}"),
-                Some(_) | None => detail,
+                Some(clause) => format!("{clause}: {detail}"),
+                None => detail,
             });
             SqlError::invalid(span, details.collect::<Vec<_>>().join("; ")).into()
         }
+        // No single clause closes a cycle.
+        ProcessorError::Cycle { reason, .. } => SqlError::invalid(span, reason).into(),
         ProcessorError::StateConflict { field, .. } => {
             let clause = clause_of(&field).unwrap_or("text");
             let reason = format!(

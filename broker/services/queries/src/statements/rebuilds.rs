@@ -5,7 +5,7 @@ use std::iter;
 use std::time::Duration;
 
 use levada_api::{RebuildPhase, SqlDone};
-use levada_model::{Operation, ProcessorName, Resource, TopicName};
+use levada_model::{Operation, ProcessorName, Resource, TopicName, Warning, WarningCode};
 use levada_processors::{Confirmations, ProcessorError};
 use levada_sql::syntax::{Name, RebuildStatement};
 use levada_threads::boxed;
@@ -54,7 +54,8 @@ impl Attempt<'_> {
             if status.phase == RebuildPhase::Failed {
                 return Err(ProcessorError::Rebuild(format!("the rebuild of {name} has {status}")).into());
             }
-            warnings.push(format!("the rebuild of {name} continues, and SHOW QUERIES has its progress: {status}"));
+            let cause = format!("the rebuild of {name} continues, and SHOW QUERIES has its progress: {status}");
+            warnings.push(Warning::new(WarningCode::Rebuilding, cause));
         }
         Ok(Some(Answer::Warned(SqlDone { processors, ..done("REBUILD", name.as_str()) }, warnings)))
     }

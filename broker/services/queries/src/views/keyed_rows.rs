@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use levada_model::{Warning, WarningCode};
 use levada_processors::RowHasher;
 use levada_sql::ViewLayout;
 
@@ -59,10 +60,10 @@ impl KeyedRows {
     }
 
     /// A query reads a twin as any row, but a look-up by its key does not find it.
-    pub(super) fn twin_warning(&self) -> Option<String> {
+    pub(super) fn twin_warning(&self) -> Option<Warning> {
         let warning = "its key has had a text beside another value with that text, such as \"7\" and 7, and a join by \
                        the key may miss one of these rows: CAST the key to STRING in its query";
-        (self.twins > 0).then(|| warning.to_owned())
+        (self.twins > 0).then(|| Warning::new(WarningCode::DoubtfulQuery, warning))
     }
 
     /// Returns the key that is free now: of equal rows, that with the highest number.

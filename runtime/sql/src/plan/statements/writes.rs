@@ -5,7 +5,7 @@ mod changes;
 mod edit;
 
 use levada_api::SinkSchema;
-use levada_model::Timestamp;
+use levada_model::{Timestamp, WarningCode};
 
 pub use self::changes::ChangePlan;
 pub(in crate::plan) use self::changes::{delete, update};
@@ -13,7 +13,7 @@ pub use self::edit::RowEdit;
 use super::schemas::{self, Choice};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
-use crate::faults::{FaultKind, Faults};
+use crate::faults::Faults;
 use crate::formats::{Layout, encoded};
 use crate::limits::SQL_WRITE_BYTES_MAX;
 use crate::plan::catalog::{self, Catalog, Column, Declaration, column_index};
@@ -330,7 +330,7 @@ impl<'a> Evaluator<'a> {
 
     fn take_faults(&mut self, span: Span) -> Result<(), SqlError> {
         for fault in self.faults.take() {
-            if fault.kind == FaultKind::Failed {
+            if fault.code == WarningCode::NullValue {
                 return Err(SqlError::invalid(span, format!("the expression {}", fault.cause)));
             }
             if self.warnings.len() < WARNINGS_MAX {

@@ -82,7 +82,7 @@ impl<'a> Parser<'a> {
         if is_live && !self.is_at_query() {
             return Err(self.none_of(&["SELECT", "WITH"]));
         }
-        let rules: [(&str, Rule<'a, StatementKind>); 16] = [
+        let rules: [(&str, Rule<'a, StatementKind>); 17] = [
             ("SELECT", |parser| Ok(StatementKind::Select(parser.query()?.into()))),
             ("CREATE", Self::create),
             ("INSERT", Self::insert),
@@ -98,6 +98,7 @@ impl<'a> Parser<'a> {
             ("TERMINATE", |parser| parser.control(ControlAction::Terminate)),
             ("REBUILD", Self::rebuild),
             ("CANCEL", Self::cancel_rebuild),
+            ("ACCEPT", Self::accept_warnings),
             ("SET", Self::set),
         ];
         let Some((_, rule)) =
@@ -315,6 +316,11 @@ impl<'a> Parser<'a> {
     fn cancel_rebuild(&mut self) -> Result<StatementKind, SqlError> {
         self.expect("CANCEL REBUILD")?;
         self.object_name().map(StatementKind::CancelRebuild)
+    }
+
+    fn accept_warnings(&mut self) -> Result<StatementKind, SqlError> {
+        self.expect("ACCEPT WARNINGS OF")?;
+        self.object_name().map(StatementKind::AcceptWarnings)
     }
 
     fn set(&mut self) -> Result<StatementKind, SqlError> {

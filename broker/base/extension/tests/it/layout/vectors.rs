@@ -340,7 +340,7 @@ fn too_many_headers_or_records_are_rejected_before_decoding() {
     let two = [2, 2, 0, 0, 0, 0xaa, 0xaa];
     let result = |verdicts: u8| [&[1, 0, 0, 0, verdicts, 0, 0, 0][..], &two.repeat(verdicts.into())].concat();
     assert!(decode_verdicts(result(1).into(), 1, &limits).is_ok());
-    let error = ModuleResultError::TooMany { item: 1, part: "records in all", got: 4, max: 3 };
+    let error = ModuleResultError::TooManyInAll { item: 1, part: "records", got: 4, max: 3 };
     assert_eq!(decode_verdicts(result(2).into(), 2, &limits), Err(error.clone()));
     let input = EmittedRecord::default();
     let each = vec![Verdict::Emit(vec![input; 2]); 2];

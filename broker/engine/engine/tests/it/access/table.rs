@@ -29,12 +29,12 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ),
     (
         "only the queries call it, and their tests have its permissions",
-        "engine processors_max slices read_stored wait_for_writers find_stopped_writer apply_statement assess_rebuild start_rebuild cancel_rebuild \
-         set_view_queries",
+        "engine processors_max slices read_stored wait_for_writers find_stalled_writer apply_statement assess_rebuild start_rebuild cancel_rebuild \
+         set_view_queries accept_warnings",
     ),
     (
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
-        "processor_omissions topic_omissions selected_omissions updates_warning restore_warning schema_notes rebuild_status",
+        "processor_warnings topic_warnings selected_warnings updates_warning schema_notes rebuild_status",
     ),
     ("it stores only through begin_produce and produce_dead_letters, which have rows", "produce_valid"),
     ("only tests call it", "produce_unchecked local_replicas"),

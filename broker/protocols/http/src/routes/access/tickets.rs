@@ -57,8 +57,12 @@ pub(super) async fn create_ticket(
     let mut warnings = Vec::new();
     for (name, query) in &queries {
         let checked = backend.queries.check_ticket_query(&who, query).await;
-        let details = checked.map_err(|error| in_query(name, problem(error, FieldsIn::Json)))?;
-        warnings.extend(details.into_iter().map(|detail| TicketWarning { query: name.clone(), detail }));
+        let found = checked.map_err(|error| in_query(name, problem(error, FieldsIn::Json)))?;
+        warnings.extend(found.iter().map(|warning| TicketWarning {
+            query: name.clone(),
+            detail: warning.to_string(),
+            code: Some(warning.code),
+        }));
     }
     // A ticket creates no topic. Only a topic that this node does not know needs the other nodes.
     for topic in writes.keys() {

@@ -1,7 +1,7 @@
 //! Converts the engine's types of processors for responses.
 
-use levada_api::{Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering};
-use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
+use levada_api::{Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering, WarningDetail};
+use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName, Warning, WarningCode};
 use levada_processors::{ProcessorInfo, ProcessorService};
 use serde_json::value::RawValue;
 
@@ -11,6 +11,10 @@ use crate::routes::forecast::forecast_fields;
 /// A description, with the forecast of its lag.
 pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -> Processor {
     let (catch_up_ms, loss_in_ms, forecast) = forecast_fields(&service.processor_forecast(&info).await);
+    let warning = info.warning();
+    let omissions = info.further_warnings(&info.warnings).map(Warning::to_string).collect();
+    let restore_warning = info.warnings.iter().find(|own| own.code == WarningCode::Restored).map(Warning::to_string);
+    let warning_details = warning_details(&info);
     let (state, failure) = match info.state {
         levada_processors::ProcessorState::Running => (ProcessorState::Running, None),
         levada_processors::ProcessorState::Paused => (ProcessorState::Paused, None),
@@ -28,14 +32,6 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
             (ProcessorState::Failed, Some(failure))
         }
     };
-    let warning = info.warning.as_deref().unwrap_or_default();
-    let omissions = info
-        .omissions
-        .into_iter()
-        .filter(|omission| !omission.is_named_in(warning))
-        .map(|omission| omission.text)
-        .collect();
-    let restore_warning = service.restore_warning(&info.name).filter(|text| warning.contains(text));
     Processor {
         name: info.name.into(),
         owner: info.owner.as_str().to_owned(),
@@ -50,10 +46,11 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         }),
         state,
         failure,
-        warning: info.warning,
+        warning,
         restore_warning,
         rebuild: info.rebuild,
         omissions,
+        warning_details,
         tasks: info.tasks,
         catch_up_ms,
         loss_in_ms,
@@ -74,4 +71,10 @@ pub(super) fn record_out(
     let out = RecordOut { topic, partition, offset, timestamp, timestamp_type, record };
     out.write_json(Rendering::default(), &mut json);
     raw_json(json)
+}
+
+/// `ACCEPT WARNINGS` of its result also ends the processor's own warnings about records.
+fn warning_details(info: &ProcessorInfo) -> Vec<WarningDetail> {
+    let own = info.warnings.iter().map(|own| WarningDetail { acceptable: own.code.can_be_accepted(), ..own.into() });
+    own.chain(info.further_warnings(&info.warnings).map(WarningDetail::from)).collect()
 }

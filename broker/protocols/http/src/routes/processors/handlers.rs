@@ -185,5 +185,6 @@ pub(super) async fn reset(
     let reset = levada_processors::ProcessorReset { start, dry_run };
     let ResetOutcome { tasks, discarded_entries, warnings } =
         processors.reset_processor(&who, &name, reset).await.map_err(problem)?;
+    let warnings = warnings.iter().map(ToString::to_string).collect();
     Ok(Json(ProcessorReset { dry_run, discarded_entries, warnings, tasks }))
 }

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use levada_api::{ErrorCode, ExplainedModule, Problem, StateEntry, StatePage, WindowExplanation};
+use levada_api::{ErrorCode, ExplainedModule, Problem, StateEntry, StatePage, WarningDetail, WindowExplanation};
 use levada_extension::GroupWindow;
 use levada_model::{Principal, ProcessorName, Timestamp};
 use levada_processors::{Freshness, ProcessorService, StateQuery};
@@ -50,7 +50,8 @@ pub(super) async fn state(
     let (entries, has_more) = processors.processor_state(&who, &name, query).await.map_err(problem)?;
     let entries: Vec<_> = entries.into_iter().map(entry).collect();
     let next_cursor = if has_pages && has_more { entries.last().map(Cursor::after) } else { None };
-    let page = StatePage { entries, next_cursor, omissions: omissions(&processors, &who, &name).await };
+    let (omissions, warning_details) = warnings(&processors, &who, &name).await;
+    let page = StatePage { entries, next_cursor, omissions, warning_details };
     Ok(throttle.count_response(Json(page).into_response()))
 }
 
@@ -85,6 +86,7 @@ pub(super) async fn explain(
     let modules = explained.modules.iter();
     let modules =
         modules.map(|(name, digest)| ExplainedModule { module: name.to_string(), digest: digest.to_string() });
+    let (omissions, warning_details) = warnings(&processors, &who, &name).await;
     Ok(Json(WindowExplanation {
         key,
         window_start,
@@ -93,7 +95,8 @@ pub(super) async fn explain(
         open,
         recomputed: json_or_null(explained.recomputed),
         matches: explained.matches,
-        omissions: omissions(&processors, &who, &name).await,
+        omissions,
+        warning_details,
         offsets: explained.records,
         modules: modules.collect(),
         truncated: explained.truncated,
@@ -119,13 +122,14 @@ impl TryFrom<String> for Cursor {
     }
 }
 
-async fn omissions(processors: &ProcessorService, who: &Principal, name: &ProcessorName) -> Vec<String> {
-    processors
-        .processor_omissions(who, name, Freshness::Recent)
-        .await
-        .into_iter()
-        .map(|omission| omission.text)
-        .collect()
+/// The warnings about a processor's result, as texts and with their codes.
+async fn warnings(
+    processors: &ProcessorService,
+    who: &Principal,
+    name: &ProcessorName,
+) -> (Vec<String>, Vec<WarningDetail>) {
+    let warnings = processors.processor_warnings(who, name, Freshness::Recent).await;
+    warnings.iter().map(|warning| (warning.to_string(), WarningDetail::from(warning))).unzip()
 }
 
 fn read_query(mut params: Params) -> Result<StateQuery, Problem> {

@@ -12,7 +12,7 @@ use levada_api::media::{JSON, OCTET_STREAM};
 use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ReadRecord, Rendering, ValueForm, echo};
 use levada_engine::{FetchError, FetchRequest, Isolation, ReadForm, StartPosition};
 use levada_log::RecordRef;
-use levada_model::{Offset, Record};
+use levada_model::{Offset, Record, Warning};
 use levada_processors::Freshness;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 
@@ -140,8 +140,8 @@ pub(super) async fn find_record(
     let found = backend.queries.lookup(&who, &topic, &key, wait).await;
     let found = found.map_err(|error| sql::problem(error, FieldsIn::Url))?;
     let freshness = if wait.is_zero() { Freshness::Recent } else { Freshness::Latest };
-    let omissions = backend.processors.topic_omissions(&who, &topic, freshness).await;
-    let omissions: Vec<_> = omissions.into_iter().map(|omission| omission.text).chain(found.warnings).collect();
+    let warnings = backend.processors.topic_warnings(&who, &topic, freshness).await;
+    let omissions: Vec<_> = warnings.iter().chain(&found.warnings).map(Warning::to_string).collect();
     let mut response = match found
         .record
         .and_then(|mut fetched| Some((RecordWriter::new(&fetched), fetched.take_records().next()?)))

@@ -67,10 +67,7 @@ pub(super) async fn respond(
         let detail = format!("CSV is only for a query that runs once: remove LIVE or EMIT, or accept {NDJSON}");
         return Err(Problem::new(ErrorCode::NotAcceptable, detail));
     }
-    // The warnings of the first chunk are about the text. A named query has no such warnings, but perhaps one from its
-    // memberships.
-    let of_first = if output.is_named() { completeness } else { Completeness::Optional };
-    let mut waiting: VecDeque<_> = next_chunk(&mut output, of_first).await?.into_iter().collect();
+    let mut waiting: VecDeque<_> = next_chunk(&mut output, completeness).await?.into_iter().collect();
     let mut bytes = 0;
     while bytes < WAITING_BYTES
         && let Some(chunk) = next_chunk(&mut output, completeness).await?
@@ -164,12 +161,18 @@ impl Layout {
     }
 }
 
-/// The next lines. Each warning among them means that the result may lack records or values.
+/// The next lines. A warning among them makes the result incomplete, unless it is only advice.
 async fn next_chunk(output: &mut QueryOutput, completeness: Completeness) -> Result<Option<SqlChunk>, Problem> {
     let chunk = output.next().await?;
     for warning in chunk.iter().flat_map(|chunk| lines_of(chunk, SqlLineType::Warning)) {
-        if let Ok(SqlLine::Warning { detail }) = serde_json::from_slice(warning) {
-            completeness.tolerate(&detail)?;
+        if let Ok(SqlLine::Warning(warning)) = serde_json::from_slice(warning)
+            && warning.code.affects_rows()
+        {
+            match warning.result.filter(|_| warning.acceptable) {
+                Some(name) => completeness
+                    .tolerate(&format!("{}; ACCEPT WARNINGS OF {name} ends this warning", warning.detail))?,
+                None => completeness.tolerate(&warning.detail)?,
+            }
         }
     }
     Ok(chunk)

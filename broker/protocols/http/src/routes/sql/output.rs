@@ -74,10 +74,6 @@ impl QueryOutput {
         }
     }
 
-    pub(super) fn is_named(&self) -> bool {
-        matches!(self.lines, QueryLines::Named(_))
-    }
-
     /// Checks that the renewed ticket of `who` still allows the query.
     pub(in crate::routes) fn check_ticket(&self, who: &Principal) -> Result<(), Problem> {
         let QueryLines::Named(lines) = &self.lines else { return Ok(()) };

@@ -11,6 +11,7 @@ use axum::response::Response;
 use futures_util::stream;
 use levada_api::media::{EVENT_STREAM, JSON, NDJSON};
 use levada_api::{ErrorCode, Problem, SqlChunk, SqlLine, SqlLineType};
+use levada_model::Warning;
 use tokio::time::timeout;
 
 use super::QueryOutput;
@@ -117,7 +118,7 @@ impl Writer {
         match (self.framing, self.output.paused_by()) {
             (Framing::Events, _) => b"event: heartbeat\ndata: {}\n\n".to_vec(),
             (_, Some(exceeded)) => {
-                self.write_line(&SqlLine::Warning { detail: format!("the query pauses: {exceeded}") })
+                self.write_line(&SqlLine::from(&Warning::advice(format!("the query pauses: {exceeded}"))))
             }
             (_, None) => Vec::new(),
         }

@@ -193,7 +193,8 @@ impl Groups {
             Expiry::Never => (),
             Expiry::Tracked(partials) => {
                 partials.ends.clear();
-                let rules: Vec<_> = self.counts.as_ref()?.warnings(Timestamp(0)).map(|warning| warning.rule).collect();
+                let rules: Vec<_> =
+                    self.counts.as_ref()?.warnings_with_rules(Timestamp(0)).map(|(_, rule)| rule).collect();
                 // The other rules need the number of all records, which falls when some leave.
                 if rules.iter().any(|rule| *rule != WarningRule::Recent) {
                     return None;

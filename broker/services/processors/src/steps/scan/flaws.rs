@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_extension::{CallRecord, JsonPointer};
-use levada_model::{TimeDoubt, TimeError, Timestamp, json};
+use levada_model::{TimeDoubt, TimeError, Timestamp, WarningCode, json};
 use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
@@ -34,7 +34,7 @@ impl Scan {
         let pointer = self.pointers.get(at);
         judged.skip(FlawKind::NoTime, record.offset, || {
             let detail = error.map_or_else(|| describe_field(pointer, record.value), |error| error.to_string());
-            Flaw::new(format!("skipped, because timestamp finds no time at {pointer}"), detail)
+            Flaw::new(WarningCode::Skipped, format!("skipped, because timestamp finds no time at {pointer}"), detail)
         });
     }
 
@@ -53,7 +53,7 @@ impl Scan {
             let unit = self.time_unit.unwrap_or_default().name();
             let cause =
                 format!("with a time at {pointer} that is read as {unit}, but looks like {}: {remedy}", doubt.name());
-            Flaw::new(cause, describe_field(pointer, record.value))
+            Flaw::new(WarningCode::Misread, cause, describe_field(pointer, record.value))
         });
     }
 
@@ -64,7 +64,7 @@ impl Scan {
             let cause = format!(
                 "dropped by the filter of step {step}, which has passed none, and finds no value of the tested type at {pointer}"
             );
-            Flaw { rule: WarningRule::NonePassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+            Flaw { rule: WarningRule::NonePassed(step), ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value)) }
         });
     }
 
@@ -73,7 +73,10 @@ impl Scan {
         judged.note(FlawKind::Untested(step), record.offset, || {
             let pointer = self.pointers.get(at);
             let cause = format!("passed by the filter of step {step}, which finds a value at {pointer} in none");
-            Flaw { rule: WarningRule::AllRead(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+            Flaw {
+                rule: WarningRule::AllRead(step),
+                ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
+            }
         });
     }
 }
@@ -97,13 +100,13 @@ impl KeyFields {
             let cause = format!("skipped, because {reader} finds no key at {pointers} of the {part}");
             if is_tombstone {
                 let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;
-                return Flaw::new(format!("{cause} of a tombstone: {remedy}"), "it has no value");
+                return Flaw::new(WarningCode::Skipped, format!("{cause} of a tombstone: {remedy}"), "it has no value");
             }
             let mut all = self.pointers.iter();
             let missing = all
                 .find(|pointer| document.and_then(|document| pointer.find(document)).is_none_or(|json| json == "null"));
             let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
-            Flaw::new(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
+            Flaw::new(WarningCode::Skipped, cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });
     }
 }
@@ -117,7 +120,10 @@ pub(super) fn note_unmapped(
 ) {
     judged.note(FlawKind::Unmapped(step, field), record.offset, || {
         let cause = format!("changed by the map of step {step}, which finds a value at {pointer} in none");
-        Flaw { rule: WarningRule::AllPassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+        Flaw {
+            rule: WarningRule::AllPassed(step),
+            ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
+        }
     });
 }
 
@@ -125,14 +131,18 @@ pub(super) fn note_unmapped(
 pub(super) fn skip_group(record: &CallRecord<'_>, has_key: bool, judged: &mut BatchOutcome) {
     judged.skip(FlawKind::NoGroup, record.offset, || {
         let cause = r#"skipped, because the group is the record's key, which must be text: produce with a key, or add "group_by""#;
-        Flaw::new(cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
+        Flaw::new(WarningCode::Skipped, cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
     });
 }
 
 /// Skips a record whose time no window can have.
 pub(super) fn skip_range(record: &CallRecord<'_>, time: Timestamp, judged: &mut BatchOutcome) {
     judged.skip(FlawKind::TimeRange, record.offset, || {
-        Flaw::new("skipped, because the time is before 1970 or too large".to_owned(), format!("it is {time} ms"))
+        Flaw::new(
+            WarningCode::Skipped,
+            "skipped, because the time is before 1970 or too large".to_owned(),
+            format!("it is {time} ms"),
+        )
     });
 }
 

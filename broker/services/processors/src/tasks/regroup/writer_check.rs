@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
-use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, Timestamp, span_text};
+use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, Timestamp, WarningCode, span_text};
 use levada_streams::PendingRows;
 use tokio::time::Instant;
 
@@ -98,7 +98,10 @@ impl RegroupTask {
             let location = (self.groups.name().clone(), PartitionIndex(0), Offset(0));
             let behind = span_text(limit.0.abs_diff(time.0));
             let detail = format!("{writer} has open windows or timers {behind} before the stream time");
-            task.sources[0].counts.findings.count(QUIET_WRITER, WarningRule::Recent, 1, || (location, detail));
+            task.sources[0]
+                .counts
+                .findings
+                .count(WarningCode::Misread, QUIET_WRITER, WarningRule::Recent, 1, || (location, detail));
         }
     }
 

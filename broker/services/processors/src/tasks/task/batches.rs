@@ -18,7 +18,8 @@ use levada_engine::{
 use levada_extension::LogLevel;
 use levada_metadata::Then;
 use levada_model::{
-    Feature, Header, Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, dead_letter, limits,
+    Feature, Header, Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, WarningCode, dead_letter,
+    limits,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -28,7 +29,7 @@ use super::{Plan, Task, Turn};
 use crate::document::permissions::{present_owner, source_topics};
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
-use crate::steps::findings::{Fate, SKIPPED_BY_RULE, WarningRule, short_reason};
+use crate::steps::findings::{WarningRule, short_reason};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use crate::steps::pipeline::SteppedInput;
@@ -152,7 +153,7 @@ impl Task {
             if let Some((_, record)) = &failed.record
                 && !failed.topic.is_internal()
             {
-                self.sources[batch.source].counts.findings.note_key(Fate::Failed.word(), record.key.as_deref());
+                self.sources[batch.source].counts.findings.note_key(WarningCode::Failed, record.key.as_deref());
             }
         }
         self.sources[batch.source].pass(batch, next);
@@ -181,7 +182,9 @@ impl Task {
         let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
             (Then::Skip, _) => {
                 let findings = &mut self.sources[source].counts.findings;
-                findings.count(SKIPPED_BY_RULE, WarningRule::Recent, 1, || (location, short_reason(&reason)));
+                let cause = "failed, and skipped by on_error";
+                findings
+                    .count(WarningCode::Failed, cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
                 return Ok(());
             }
             (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
@@ -219,7 +222,9 @@ impl Task {
             None => ": remove the cause, and redrive them".to_owned(),
         };
         let cause = format!("failed, and went to the dead letters in {to}{remedy}");
-        counts.findings.count(&cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
+        counts
+            .findings
+            .count(WarningCode::DeadLettered, &cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Timestamp, WarningCode};
 use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
@@ -15,7 +15,7 @@ use crate::registry::processors::Processors;
 use crate::state::positions::{Position, commits_counts};
 use crate::state::progress::{Progress, Report};
 use crate::steps::counts::{Counts, within};
-use crate::steps::findings::{TAKEN_BACK, WarningRule};
+use crate::steps::findings::WarningRule;
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, Output};
 use crate::steps::pipeline::{ModuleVersions, Pipeline};
@@ -192,7 +192,7 @@ impl Source {
         let first = self.location(offsets.start);
         self.counts.lost += count;
         let cause = "lost before the processor could read them";
-        self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
+        self.counts.findings.count(WarningCode::Lost, cause, WarningRule::Recent, count, || (first, detail.to_owned()));
     }
 
     /// Counts offsets that are in the result, and that an unclean election has taken from the source. The range may be
@@ -204,7 +204,10 @@ impl Source {
         let count = offsets.end.0.saturating_sub(offsets.start.0);
         let first = self.location(offsets.start);
         let remedy = "to compute the result without them, REBUILD a query, or reset a processor";
-        self.counts.findings.count(TAKEN_BACK, WarningRule::Recent, count, || (first, remedy.to_owned()));
+        let cause = "processed, and then lost in an unclean election";
+        self.counts
+            .findings
+            .count(WarningCode::UncleanElection, cause, WarningRule::Recent, count, || (first, remedy.to_owned()));
     }
 
     fn location(&self, offset: Offset) -> RecordLocation {

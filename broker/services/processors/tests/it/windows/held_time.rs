@@ -110,9 +110,9 @@ fn a_partition_that_gets_records_holds_time_however_far_it_is_behind_and_is_name
         }
         assert_eq!((late(&engine).await, rows(&engine).await.len()), (0, 9));
         let warning = "the times of in partition 1 are 2 h 47 min behind the others, and keep windows open";
-        assert_eq!(info(&engine).await.warning.as_deref(), Some(warning));
+        assert_eq!(info(&engine).await.warning().as_deref(), Some(warning));
         catch_up(&engine).await;
-        assert_eq!((rows(&engine).await.len(), info(&engine).await.warning), (10, None));
+        assert_eq!((rows(&engine).await.len(), info(&engine).await.warning()), (10, None));
     });
 }
 
@@ -131,7 +131,7 @@ fn a_partition_whose_records_have_no_time_holds_nothing_and_no_warning_stays() {
         }
         assert_eq!(rows(&engine).await, ["a[0,10)=1"]);
         process(&engine, in_partition(1, records("a@2"))).await;
-        assert!(info(&engine).await.warning.is_some_and(|warning| !warning.contains("behind the others")));
+        assert!(info(&engine).await.warning().is_some_and(|warning| !warning.contains("behind the others")));
     });
 }
 
@@ -206,9 +206,9 @@ fn a_reader_gets_the_windows_of_a_quiet_task_with_shared_time_and_otherwise_a_wa
             produce(&broker, "in", records(&format!("{quiet}@1 {busy}@1 {busy}@36000000 {busy}@42000000"))).await;
             pass(Duration::from_secs(10)).await;
             assert_eq!(broker.rows().await, [format!("[][0,100)={counted}")]);
-            let omissions = broker.processors.topic_omissions(&me(), &name("out"), Freshness::Latest).await;
+            let omissions = broker.processors.topic_warnings(&me(), &name("out"), Freshness::Latest).await;
             assert_eq!(
-                omissions.iter().any(|omission| omission.text.contains("writer has open windows")),
+                omissions.iter().any(|omission| omission.to_string().contains("writer has open windows")),
                 !shared_time
             );
         });

@@ -93,7 +93,7 @@ async fn keys_beyond_the_limit_need_few_checkpoints_and_a_small_processor_beside
     assert!((2..=15).contains(&contents.len()), "{}", contents.len());
     assert_eq!(state_files(&broker.disk).len(), 1);
     broker.process("z@10").await;
-    assert_eq!((broker.rows().await.len(), info(&broker).await.warning), (10_000, None));
+    assert_eq!((broker.rows().await.len(), info(&broker).await.warning()), (10_000, None));
 }
 
 #[tokio::test]
@@ -172,10 +172,10 @@ async fn a_processor_whose_restore_waits_for_the_disk_can_be_paused_and_reset() 
     let first = with_large_state(1, None).await;
     first.disk.remove(&state_files(&first.disk)[0]);
     let (broker, _) = restart_on_faulty_disk(&first, Some(Fault::Low));
-    let warning = pause(&broker, true).await.warning.expect("a warning");
+    let warning = pause(&broker, true).await.warning().expect("a warning");
     assert!(warning.contains("no room for the state file"), "{warning}");
     broker.reset(StartPosition::Latest, false).await.expect("reset");
-    assert_eq!(info(&broker).await.warning, None);
+    assert_eq!(info(&broker).await.warning(), None);
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn no_checkpoint_is_written_below_the_second_watermark_although_it_would_f
     let watermarks = Watermarks { warn_free_bytes: None, min_free_bytes: Some(2 << 30) };
     let engine = Node::open_with_memory(EngineOptions { watermarks, ..bench.options() }, LIMIT_BYTES);
     let broker = Broker { engine: engine.expect("the engine opens"), bench, disk, host };
-    let warning = pause(&broker, true).await.warning.expect("a warning");
+    let warning = pause(&broker, true).await.warning().expect("a warning");
     assert!(warning.contains("no room for the state file") && state_files(&broker.disk).is_empty(), "{warning}");
     broker.disk.heal();
     pause(&broker, false).await;
@@ -367,7 +367,7 @@ async fn check_state(broker: &Broker, count: usize) {
         .until("most of the state is evicted", async || {
             broker.total(|task| task.state_bytes).await < LIMIT_BYTES
                 && broker.total(|task| task.evicted_bytes).await > 5 * LIMIT_BYTES
-                && info(broker).await.warning.is_none()
+                && info(broker).await.warning().is_none()
         })
         .await;
     assert!(broker.total(|task| task.file_bytes).await > 0);

@@ -226,7 +226,7 @@ async fn an_accumulator_above_its_limit_names_the_key_and_the_field_that_raises_
     modules::put(&broker, "m", module(&["aggregator"], json!({}))).await;
     put(&broker, aggregating(OperatorSpec { state_bytes_max: Some(1), ..by_module("m", count()) })).await;
     broker.process("a@1").await;
-    let warning = info(&broker).await.warning.expect("a warning");
+    let warning = info(&broker).await.warning().expect("a warning");
     assert!(warning.contains(r#"accumulator of key "a""#) && warning.contains("state_bytes_max"), "{warning}");
     put(&broker, aggregating(OperatorSpec { state_bytes_max: Some(100), ..by_module("m", count()) })).await;
     broker.process("a@2").await;

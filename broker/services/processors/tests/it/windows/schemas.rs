@@ -134,7 +134,7 @@ async fn a_processor_that_pauses_stops_at_the_record_that_does_not_decode() {
     pause(&broker, false).await;
     caught_up(&broker).await;
     assert_eq!(broker.records_of("out").await.len(), 2);
-    let warning = info(&broker).await.warning.expect("a warning");
+    let warning = info(&broker).await.warning().expect("a warning");
     assert!(warning.contains("offset 1 of in partition 0: the value does not fit schema 1"), "{warning}");
 }
 

@@ -185,7 +185,7 @@ fn records_reach_the_sink_and_the_outputs_with_the_parts_that_the_module_has_lef
             let reported = info(&broker).await;
             let task = &reported.tasks[0];
             assert_eq!((task.records_in, task.records_out, task.state_entries, task.lag), (4, 7, 1, 0));
-            assert_eq!(reported.warning, None);
+            assert_eq!(reported.warning(), None);
         });
     }
 }
@@ -330,6 +330,6 @@ fn an_aggregate_does_not_take_the_records_of_a_stateful_module_for_updates() {
         put(&broker, running(counting(None))).await;
         let sources = vec![from("out", StartPosition::Earliest)];
         let reader = ProcessorSpec { sources, sink: name("late"), ..aggregating(count()) };
-        assert_eq!(put_as(&broker, "q", reader).await.0.warning, None);
+        assert_eq!(put_as(&broker, "q", reader).await.0.warning(), None);
     });
 }

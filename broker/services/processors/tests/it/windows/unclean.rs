@@ -31,8 +31,8 @@ async fn lose_records(cluster: &Cluster, engine: &Node) {
 }
 
 async fn result_warning(engine: &Node) -> String {
-    let omissions = engine.processors.topic_omissions(&me(), &name("out"), levada_processors::Freshness::Latest).await;
-    omissions.into_iter().map(|omission| omission.text).collect()
+    let omissions = engine.processors.topic_warnings(&me(), &name("out"), levada_processors::Freshness::Latest).await;
+    omissions.into_iter().map(|omission| omission.to_string()).collect()
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn all_new_records_are_counted_and_the_log_names_the_lost_ones() {
             catch_up(&engine).await;
             assert_eq!(values(&engine).await, ["8"]);
             let cause = "3 records processed, and then lost in an unclean election (offset 0 of in partition 1";
-            assert!(info(&engine).await.warning.expect("a warning").contains(cause));
+            assert!(info(&engine).await.warning().expect("a warning").contains(cause));
             assert!(result_warning(&engine).await.starts_with(&format!("out may be wrong: {cause}")));
             let lines = engine.processors.processor_logs(&me(), &called(P), 0, 1_000).await.expect("lines").lines;
             assert!(
@@ -102,10 +102,10 @@ fn a_processor_whose_change_log_may_be_incomplete_has_a_warning_until_it_is_rese
         Engine::recover(&cluster.disk(2), "data".as_ref()).expect("recovered");
         cluster.restart(2).await;
         let engine = cluster.node(2);
-        let warning = pause(&engine, true).await.warning.expect("a warning");
+        let warning = pause(&engine, true).await.warning().expect("a warning");
         assert!(warning.starts_with("__processor.p.state partition 0 had an unclean election"), "{warning}");
         assert_eq!(result_warning(&engine).await, format!("out may be wrong: {warning}"));
         reset(&engine).await.expect("it is paused");
-        assert_eq!(info(&engine).await.warning, None);
+        assert_eq!(info(&engine).await.warning(), None);
     });
 }

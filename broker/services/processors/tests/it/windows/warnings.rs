@@ -9,7 +9,7 @@ async fn warning_for(spec: ProcessorSpec, values: &[Option<&str>]) -> String {
     let broker = Broker::running(spec).await;
     produce(&broker, "in", values.iter().map(|value| keyless(*value)).collect()).await;
     broker.catch_up().await;
-    let warning = pause(&broker, true).await.warning.unwrap_or_default();
+    let warning = pause(&broker, true).await.warning().unwrap_or_default();
     let log = broker.processors.processor_logs(&me(), &called(P), 0, 100).await.expect("a log");
     assert!(warning.is_empty() || log.lines.iter().any(|line| line.message == warning), "{warning}: {log:?}");
     warning
@@ -86,11 +86,11 @@ async fn late_records_are_a_warning_while_they_are_many() {
     broker.process("a@21").await;
     let warning = "1 record late for a window: raise grace_ms, or sort the input by time (offset 1 of in partition 0: its \
         time is 19 ms before the stream time)";
-    assert_eq!(info(&broker).await.warning.as_deref(), Some(warning));
+    assert_eq!(info(&broker).await.warning().as_deref(), Some(warning));
     broker.process(&["a@22"; 100].join(" ")).await;
-    assert_eq!(info(&broker).await.warning, None);
+    assert_eq!(info(&broker).await.warning(), None);
     broker.process(&["a@1"; 1_000].join(" ")).await;
-    assert!(info(&broker).await.warning.is_some_and(|warning| warning.starts_with("1001 records late")));
+    assert!(info(&broker).await.warning().is_some_and(|warning| warning.starts_with("1001 records late")));
 }
 
 #[tokio::test]
@@ -98,14 +98,14 @@ async fn a_warning_ends_with_a_new_document_or_a_day_after_a_small_share() {
     let broker = Broker::running(aggregating(count())).await;
     produce(&broker, "in", vec![keyless(None)]).await;
     broker.process(&["a@1"; 200].join(" ")).await;
-    assert!(info(&broker).await.warning.is_some());
+    assert!(info(&broker).await.warning().is_some());
     broker.bench.clock.advance(24 * 60 * 60 * 1_000);
-    assert_eq!(info(&broker).await.warning, None);
+    assert_eq!(info(&broker).await.warning(), None);
 
     produce(&broker, "in", vec![keyless(None)]).await;
     broker.catch_up().await;
-    assert!(info(&broker).await.warning.is_some_and(|warning| warning.starts_with("2 records skipped")));
-    assert_eq!(put(&broker, documented(json!("other"), aggregating(count()))).await.0.warning, None);
+    assert!(info(&broker).await.warning().is_some_and(|warning| warning.starts_with("2 records skipped")));
+    assert_eq!(put(&broker, documented(json!("other"), aggregating(count()))).await.0.warning(), None);
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn an_aggregate_over_the_updates_of_another_names_final() {
         let broker = Broker::running(aggregating(earlier)).await;
         let mut later = ProcessorSpec { sink: name("late"), ..aggregating(OperatorSpec { kind, ..count() }) };
         later.sources[0].topic = name("out");
-        let warning = put_as(&broker, "later", later).await.0.warning;
+        let warning = put_as(&broker, "later", later).await.0.warning();
         assert_eq!(warning.is_some(), remedy.is_some(), "{warning:?}");
         assert!(warning.zip(remedy).is_none_or(|(warning, remedy)| warning.contains(remedy)));
     }

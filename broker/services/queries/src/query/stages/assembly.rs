@@ -19,8 +19,8 @@ use super::{Inputs, Origin, Run, Stage, Stages};
 use crate::error::QueryCause;
 use crate::key_index::TimeSelection;
 use crate::prepared::PreparedQuery;
-use crate::query::omissions::Omissions;
 use crate::query::once::OnceStage;
+use crate::query::source_warnings::SourceWarnings;
 use crate::query::sources::{
     Begin, KeyFilter, QueryKind, Source, SourceNotes, SourceOptions, SourceOrder, Sources, can_route,
 };
@@ -162,7 +162,7 @@ impl Stages {
             look_ups: LookUps::new(look_ups.cloned().collect()),
             stages,
             sources: Sources::new(service, permissions, options, sources, woken),
-            omissions: Omissions::new(service, permissions.clone(), prepared),
+            source_warnings: SourceWarnings::new(service, permissions.clone(), prepared),
             topics: permissions.topics.clone(),
             page_times: PageTimes::default(),
             updates_warning,

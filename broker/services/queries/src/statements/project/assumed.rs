@@ -9,7 +9,7 @@ use levada_api::{
 };
 use levada_engine::{CreateTopic, NewSchema, PreparedSchemas, TopicError};
 use levada_metadata::{Command, Image, MirrorImage, ProcessorSpec, RegistryChange, RegistrySettings};
-use levada_model::{ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig, TopicName};
+use levada_model::{ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig};
 use levada_processors::{ProcessorError, to_spec};
 use levada_sql::SqlError;
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
@@ -74,22 +74,22 @@ impl Attempt<'_> {
         name: &ProcessorName,
         spec: &ProcessorSpec,
     ) -> Result<(), ProcessorError> {
-        let mut fields = match self.service.processors.check_put(self.who, name, spec).await {
+        let new_topics = imagined.topics.iter().map(|(name, _)| name);
+        let new_topics: Vec<_> = new_topics.filter(|name| !self.image.topics.contains_key(name)).cloned().collect();
+        let mut fields = match self.service.processors.check_put(self.who, name, spec, &new_topics).await {
             Err(ProcessorError::Document(fields)) => fields,
             other => return other,
         };
         let document: Value = serde_json::from_str(&spec.document).unwrap_or_default();
-        fields.retain(|(pointer, detail)| {
+        fields.retain(|(pointer, _)| {
             let (parent, member) = pointer.rsplit_once('/').unwrap_or_default();
-            let topic = document.pointer(pointer).and_then(|topic| TopicName::new(topic.as_str()?).ok());
             let module =
                 document.pointer(&format!("{parent}/module")).and_then(|module| ModuleRef::new(module.as_str()?).ok());
-            let is_imagined = match (member, topic, module) {
-                ("module" | "config", _, Some(ModuleRef { name, .. })) => {
+            let is_imagined = match (member, module) {
+                ("module" | "config", Some(ModuleRef { name, .. })) => {
                     assumed.modules.contains(&name.to_string())
                         || imagined.functions.get(&name) != self.image.functions.get(&name)
                 }
-                (_, Some(topic), _) if detail.starts_with("there is no topic") => imagined.topics.contains_key(&topic),
                 _ => pointer.contains("_schema") && !Arc::ptr_eq(&imagined.registry, &self.image.registry),
             };
             !is_imagined
@@ -226,6 +226,7 @@ fn without_new_modules(topic: &AssumedTopic, assumed: &Assumed) -> AssumedTopic 
 fn at(list: &str, name: &str, cause: QueryCause) -> ApplyError {
     let field = match &cause {
         QueryCause::Processor(ProcessorError::Document(fields)) => fields.first().map_or("", |(pointer, _)| pointer),
+        QueryCause::Processor(ProcessorError::Cycle { field, .. }) => field,
         _ => "",
     };
     ApplyError { pointer: Some(format!("/assume/{list}/{}{field}", pointer_token(name))), ..cause.into() }

@@ -8,7 +8,7 @@ use super::{column, current, info, results, stored, total};
 use crate::support::{Node, on_one_node};
 
 async fn assert_warns(node: &Node, name: &str, parts: &[&str]) {
-    let warning = info(node, name).await.warning.unwrap_or_default();
+    let warning = info(node, name).await.warning().unwrap_or_default();
     parts.iter().for_each(|part| assert!(warning.contains(part), "{part:?} is not in {warning:?}"));
 }
 

@@ -30,7 +30,7 @@ async fn counted(node: &Node, name: &str, column: &str) -> i64 {
     results(node, name).await;
     at_rest(node, name).await;
     assert_eq!(total(node, name, |task| task.dropped_late).await, 0, "{name}");
-    assert_eq!(info(node, name).await.warning, None, "{name}");
+    assert_eq!(info(node, name).await.warning(), None, "{name}");
     current(&results(node, name).await).values().map(|row| row[column].as_i64().expect("a count")).sum()
 }
 

@@ -128,7 +128,7 @@ fn one_late_record_among_many_shows_also_after_a_replacement_and_until_a_reset()
         at_rest(&node, "w").await;
         node.write("s", &[("k", GOOD, 1)]).await;
         assert!(warnings(&node, "SELECT * FROM w").await.starts_with("w lacks records: 1 record late"));
-        assert_eq!(info(&node, "w").await.warning, None);
+        assert_eq!(info(&node, "w").await.warning(), None);
         assert!(message(&node, "w").await.starts_with("w lacks records: 1 record late"));
 
         node.sql(&format!("CREATE OR REPLACE TABLE w {}", WINDOWS.replace("0 SECONDS", "1 DAY"))).await;

@@ -244,7 +244,7 @@ fn processors() -> Vec<Row> {
         "alter processor p, read topic in, read module m, write topic out" =>
             w.node.processors.put_processor(who, &called("p"), ProcessorSpec { commit_interval_ms: 3, ..counting() }).await;
         "alter processor p, read topic in, read module m, write topic out" =>
-            w.node.processors.check_put(who, &called("p"), &ProcessorSpec { commit_interval_ms: 3, ..counting() }).await;
+            w.node.processors.check_put(who, &called("p"), &ProcessorSpec { commit_interval_ms: 3, ..counting() }, &[]).await;
         "alter processor p" => w.node.processors.pause_processor(who, &called("p"), true).await;
         "alter processor p" =>
             w.node.processors.reset_processor(who, &called("p"), ProcessorReset { start: EARLIEST, dry_run: false }).await;

@@ -41,7 +41,7 @@ fn sorted_records_survive_a_restart_and_a_late_one_arrives_and_is_counted() {
         let reported = info(&broker).await;
         let task = &reported.tasks[0];
         assert_eq!((task.unsorted, task.dropped_late, task.state_entries), (1, 0, 1));
-        let warning = reported.warning.expect("a warning");
+        let warning = reported.warning().expect("a warning");
         assert!(warning.starts_with("1 record beyond the grace") && warning.contains("offset 5 of in"), "{warning}");
     });
 }
@@ -105,7 +105,7 @@ fn a_shorter_grace_applies_at_once_and_sorting_or_a_longer_grace_counts_the_reco
         put(&broker, running(sorted(1_000, scripted()))).await;
         feed(&broker, vec![echo(1_540)]).await;
         assert_eq!(broker.total(|task| task.unsorted).await, 2);
-        let warning = info(&broker).await.warning.expect("a warning");
+        let warning = info(&broker).await.warning().expect("a warning");
         assert!(warning.contains("from before the change") && !warning.contains("raise grace_ms"), "{warning}");
     });
 }

@@ -20,7 +20,7 @@ pub(super) fn drop_unselected(
     image: &Image,
     (topic, term): (&TopicName, &RoutingTerm),
     all: &[Definition],
-    answers: &mut [Option<Arc<Findings>>],
+    answers: &mut [Option<Findings>],
     notes: &mut [Option<Arc<VersionNote>>],
 ) {
     if answers.iter().flatten().all(|findings| findings.omitted_keys().is_none())
@@ -47,7 +47,7 @@ pub(super) fn drop_unselected(
             && let Some(keys) = answer.as_ref().and_then(|findings| findings.omitted_keys())
             && term.excludes_keys(&spec.sources[0].topic, keys)
         {
-            *answer = Some(Arc::default());
+            *answer = Some(Findings::default());
         }
         reads.extend(spec.sources.iter().map(|source| (&source.topic, at_source.clone())));
     }

@@ -3,15 +3,16 @@
 
 use levada_api::{JoinKindWord, RowKindWord};
 use levada_metadata::{Flaw, Image, ProcessorSpec};
-use levada_model::TopicName;
+use levada_model::{TopicName, Warning, WarningCode};
 
 use crate::kinds::join::{join_of, stream_table_of};
 use crate::kinds::properties::ResultMeaning;
 use crate::kinds::properties_of;
 
-/// The cause and the remedy. The processor, or its query, writes `result`.
-pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<&'static str> {
-    doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec, result))
+/// The warning about its join. The processor, or its query, writes `result`.
+pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<Warning> {
+    let cause = doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec, result))?;
+    Some(Warning::new(WarningCode::DoubtfulQuery, cause))
 }
 
 /// A mirror's rows have the times of their appends, so no wait would make this join right. When the mirror or a

@@ -1,59 +1,59 @@
 //! The warnings of a query about records that its sources lack, because of their writers or of retention. A late record
-//! changes no row, so no round finds it: a push query asks again when [the causes](crate::omission_watches) have
+//! changes no row, so no round finds it: a push query asks again when [the causes](crate::warning_watches) have
 //! changed.
 
 use std::future::pending;
 use std::sync::Arc;
 
 use levada_metadata::{ProcessorSpec, StartPosition};
-use levada_model::TopicName;
-use levada_processors::{Freshness, Omission, ProcessorService, adds_records, lost_rows, repeat_warning};
+use levada_model::{TopicName, Warning, WarningCode, WarningKey};
+use levada_processors::{Freshness, ProcessorService, adds_records, lost_rows, repeat_warning};
 use levada_sql::RoutingTerm;
 use levada_sql::plan::QueryPlan;
 use tokio::sync::watch;
 
 use crate::lines::Permissions;
-use crate::mirrors::{MirrorWarning, Mirrors};
-use crate::omission_watches::OmissionWatches;
+use crate::mirrors::Mirrors;
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
+use crate::warning_watches::WarningWatches;
 
 /// For each of a query's topics, the term that selects the rows of a ticket's holder.
 type Selectors = Box<[Option<RoutingTerm>]>;
 
 /// What a query has learned so far.
-pub(super) struct Omissions {
+pub(super) struct SourceWarnings {
     processors: Arc<ProcessorService>,
     mirrors: Arc<Mirrors>,
     permissions: Arc<Permissions>,
-    /// Empty if the query does not report the omissions of writers.
+    /// Empty if the query does not report the warnings of writers.
     selectors: Selectors,
     /// The topics that it reads as tables.
     tables: Box<[TopicName]>,
     /// The topics whose stored records it adds up.
     added_streams: Arc<[TopicName]>,
-    /// The first sentence about each cause.
-    pub(super) found: Vec<Omission>,
+    /// The first warning about each cause.
+    pub(super) found: Vec<Warning>,
     /// Changes when there may be a new cause. None for a bounded query.
     causes: Option<watch::Receiver<()>>,
-    watches: OmissionWatches,
+    watches: WarningWatches,
     /// The last warning about a writer, until that writer continues.
-    writer_warning: Option<String>,
+    writer_warning: Option<Warning>,
     is_writer_warning_new: bool,
     /// For a push query, the keys of the warnings about mirrors that still apply.
-    mirror_keys: Vec<String>,
-    /// The texts among these that the viewers do not have yet.
-    new_mirror_warnings: Vec<String>,
+    mirror_keys: Vec<WarningKey>,
+    /// The warnings among these that the viewers do not have yet.
+    new_mirror_warnings: Vec<Warning>,
     has_checked: bool,
     /// Whether the causes have changed since the last check that was completed.
     is_outdated: bool,
 }
 
-impl Omissions {
+impl SourceWarnings {
     pub(super) fn new(service: &QueryService, permissions: Arc<Permissions>, prepared: &PreparedQuery) -> Self {
         let PreparedQuery { plan, specs, terms, .. } = prepared;
         let processors = service.processors.clone();
-        let causes = plan.is_push.then(|| service.omission_watches.watch(&permissions.topics));
+        let causes = plan.is_push.then(|| service.warning_watches.watch(&permissions.topics));
         let tables = plan.sources.iter().filter(|source| source.is_table);
         Self {
             added_streams: prepared.added_streams.get_or_init(|| added_streams(plan, specs)).clone(),
@@ -64,7 +64,7 @@ impl Omissions {
             permissions,
             found: Vec::new(),
             causes,
-            watches: service.omission_watches.clone(),
+            watches: service.warning_watches.clone(),
             writer_warning: None,
             is_writer_warning_new: false,
             mirror_keys: Vec::new(),
@@ -74,7 +74,7 @@ impl Omissions {
         }
     }
 
-    /// Asks for the omissions, unless no cause is new. The future may be dropped.
+    /// Asks for the warnings, unless no cause is new. The future may be dropped.
     pub(super) async fn check(&mut self) {
         if self.causes.as_mut().is_some_and(|causes| causes.borrow_and_update().has_changed()) {
             self.note_change();
@@ -84,25 +84,25 @@ impl Omissions {
         }
         let freshness = if self.has_checked { Freshness::Recent } else { Freshness::Latest };
         // A check that is dropped must add nothing, or the next wait would not take its causes for new ones.
-        let mut omissions = Vec::new();
+        let mut found = Vec::new();
         for (topic, selector) in self.permissions.topics.iter().zip(&self.selectors) {
             let who = &self.permissions.who;
-            omissions.extend(self.processors.selected_omissions(who, topic, selector.as_ref(), freshness).await);
+            found.extend(self.processors.selected_warnings(who, topic, selector.as_ref(), freshness).await.warnings);
         }
         if self.causes.is_some() {
             let warnings = self.mirrors.recent_warnings(&self.permissions.who, &self.permissions.topics).await;
-            let new = warnings.iter().filter(|warning| !self.mirror_keys.contains(&warning.key));
-            self.new_mirror_warnings.extend(new.map(|warning| warning.text.clone()));
+            let new = warnings.iter().filter(|warning| !self.mirror_keys.contains(&warning.key()));
+            self.new_mirror_warnings.extend(new.cloned());
             self.note_mirror_warnings(&warnings);
         }
         let engine = self.processors.engine();
-        omissions.extend(self.tables.iter().filter_map(|table| lost_rows(engine, table)));
-        omissions.extend(self.added_streams.iter().filter_map(|stream| repeat_warning(engine, stream)));
-        for omission in omissions {
+        found.extend(self.tables.iter().filter_map(|table| lost_rows(engine, table)));
+        found.extend(self.added_streams.iter().filter_map(|stream| repeat_warning(engine, stream)));
+        for warning in found {
             // A later check is repeated soon, so a failover needs no warning.
-            let is_wanted = omission.is_known || !self.has_checked;
-            if is_wanted && self.found.iter().all(|known| known.key != omission.key) {
-                self.found.push(omission);
+            let is_wanted = warning.code != WarningCode::CountsUnavailable || !self.has_checked;
+            if is_wanted && self.found.iter().all(|known| known.key() != warning.key()) {
+                self.found.push(warning);
             }
         }
         self.has_checked = true;
@@ -124,7 +124,7 @@ impl Omissions {
     }
 
     /// Notes which writer is behind, if any. The watch and a round's own wait can both find the same one.
-    pub(super) fn note_writer_warning(&mut self, warning: Option<String>) {
+    pub(super) fn note_writer_warning(&mut self, warning: Option<Warning>) {
         if warning != self.writer_warning {
             self.is_writer_warning_new = warning.is_some();
             self.writer_warning = warning;
@@ -132,12 +132,12 @@ impl Omissions {
     }
 
     /// Notes the warnings about mirrors that the viewers have. One that ends is new when it comes again.
-    pub(super) fn note_mirror_warnings(&mut self, warnings: &[MirrorWarning]) {
-        self.mirror_keys = warnings.iter().map(|warning| warning.key.clone()).collect();
+    pub(super) fn note_mirror_warnings(&mut self, warnings: &[Warning]) {
+        self.mirror_keys = warnings.iter().map(Warning::key).collect();
     }
 
     /// The warnings about a writer and about mirrors that the viewers do not have yet.
-    pub(super) fn take_writer_warnings(&mut self) -> Vec<String> {
+    pub(super) fn take_writer_warnings(&mut self) -> Vec<Warning> {
         let mut warnings = std::mem::take(&mut self.new_mirror_warnings);
         if std::mem::take(&mut self.is_writer_warning_new) {
             warnings.extend(self.writer_warning.clone());
@@ -147,8 +147,8 @@ impl Omissions {
 
     fn note_change(&mut self) {
         self.is_outdated = true;
-        let stopped = self.watches.stopped_writer(&self.permissions.topics);
-        self.note_writer_warning(stopped.map(|lag| self.permissions.writer_warning(&lag)));
+        let stalled = self.watches.stalled_writer(&self.permissions.topics);
+        self.note_writer_warning(stalled.map(|lag| self.permissions.writer_warning(&lag)));
     }
 }
 

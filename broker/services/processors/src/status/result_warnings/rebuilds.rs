@@ -2,14 +2,13 @@
 
 use levada_api::RowKindWord;
 use levada_metadata::{Image, ProcessorSpec, SourcePosition};
-use levada_model::{Offset, TopicName};
+use levada_model::{Offset, TopicName, Warning, WarningCode};
 
 use crate::kinds::join::join_of;
-use crate::types::Omission;
 
 /// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at
 /// `starts`.
-pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<&'static str> {
+pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<Warning> {
     let table =
         spec.sources.iter().map(|source| &source.topic).filter(|topic| image.rebuilds_of(topic) > 0).find(|topic| {
             join_of(spec).is_some_and(|join| {
@@ -22,19 +21,18 @@ pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePos
     let reads_old_rows = image.results.get(table)?.old_ends.iter().any(|(partition, end)| {
         SourcePosition::find(starts, id, *partition).map_or(Offset(0), |start| start.next) < *end
     });
-    reads_old_rows.then_some(
-        "a stream looks up rows in a rebuilt table, so its older records can get rows from before the rebuild: a \
-         persistent query gets the new ones if you REBUILD that table",
-    )
+    let cause = "a stream looks up rows in a rebuilt table, so its older records can get rows from before the rebuild: a \
+         persistent query gets the new ones if you REBUILD that table";
+    reads_old_rows.then(|| Warning::new(WarningCode::RebuiltLookup, cause))
 }
 
 /// The progress, while a rebuild computes the result in this topic.
-pub(super) fn rebuild_progress(image: &Image, topic: &TopicName) -> Option<Omission> {
+pub(super) fn rebuild_progress(image: &Image, topic: &TopicName) -> Option<Warning> {
     let (rebuild, result) = image.running_rebuilds().find_map(|rebuild| Some((rebuild, rebuild.result(topic)?)))?;
-    let key = format!("{} is being rebuilt", result.name);
-    let text = match rebuild.is_publishing() {
-        true => format!("{key}, and is getting its new rows"),
-        false => format!("{key}, and has its old rows until then: {} % done", rebuild.percent),
+    let name = &result.name;
+    let effect = match rebuild.is_publishing() {
+        true => format!("{name} is being rebuilt, and is getting its new rows"),
+        false => format!("{name} is being rebuilt, and has its old rows until then: {} % done", rebuild.percent),
     };
-    Some(Omission { text, key, is_known: true, record_keys: 0, own_cause: None })
+    Some(Warning::new(WarningCode::Rebuilding, "").about(name, effect))
 }

@@ -1,0 +1,67 @@
+//! Finds a writer of topics that has input and makes no progress, whatever its state is. A task that waits, or that
+//! starts again and again, counts as running. Not here: the wait for writers before a query (`writers`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use levada_model::{ProcessorName, TopicName};
+use tokio::time::Instant;
+
+use super::writers::{WriterLag, WriterWait, with_earlier};
+use crate::registry::processors::Processors;
+use crate::types::{ProcessorProgress, ProcessorState};
+
+/// After this time without progress, a writer is asked to commit the positions that it has deferred.
+const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+/// After this time, its readers are warned. A failover usually takes less.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
+/// What the earlier checks of some topics have seen.
+#[derive(Default)]
+pub struct StallWatch {
+    /// For each task that has input, the time since which it has been at its position.
+    waiting_since: BTreeMap<(ProcessorName, Option<TaskPosition>), Instant>,
+}
+
+/// A topic, a partition, and the position of a task there.
+type TaskPosition = (String, u32, u64);
+
+impl Processors {
+    /// The first writer of topics that has records to process, and is stopped or has not moved since earlier calls.
+    pub(crate) async fn find_stalled_writer(&self, topics: &[TopicName], watch: &mut StallWatch) -> Option<WriterLag> {
+        let image = self.engine.image();
+        let earlier = std::mem::take(&mut watch.waiting_since);
+        let mut stalled = None;
+        for name in with_earlier(&image, topics.iter().flat_map(|topic| image.writers_of(topic))).into_iter().rev() {
+            let Ok(writer) = self.definition(&name) else { continue };
+            let Ok(progress) = self.progress_of(&writer).await else { continue };
+            let mut longest_wait = Duration::ZERO;
+            for task in tasks_with_input(&progress) {
+                let key = (name.clone(), task);
+                let since = earlier.get(&key).copied().unwrap_or_else(Instant::now);
+                longest_wait = longest_wait.max(since.elapsed());
+                watch.waiting_since.insert(key, since);
+            }
+            if stalled.is_none()
+                && (progress.state != ProcessorState::Running || longest_wait >= SUSPECT_AFTER)
+                && let Some(lag) = WriterWait::of(vec![name.clone()]).check(self).await
+            {
+                if lag.is_stopped {
+                    stalled = Some(lag);
+                } else if longest_wait >= STALLED_AFTER {
+                    stalled = Some(WriterLag::behind(&name));
+                }
+            }
+        }
+        stalled
+    }
+}
+
+/// A processor that cannot report its tasks may have input, and counts as one task without a position.
+fn tasks_with_input(progress: &ProcessorProgress) -> Vec<Option<TaskPosition>> {
+    if progress.tasks.is_empty() {
+        return vec![None];
+    }
+    let behind = progress.tasks.iter().filter(|task| task.lag > 0);
+    behind.map(|task| Some((task.topic.clone(), task.partition, task.position))).collect()
+}
