@@ -136,8 +136,17 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before
 /// the name. A `?` may have had any value, so it is always a difference.
 pub fn have_same_body(one: &str, other: &str) -> bool {
+    have_same_tokens_from(&["AS", "("], one, other)
+}
+
+/// The same for the queries after `AS`. The columns and the properties before them may differ.
+pub fn have_same_query(one: &str, other: &str) -> bool {
+    have_same_tokens_from(&["AS"], one, other)
+}
+
+fn have_same_tokens_from(starts: &[&str], one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|text| {
-        let definition = tokens(text).into_iter().skip_while(|token| !token.is("AS") && !token.is("("));
+        let definition = tokens(text).into_iter().skip_while(|token| !starts.iter().any(|start| token.is(start)));
         let words = definition.map(|token| match name::is_reserved(token.text) {
             true => token.text.to_ascii_uppercase(),
             false => token.text.to_owned(),

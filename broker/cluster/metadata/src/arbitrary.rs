@@ -160,6 +160,8 @@ impl Draw<'_> {
                             })),
                             ResultUpdate::Add(Flaw::CountedTwice),
                             ResultUpdate::Redriven,
+                            ResultUpdate::Rewrite,
+                            ResultUpdate::RowsFrom(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),
                             ResultUpdate::Repeated(vec![(levada_model::PartitionIndex(0), levada_model::Offset(3))]),
                             ResultUpdate::QueryEnded(vec![topic.id]),
                             ResultUpdate::Rebuilt { lacks_records: true },

@@ -32,9 +32,12 @@ pub struct ResultImage {
     /// result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeated_ends: Vec<(PartitionIndex, Offset)>,
-    /// For each partition of a table, the offset from which a rebuild has written all rows again.
+    /// For each partition of a table, the offset from which all rows were written again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_starts: Vec<(PartitionIndex, Offset)>,
+    /// Whether its materialized view has yet to write all rows again, and to set `row_starts`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_rewrite: bool,
     /// Where its queries began, by the name of the source. A query from before feature level 17 has no entries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_starts: BTreeMap<TopicName, SourceStart>,
@@ -74,6 +77,8 @@ pub enum Flaw {
     NewTopic,
     /// A stream has looked up rows in a mirrored table, and the mirror or a query between them has ended.
     MirrorLookUps,
+    /// A materialized view that it is computed from was replaced, and ordinary updates do not correct its rows.
+    ReplacedSource,
 }
 
 /// A change of a [`ResultImage`].
@@ -100,6 +105,10 @@ pub enum ResultUpdate {
     Redriven,
     /// Sets [`ResultImage::repeated_ends`].
     Repeated(Vec<(PartitionIndex, Offset)>),
+    /// Sets [`ResultImage::awaits_rewrite`].
+    Rewrite,
+    /// A mirror or a materialized view has written all rows again from these offsets on.
+    RowsFrom(Vec<(PartitionIndex, Offset)>),
     /// A rebuild has replaced all rows.
     Rebuilt {
         /// Whether it has lost rows.
@@ -116,6 +125,10 @@ impl ResultUpdate {
                 Feature::RedriveFlaws
             }
             Self::Add(Flaw::MirrorLookUps) | Self::Remove(Flaw::MirrorLookUps) => Feature::Mirrors,
+            Self::Add(Flaw::ReplacedSource)
+            | Self::Remove(Flaw::ReplacedSource)
+            | Self::Rewrite
+            | Self::RowsFrom(_) => Feature::RowStarts,
             Self::Accept(_) => Feature::AcceptedWarnings,
             _ => Feature::ResultFlaws,
         }
@@ -164,6 +177,7 @@ impl Flaw {
             Self::CountedTwice => WarningCode::Redriven,
             Self::NewTopic => WarningCode::TopicRecreated,
             Self::MirrorLookUps => WarningCode::MirrorLookup,
+            Self::ReplacedSource => WarningCode::SourceChanged,
         }
     }
 
@@ -176,7 +190,7 @@ impl Flaw {
             Self::MissingColumn(_) => "has rows without a column",
             Self::LacksRecords | Self::NewTopic => "lacks records",
             Self::CountedTwice => "may count records twice",
-            Self::MirrorLookUps => "may be wrong",
+            Self::MirrorLookUps | Self::ReplacedSource => "may be wrong",
         }
     }
 
@@ -215,6 +229,7 @@ impl Display for Flaw {
                 "a redrive has stored them in its source a second time, and a rebuild reads both copies too",
             ),
             Self::MirrorLookUps => f.write_str(Self::MIRROR_ADVICE),
+            Self::ReplacedSource => f.write_str("a materialized view that it is computed from was replaced, and it keeps what it has computed from the earlier rows"),
         }
     }
 }
@@ -263,6 +278,12 @@ impl Image {
         result.is_some_and(|result| result.outdated.contains(query))
     }
 
+    /// Whether a materialized view has yet to write all rows of this topic again.
+    pub fn awaits_rewrite(&self, topic: &TopicName) -> bool {
+        self.results.get(topic).is_some_and(|result| result.awaits_rewrite)
+            && self.writers_of(topic).any(|writer| self.is_view(writer))
+    }
+
     /// How often a rebuild has replaced the rows of a topic.
     pub fn rebuilds_of(&self, topic: &TopicName) -> u64 {
         self.results.get(topic).map_or(0, |result| result.rebuilds)
@@ -302,6 +323,11 @@ impl Image {
             ResultUpdate::Current(query) => result.outdated.retain(|other| other != query),
             ResultUpdate::Redriven => result.has_redriven = true,
             ResultUpdate::Repeated(ends) => result.repeated_ends.clone_from(ends),
+            ResultUpdate::Rewrite => result.awaits_rewrite = true,
+            ResultUpdate::RowsFrom(starts) => {
+                result.awaits_rewrite = false;
+                result.row_starts.clone_from(starts);
+            }
             ResultUpdate::Rebuilt { lacks_records } => {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
                 // The rows of the table keep their times, so the same join gives the same result again.

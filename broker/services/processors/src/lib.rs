@@ -57,6 +57,7 @@ pub use catalog::{
     CatalogEntry, Dependency, StoredView, declared_by, dependants, is_same_definition, may_have_views,
     stored_declaration,
 };
+pub use changes::dependents::ViewDependents;
 pub use changes::flaws::{flaw_warnings, statement_updates};
 pub use changes::plans::{gives_same_rows, is_same_plan};
 pub use changes::sources::{has_had_records, shortened_warnings};

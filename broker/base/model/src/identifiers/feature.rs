@@ -162,6 +162,7 @@ features! {
     SqlPostgres = 17, "these operators, casts and functions of PostgreSQL";
     WarningCodes = 18, "the codes of stored warnings";
     AcceptedWarnings = 18, "ACCEPT WARNINGS";
+    RowStarts = 18, "tables that get all their rows again after a change of their definition";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use levada_api::RebuildStatus;
 use levada_metadata::{Command, Image, RebuildChange, RebuildPhase};
-use levada_model::{Operation, Principal, ProcessorName, Resource};
+use levada_model::{Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
 use crate::changes::statements::StatementChange;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::rebuild::effects::{Confirmations, RebuildEffect};
+use crate::rebuild::readers::repeated_jobs;
 use crate::service::ProcessorService;
 use crate::types::ProcessorInfo;
 
@@ -26,6 +27,13 @@ impl ProcessorService {
         changes: &[StatementChange],
     ) -> Result<Vec<RebuildEffect>, ProcessorError> {
         self.processors.assess_rebuild(who, known, changes).await
+    }
+
+    /// What it means for the queues and webhooks of a table that it gets all its rows again; none if it has no such
+    /// reader. It names only the readers that `who` may see.
+    #[boxed]
+    pub async fn repeated_jobs(&self, who: &Principal, table: &TopicName) -> Result<Option<String>, ProcessorError> {
+        repeated_jobs(&self.engine, who, table).await.map_err(|halt| ProcessorError::busy(halt.into_reason()))
     }
 
     /// Stores that rebuild, which then runs by itself. Topics and schemas are created now, and all else at its end.

@@ -1,15 +1,15 @@
-//! Shows that a rebuild loses no rows: each source still has all that the old queries have read. What it cannot show is
-//! a loss.
+//! Shows that a rebuild loses no rows: each source of the old and of the new queries still has all that the old queries
+//! have read. What it cannot show is a loss.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_engine::Topic;
+use levada_engine::{KnownReader, Topic};
 use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPosition, StateLayout};
 use levada_model::{Offset, TopicName};
 
 use super::effects::ResultCheck;
-use crate::changes::sources::{describe_way_back, is_shortened};
+use crate::changes::sources::{contents, describe_way_back, is_shortened};
 use crate::document::{SourceUse, is_table, use_of};
 use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
@@ -24,7 +24,16 @@ impl<'a> ResultCheck<'a> {
         let old_stages = self.old_stages();
         let old_sources: BTreeSet<_> =
             old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).collect();
-        for spec in self.own_stages(specs).await? {
+        // An empty stream has nothing to lose, unless the results that are computed from it still have its rows.
+        let has_nothing = !self.result.is_table
+            && !self.has_lasting_readers().await?
+            && !contents(self.engine, self.image, std::slice::from_ref(topic.name())).await.has_records;
+        if has_nothing {
+            return Ok(Vec::new());
+        }
+        let new_stages = self.own_stages(specs).await?;
+        losses.extend(self.losses_of_dropped_sources(&new_stages).await?);
+        for spec in new_stages {
             for source in &spec.sources {
                 let Some(read) = fresh_topic(self.engine, &source.topic).await? else { continue };
                 unread.remove(&read.id());
@@ -67,6 +76,33 @@ impl<'a> ResultCheck<'a> {
         Ok(false)
     }
 
+    /// Why the old queries could not bring back what they have computed from the sources that no new stage reads.
+    async fn losses_of_dropped_sources(self, new_stages: &[&ProcessorSpec]) -> Result<Vec<String>, Halt> {
+        let mut losses = Vec::new();
+        for spec in self.old_stages() {
+            for source in &spec.sources {
+                let name = &source.topic;
+                if self.computes(name) || new_stages.iter().any(|new| new.source(name).is_some()) {
+                    continue;
+                }
+                match fresh_topic(self.engine, name).await? {
+                    Some(topic) => losses.extend(self.source_loss(spec, source, &topic).await),
+                    None => losses.push(format!("its earlier source {name} was deleted")),
+                }
+            }
+        }
+        Ok(losses)
+    }
+
+    /// Whether a query, a processor or an Iceberg table keeps what it has read of the result.
+    async fn has_lasting_readers(self) -> Result<bool, Halt> {
+        let readers = self.engine.known_readers(&self.result.topic).await?;
+        Ok(readers.iter().any(|reader| match reader {
+            KnownReader::Query(_) | KnownReader::Processor(_) | KnownReader::IcebergTable(_) => true,
+            KnownReader::Group(_) | KnownReader::Queue(_) | KnownReader::Webhook(_) => false,
+        }))
+    }
+
     /// Why a stage does not get all records of a source that the old queries got.
     async fn source_loss(self, spec: &ProcessorSpec, source: &SourceSpec, topic: &Topic) -> Option<String> {
         let name = &source.topic;
@@ -77,21 +113,32 @@ impl<'a> ResultCheck<'a> {
             return Some(format!("its source {name} was deleted and created again"));
         }
         let source_use = use_of(spec, name);
-        let has_lost_records = raised_starts(topic).into_iter().any(|(partition, start)| {
+        let state = topic.state_full();
+        let starts = raised_starts(topic);
+        let mut lost = 0;
+        let mut all = 0;
+        for (partition, _) in state.image.rows() {
             // A rebuild of the source has replaced the records before this offset.
             let complete_from = match source_use {
                 SourceUse::Records => self.image.first_offset(topic.id(), partition),
                 SourceUse::CurrentRows => self.image.row_start(topic.id(), partition),
                 SourceUse::LookUp => Offset(0),
             };
-            start > complete_from && self.old_start(name).is_none_or(|old| start > old.offset(partition))
-        });
-        if !has_lost_records {
+            let first_read = complete_from.max(self.old_start(name).map_or(Offset(0), |old| old.offset(partition)));
+            let start = starts.iter().find(|(index, _)| *index == partition).map_or(Offset(0), |(_, start)| *start);
+            let end = state.partition(partition).map_or(start, |partition| partition.high_watermark().max(start));
+            lost += start.0.saturating_sub(first_read.0);
+            all += end.0.saturating_sub(first_read.0);
+        }
+        if lost == 0 {
             return None;
         }
         let owner = self.engine.owner(&self.rebuild.owner);
         let remedy = describe_way_back(self.engine, &owner, self.image, name).await;
-        Some(format!("its source {name} has lost its first records{remedy}"))
+        Some(format!(
+            "its source {name} has lost its first records{remedy}: it no longer has {lost} of the {all} offsets since {} began",
+            self.result.name
+        ))
     }
 
     /// Whether a result, or one that it is made from, has never got the first records of a source. Its own log does not

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_engine::KnownReader;
+use levada_engine::{EngineHandle, KnownReader};
 use levada_model::{Offset, Principal, ProcessorName, TopicName};
 
 use super::effects::ResultCheck;
@@ -83,12 +83,7 @@ impl ResultCheck<'_> {
             effects.names.insert(name);
         }
         if !queues.is_empty() {
-            let count = self.count_records(topic).await?;
-            let records = if count == 1 { "record" } else { "records" };
-            effects.consequences.push(format!(
-                "each record is a new job for {}, with a new id; {topic} has {count} {records} now",
-                queues.join(" and ")
-            ));
+            effects.consequences.push(describe_new_jobs(self.engine, topic, &queues).await?);
             effects.repeats_jobs = true;
         }
         Ok(())
@@ -97,18 +92,50 @@ impl ResultCheck<'_> {
     fn has_stage(self, name: &ProcessorName) -> bool {
         self.rebuild.processors().any(|own| own == name)
     }
+}
 
-    async fn count_records(self, name: &TopicName) -> Result<u64, Halt> {
-        let Some(topic) = fresh_topic(self.engine, name).await? else { return Ok(0) };
-        let mut count = 0;
-        for partition in topic.state_full().partitions() {
-            let offsets = Offset(0)..partition.last_stable_offset();
-            let mut reader = RangeReader { engine: self.engine, topic: &topic, partition, offsets };
-            while let Some(fetched) = reader.next_batches().await? {
-                let batches = fetched.batches.iter().filter(|batch| !batch.header().is_control());
-                count += batches.map(|batch| u64::from(batch.header().record_count)).sum::<u64>();
-            }
+/// What it means for the queues and webhooks of a table that it gets all its rows again; none if it has no such reader.
+/// All other readers take the rows as updates.
+pub(crate) async fn repeated_jobs(
+    engine: &EngineHandle,
+    who: &Principal,
+    table: &TopicName,
+) -> Result<Option<String>, Halt> {
+    let mut queues = Vec::new();
+    for reader in engine.known_readers(table).await? {
+        match reader {
+            KnownReader::Queue(_) | KnownReader::Webhook(_) => queues.push(reader.describe(engine.access(), who)),
+            KnownReader::Group(_)
+            | KnownReader::IcebergTable(_)
+            | KnownReader::Query(_)
+            | KnownReader::Processor(_) => {}
         }
-        Ok(count)
     }
+    if queues.is_empty() {
+        return Ok(None);
+    }
+    describe_new_jobs(engine, table, &queues).await.map(Some)
+}
+
+async fn describe_new_jobs(engine: &EngineHandle, topic: &TopicName, queues: &[String]) -> Result<String, Halt> {
+    let count = count_records(engine, topic).await?;
+    let records = if count == 1 { "record" } else { "records" };
+    Ok(format!(
+        "each record is a new job for {}, with a new id; {topic} has {count} {records} now",
+        queues.join(" and ")
+    ))
+}
+
+async fn count_records(engine: &EngineHandle, name: &TopicName) -> Result<u64, Halt> {
+    let Some(topic) = fresh_topic(engine, name).await? else { return Ok(0) };
+    let mut count = 0;
+    for partition in topic.state_full().partitions() {
+        let offsets = Offset(0)..partition.last_stable_offset();
+        let mut reader = RangeReader { engine, topic: &topic, partition, offsets };
+        while let Some(fetched) = reader.next_batches().await? {
+            let batches = fetched.batches.iter().filter(|batch| !batch.header().is_control());
+            count += batches.map(|batch| u64::from(batch.header().record_count)).sum::<u64>();
+        }
+    }
+    Ok(count)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_engine::PreparedSchemas;
 use levada_metadata::{
@@ -12,6 +13,7 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
 use levada_sql::plan::Declaration;
 use levada_threads::random_id;
+use tokio::time::timeout;
 
 use super::effects::{Confirmations, ID_PREFIX, RebuildEffect, ResultCheck};
 use crate::catalog::{CatalogEntry, declared_by, stored_declaration};
@@ -28,6 +30,8 @@ use crate::registry::processors::Processors;
 
 /// The settings that a hidden topic does not take from its result. It keeps all its records, and only on the disks.
 const UNCOPIED_SETTINGS: [&str; 4] = ["retention.", "local.retention.", "remote.", "iceberg."];
+/// How long a rebuild waits for a materialized view that is writing all its rows again.
+const REWRITE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 impl Processors {
     /// Checks the permissions, and returns what the rebuild would do. It changes nothing.
@@ -69,6 +73,9 @@ impl Processors {
         }
         let effects = self.assess_rebuild(who, known, changes).await?;
         confirmed.check(&effects)?;
+        if self.wait_for_rewrites(known, changes).await? {
+            return Ok(false);
+        }
         let mut rebuild = new_rebuild(who, known, changes, confirmed);
         check_room(known, who, &rebuild, self.limit(known))?;
         let new_topics: Vec<_> = changes.iter().filter_map(|change| change.topic.clone()).collect();
@@ -107,6 +114,25 @@ impl Processors {
                 && self.engine.are_modules_active(&modules)
         });
         Ok(proposed.await?.is_some())
+    }
+
+    /// Waits until the replaced views among the sources have their new rows, where the shadows must begin. Returns
+    /// whether there was such a view.
+    async fn wait_for_rewrites(&self, known: &Image, changes: &[StatementChange]) -> Result<bool, ProcessorError> {
+        let stages = changes.iter().flat_map(|change| &change.stages);
+        let mut sources = stages.flat_map(|(_, spec)| &spec.sources).map(|source| &source.topic);
+        let Some(view) = sources.find(|topic| known.awaits_rewrite(topic)) else { return Ok(false) };
+        let rewritten =
+            timeout(REWRITE_WAIT_MAX, self.engine.wait_for_image(|image| !image.awaits_rewrite(view))).await;
+        if self.engine.is_closing() {
+            return Err(ProcessorError::Closing);
+        }
+        rewritten.map(|()| true).map_err(|_| {
+            ProcessorError::Rebuild(format!(
+                "the materialized view {view} has not written the rows of its new definition yet: check it with SHOW QUERIES, and \
+                 try again"
+            ))
+        })
     }
 
     /// Notes for each result where its new queries begin. `image` has the new topics.

@@ -207,7 +207,7 @@ impl WriterLag {
 
 /// These processors and all whose results reach them. Each comes before its own writers, so the first one is of
 /// `names`.
-pub(super) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
+pub(crate) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
     let mut writers = Vec::new();
     let mut seen = BTreeSet::new();
     // With `true`, the writers of its sources are in the list.

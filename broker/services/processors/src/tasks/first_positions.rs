@@ -62,8 +62,8 @@ impl Processors {
         Ok(self.engine.commit_first_positions(&group, commits).await?)
     }
 
-    /// The offset of a start position in a source. The earliest row of a table comes after those that a rebuild has
-    /// replaced, whose columns may have other types.
+    /// The offset of a start position in a source. The earliest row of a table comes after those of an earlier
+    /// definition, whose columns may have other types.
     pub(crate) async fn resolve_start(
         &self,
         owner: &Principal,
@@ -73,10 +73,18 @@ impl Processors {
         start: StartPosition,
     ) -> Result<Offset, FetchError> {
         let offset = self.engine.resolve_position(owner, topic, partition, start).await?;
-        let row_start = self.engine.image().row_start(topic.id(), partition.index());
-        let skips_old_rows = row_start > offset
-            && start == StartPosition::Earliest
-            && use_of(spec, topic.name()) == SourceUse::CurrentRows;
+        let image = self.engine.image();
+        let row_start = image.row_start(topic.id(), partition.index());
+        let reads_rows = match use_of(spec, topic.name()) {
+            SourceUse::CurrentRows => true,
+            // A rebuilt table has the rows of earlier times only before its row start. A view or a mirror has none.
+            SourceUse::LookUp => {
+                image.writers_of(topic.name()).any(|writer| image.is_view(writer))
+                    || image.mirror_of(topic.name()).is_some()
+            }
+            SourceUse::Records => false,
+        };
+        let skips_old_rows = row_start > offset && start == StartPosition::Earliest && reads_rows;
         Ok(if skips_old_rows { row_start } else { offset })
     }
 

@@ -14,13 +14,14 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use levada_engine::{Committed, PartitionHandle, ProduceRecord, Topic};
 use levada_extension::{LogLevel, TopicPartition};
-use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, limits};
+use levada_metadata::{Command, Image, ResultUpdate};
+use levada_model::{Backoff, Offset, PartitionIndex, Principal, Timestamp, limits};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::{TaskUsage, is_simulated};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use self::differences::RowWriter;
+use self::differences::{RowWriter, WrittenRows};
 use super::task::Plan;
 use super::task::commit_session::{CommitSession, Stored, portion_len};
 use crate::definition::TaskId;
@@ -30,6 +31,7 @@ use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::state::progress::ViewProgress;
 use crate::state::version_note::VersionNote;
+use crate::status::writers::with_earlier;
 use crate::steps::counts::Counts;
 use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
@@ -119,14 +121,15 @@ impl ViewTask {
                 return Err(Halt::failed(format!("the sink topic {} was deleted", plan.sink.name())));
             }
             engine.check_disks(&plan.sink)?;
-            if self.has_sink_changed() {
+            let written = if self.must_rewrite(&engine.image()) { WrittenRows::All } else { WrittenRows::Missing };
+            if self.has_sink_changed() || (written == WrittenRows::All && self.sink_offsets.is_some()) {
                 self.report(None);
                 versions = self.open().await?;
             }
             let ends = self.source_ends();
             let time_before = self.usage.time();
             let usage = self.usage.clone();
-            let failure = usage.count(pin!(self.write_version(&mut versions, &ends))).await?;
+            let failure = usage.count(pin!(self.write_version(&mut versions, &ends, written))).await?;
             self.set_waiting(None);
             self.set_failure(failure).await?;
             drop(deferred);
@@ -157,6 +160,7 @@ impl ViewTask {
         &mut self,
         versions: &mut Box<dyn ViewVersions>,
         ends: &Ends,
+        written_rows: WrittenRows,
     ) -> Result<Option<String>, Halt> {
         let ViewVersion { as_of, changes, is_whole, mut warnings, flawed_values, reads_clock, read } =
             match until_stopped(&self.plan, versions.next()).await? {
@@ -167,7 +171,8 @@ impl ViewTask {
         let writer = RowWriter::new(&self.plan);
         let records = if is_whole {
             let owner = self.plan.owner(&self.processors);
-            let differences = writer.differences(&self.processors.engine, &owner, &self.plan.sink, changes);
+            let differences =
+                writer.differences(&self.processors.engine, &owner, &self.plan.sink, changes, written_rows);
             let (differences, compared) = until_stopped(&self.plan, differences).await??;
             self.sink_offsets = Some(compared);
             differences
@@ -175,6 +180,7 @@ impl ViewTask {
             writer.records(changes)
         };
         let written = records.len() as u64;
+        let row_starts = (is_whole && written_rows == WrittenRows::All).then(|| self.row_starts(&records));
         self.expect_in_sink(&records);
         if let Some(refusal) = self.store(records).await? {
             *versions = self.open().await?;
@@ -198,12 +204,48 @@ impl ViewTask {
         if written > 0 || has_new_note || has_moved {
             self.commit(ends).await?;
         }
+        if let Some(row_starts) = row_starts {
+            self.end_rewrite(row_starts).await?;
+        }
         self.processors.counters.records_in.add(read);
         self.processors.counters.records_out.add(written);
         let now = self.processors.engine.now();
         let rests_until = self.refresh_ms().map(|ms| Timestamp(now.0.saturating_add_unsigned(ms)));
         self.report(Some(ViewProgress { document, rests_until }));
         Ok(None)
+    }
+
+    /// Whether a change of definitions wants all rows again. The views before this one must have their new rows first.
+    fn must_rewrite(&self, image: &Image) -> bool {
+        image.awaits_rewrite(self.plan.sink.name())
+            && with_earlier(image, image.writers_for(&self.plan.definition.name).into_iter())
+                .iter()
+                .all(|earlier| !image.awaits_rewrite(&image.processors[earlier].spec.sink))
+    }
+
+    /// Where the rows of a whole version will begin: after the compared records and the tombstones. A record of another
+    /// writer can only make such an offset too low.
+    fn row_starts(&self, records: &[ProduceRecord]) -> Vec<(PartitionIndex, Offset)> {
+        let compared = self.sink_offsets.iter().flatten();
+        let mut starts: Vec<_> = (0..).map(PartitionIndex).zip(compared.map(|offsets| offsets.end)).collect();
+        for partition in records.iter().filter(|new| new.record.value.is_none()).filter_map(|new| new.partition) {
+            if let Some((_, start)) = starts.get_mut(partition.0 as usize) {
+                *start = start.advance(1);
+            }
+        }
+        starts
+    }
+
+    /// If the view was replaced again meanwhile, its next task writes all rows too.
+    async fn end_rewrite(&self, row_starts: Vec<(PartitionIndex, Offset)>) -> Result<(), Halt> {
+        let definition = &self.plan.definition;
+        let command =
+            Command::MarkResult { topic: self.plan.sink.name().clone(), update: ResultUpdate::RowsFrom(row_starts) };
+        let is_current = &|image: &Image| {
+            image.processors.get(&definition.name).is_some_and(|view| view.version == definition.image.version)
+        };
+        let proposed = self.processors.engine.propose_if(&Principal::broker(), command, is_current).await;
+        proposed.map(drop).map_err(|error| Halt::Restart(format!("the start of its rows cannot be stored: {error}")))
     }
 
     /// Each record takes an offset, and so does the transaction's marker in each of their partitions.
@@ -304,6 +346,7 @@ impl ViewTask {
             biased;
             () = versions.until_due() => true,
             () = self.until_news(ends) => self.has_sink_changed(),
+            () = self.processors.engine.wait_for_image(|image| self.must_rewrite(image)) => true,
         };
         self.note.as_of = Some(self.processors.engine.now());
         is_due

@@ -53,13 +53,24 @@ impl Attempt<'_> {
         {
             warnings.push(Warning::advice(format!("{name}: {cycle}")));
         }
-        if self.kind_of_declaration(change) == Some(SqlChange::Replaced)
-            && let Some(declaration) = &change.declaration
+        let mut changed_views: Vec<_> = self.replaced_view(change).into_iter().collect();
+        let is_replaced = self.kind_of_declaration(change) == Some(SqlChange::Replaced);
+        if (is_replaced || !changed_views.is_empty())
+            && let Some(declaration) = &change.declaration.clone()
             && let mut after = Image::clone(&self.image)
             // A table of a mirror refuses it, and the statement then fails with that refusal.
             && after.apply(declaration).is_ok()
         {
-            for reader in self.readers_of(declaration).into_iter().filter(|query| !self.is_materialized(query)) {
+            let readers = if is_replaced { self.readers_of(declaration) } else { Vec::new() };
+            let (views, readers): (Vec<_>, Vec<_>) = readers.into_iter().partition(|query| self.is_materialized(query));
+            // A new plain view or function changes the rows of its materialized views. A declared source does not.
+            if declared.is_none() {
+                changed_views.extend(views);
+            }
+            for view in changed_views {
+                warnings.extend(self.treat_view_dependents(view, &after, change).await);
+            }
+            for reader in readers {
                 let sink = self.image.processors[reader.name()].spec.sink.clone();
                 change.result_updates.push((sink, ResultUpdate::Outdated(reader.name().clone())));
                 warnings.extend(self.reader_warnings(reader, &after));

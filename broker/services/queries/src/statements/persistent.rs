@@ -7,7 +7,7 @@ use levada_api::{
     OnError, ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, SqlChange, SqlDone, ThenWord,
 };
 use levada_metadata::{OperatorKind, ProcessorSpec, QuerySpec};
-use levada_model::{Feature, Operation, ProcessorName, Resource, TopicName, dead_letter};
+use levada_model::{Feature, Operation, ProcessorName, Resource, TopicName, Warning, dead_letter};
 use levada_processors::{ProcessorError, StatementChange, decodes_connect_types, is_same_plan, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
 use levada_sql::syntax::Name;
@@ -94,7 +94,10 @@ impl Attempt<'_> {
         };
         Ok(Answer::Warned(
             done,
-            vec![format!("the statement runs already as {}, which {remark}", self.describe_query(twin))],
+            vec![Warning::advice(format!(
+                "the statement runs already as {}, which {remark}",
+                self.describe_query(twin)
+            ))],
         ))
     }
 

@@ -99,7 +99,7 @@ codes! {
     IncompleteSource = "incomplete-source", Missing, PastEvent, "The query began after the first records of a source.";
     TopicRecreated = "topic-recreated", Missing, PastEvent, "The topic of the result was deleted and created again.";
     SourceChanged = "source-changed", Wrong, PastEvent,
-        "A column that the query reads was removed from its source, or has changed its type.";
+        "A source was replaced, or has lost or changed a column that the query reads.";
     RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent, "A stream has looked up rows from before the rebuild of a table.";
     MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream has looked up rows in a table that was mirrored then.";
 

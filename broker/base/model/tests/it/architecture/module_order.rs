@@ -272,6 +272,7 @@ const ORDERS: &[Order] = &[
             "check",
             "plans",
             "sources",
+            "dependents",
             "flaws",
             "generations",
             "rebuild_guard",

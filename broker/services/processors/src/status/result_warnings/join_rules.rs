@@ -11,7 +11,9 @@ use crate::kinds::properties_of;
 
 /// The warning about its join. The processor, or its query, writes `result`.
 pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec, result: &TopicName) -> Option<Warning> {
-    let cause = doubt_about_stages(image, spec).or_else(|| doubt_about_mirror(image, spec, result))?;
+    let cause = doubt_about_stages(image, spec)
+        .or_else(|| doubt_about_mirror(image, spec, result))
+        .or_else(|| doubt_about_refresh(image, spec))?;
     Some(Warning::new(WarningCode::DoubtfulQuery, cause))
 }
 
@@ -22,6 +24,19 @@ fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec, result: &TopicName) -
         return None;
     }
     image.looks_up_mirrored(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)
+}
+
+/// A join waits for the writers of its table, but not for the `REFRESH` of a materialized view.
+fn doubt_about_refresh(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
+    let has_refresh = |topic: &TopicName| {
+        image
+            .writers_of(topic)
+            .any(|writer| image.processors[writer].spec.view().is_some_and(|view| view.refresh_ms.is_some()))
+    };
+    image.looks_up_mirrored(spec, &has_refresh).then_some(
+        "a stream looks up rows of a materialized view with REFRESH, so a record that came before the next version has the older row or \
+         none: remove REFRESH, or create the result again with CREATE MATERIALIZED VIEW",
+    )
 }
 
 fn doubt_about_stages(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {

@@ -33,6 +33,14 @@ pub(super) struct RowWriter {
     encoding: Option<Arc<str>>,
 }
 
+/// Which rows of a whole version go to the topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WrittenRows {
+    /// Only the rows that the topic lacks.
+    Missing,
+    All,
+}
+
 /// Compares the topic with all rows of a version.
 struct Comparison {
     writer: RowWriter,
@@ -60,13 +68,14 @@ impl RowWriter {
     }
 
     /// For all rows of a version. It reads the whole topic, in which the view must have no open transaction.
-    /// Also returns the offsets that it has read of each active partition.
+    /// Also returns the offsets that it has read of each active partition. All tombstones come before all rows.
     pub(super) async fn differences(
         &self,
         engine: &EngineHandle,
         owner: &Principal,
         topic: &Topic,
         rows: Changes,
+        written: WrittenRows,
     ) -> Result<(Vec<ProduceRecord>, Vec<Range<Offset>>), Halt> {
         let state = topic.state_full();
         refresh_marks(state.partitions()).await?;
@@ -88,7 +97,7 @@ impl RowWriter {
             comparison = run_for(owner, CpuWork::Parse, usize::MAX, move || comparison.end_partition(index)).await;
         }
         compared.truncate(self.partitions as usize);
-        Ok((run_for(owner, CpuWork::Parse, usize::MAX, move || comparison.finish(rows)).await, compared))
+        Ok((run_for(owner, CpuWork::Parse, usize::MAX, move || comparison.finish(rows, written)).await, compared))
     }
 
     /// The view chooses the partition itself, so that it knows where each key must be.
@@ -153,10 +162,10 @@ impl Comparison {
 
     /// A consumer's copy has one row for each key. So a row comes after the tombstone in another partition, also if its
     /// own partition has it.
-    fn finish(self, mut rows: Changes) -> Vec<ProduceRecord> {
+    fn finish(self, mut rows: Changes, written: WrittenRows) -> Vec<ProduceRecord> {
         let Self { writer, missing, mut tombstones, .. } = self;
         let deleted: hashbrown::HashSet<_> = tombstones.iter().filter_map(|new| new.record.key.clone()).collect();
-        rows.retain(|(key, _)| missing.contains_key(key) || deleted.contains(key));
+        rows.retain(|(key, _)| written == WrittenRows::All || missing.contains_key(key) || deleted.contains(key));
         tombstones.extend(writer.records(rows));
         tombstones
     }

@@ -41,6 +41,8 @@ pub(super) struct Comparison<'a> {
     pub(super) base: Arc<Image>,
     /// The topics whose rows are computed again.
     pub(super) rebuilt: BTreeSet<TopicName>,
+    /// The results that are rebuilt because a materialized view is replaced, each with the name of that view.
+    pub(super) after_views: BTreeMap<TopicName, String>,
     /// The processors without a query that are computed again if their sinks are.
     pub(super) processors: Vec<NamedSpec>,
     /// Whether a reader that the caller may not alter stops a rebuild. Otherwise it continues if its plan stays, and
@@ -63,6 +65,7 @@ impl<'a> Comparison<'a> {
             stored_streams: BTreeMap::new(),
             base,
             rebuilt: BTreeSet::new(),
+            after_views: BTreeMap::new(),
             processors: Vec::new(),
             needs_all_readers: false,
             stores_code: false,
@@ -79,7 +82,9 @@ impl<'a> Comparison<'a> {
             for (definition, needs) in self.real.in_order(&definitions)? {
                 definition.check_values()?;
                 let step = self.step(&mut image, definition.clone(), needs).await;
-                steps.push(step.map_err(|cause| definition.failure(cause))?);
+                let mut step = step.map_err(|cause| definition.failure(cause))?;
+                self.follow_view(&mut step, &steps, &image);
+                steps.push(step);
             }
             self.follow_streams(&image);
             definitions.extend(self.affected(&steps, &image).await?);
@@ -138,7 +143,16 @@ impl<'a> Comparison<'a> {
         let renames_column = self
             .declarations(image, &draft.change)
             .is_some_and(|(old, new)| old.column_missing_in(&new).is_some() && new.column_missing_in(&old).is_some());
-        let mut step = Step { definition, needs, draft, outcome: Outcome::Created, cause: None, renames_column };
+        let mut step = Step {
+            definition,
+            needs,
+            draft,
+            outcome: Outcome::Created,
+            cause: None,
+            renames_column,
+            rewritten: Vec::new(),
+            precedes_rebuild: false,
+        };
         if let Some(old) = old.filter(|old| old.query.is_some() || step.query().is_none()) {
             if let (Some(query), None) = (&old.query, step.query()) {
                 let span = step.definition.outline.name.span;
@@ -152,6 +166,12 @@ impl<'a> Comparison<'a> {
             step.outcome = Outcome::Replaced;
         }
         self.decide_query(&mut step).await;
+        let declarations = self.declarations(image, &step.draft.change);
+        if step.outcome == Outcome::Rebuilt
+            && declarations.is_some_and(|(old, new)| new.is_table() && old.row != new.row)
+        {
+            step.rewritten = step.sink().cloned().into_iter().collect();
+        }
         if let Some(other) = other_kind {
             step.cause = Some(format!("it takes the place of the {} with its name", kind_word(other.kind)));
         } else if old.is_some_and(|old| self.has_stale_text(old, &step)) {
@@ -275,6 +295,9 @@ impl<'a> Comparison<'a> {
             && let Some(query) = ended.find(|query| self.sink_of(query) == Some(sink))
         {
             return Some(format!("{sink} has the records of the deleted query {}", query.name()));
+        }
+        if let Some(view) = self.after_views.get(sink) {
+            return Some(format!("the materialized view {view} is replaced"));
         }
         step.definition.file?;
         self.real.image.flaws_of(sink).find(|flaw| !flaw.is_of_sources()).map(ToString::to_string)

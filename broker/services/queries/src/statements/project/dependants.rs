@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{Operation, Resource};
-use levada_processors::{Dependency, dependants};
+use levada_model::{Feature, Operation, Resource};
+use levada_processors::{Dependency, ViewDependents, dependants};
 use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
 
@@ -67,6 +67,28 @@ impl Comparison<'_> {
             .collect()
     }
 
+    /// Lets the rebuild compute the queries that the new definition of a materialized view affects. `after` has the
+    /// effect of the step. A view that itself waits for a rebuild is replaced by the next request, which then does this.
+    pub(super) fn follow_view(&mut self, step: &mut Step, earlier: &[Step], after: &Image) {
+        let real = self.real;
+        let Some(view) = real.replaced_view(&step.draft.change) else { return };
+        if step.outcome != Outcome::Replaced || !real.image.nodes.has(Feature::RowStarts) {
+            return;
+        }
+        let ViewDependents { rewritten, affected } = ViewDependents::find(&real.image, after, view);
+        step.rewritten = rewritten.into_iter().cloned().collect();
+        if self.request.keep_state || needs_rebuilt_step(step, earlier) {
+            return;
+        }
+        for (query, sink) in affected {
+            if self.may_alter(query) && !self.is_pruned(query) {
+                self.rebuilt.insert(sink.clone());
+                self.after_views.insert(sink.clone(), view.writes.to_string());
+                step.precedes_rebuild = true;
+            }
+        }
+    }
+
     fn may_alter(&self, query: &QuerySpec) -> bool {
         self.real
             .service
@@ -98,4 +120,11 @@ impl Comparison<'_> {
         }
         Ok(plans[0] == plans[1])
     }
+}
+
+fn needs_rebuilt_step(step: &Step, earlier: &[Step]) -> bool {
+    step.needs
+        .iter()
+        .map(|index| &earlier[*index])
+        .any(|needed| needed.is_rebuilt() || needs_rebuilt_step(needed, earlier))
 }

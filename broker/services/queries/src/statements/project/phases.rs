@@ -77,7 +77,8 @@ fn views_after_rebuild(steps: &[Step]) -> BTreeSet<String> {
     let mut is_late = Vec::new();
     for step in steps {
         let is_replaced = step.outcome == Outcome::Replaced && step.query().is_none();
-        is_late.push(step.is_rebuilt() || is_replaced || step.needs.iter().any(|needed| is_late[*needed]));
+        let needs_late = !step.precedes_rebuild && step.needs.iter().any(|needed| is_late[*needed]);
+        is_late.push(step.is_rebuilt() || is_replaced || needs_late);
     }
     let late = steps.iter().zip(is_late).filter(|(step, is_late)| *is_late && step.is_materialized());
     late.map(|(step, _)| step.definition.name().to_owned()).collect()

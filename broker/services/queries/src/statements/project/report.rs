@@ -20,6 +20,10 @@ impl Comparison<'_> {
             if step.definition.file.is_some() || step.outcome != Outcome::Kept {
                 let mut change = self.describe(step);
                 change.notes.extend(self.shortened_notes(step).await);
+                for table in &step.rewritten {
+                    let jobs = real.service.processors.repeated_jobs(real.who, table).await?;
+                    change.repeats.extend(jobs.map(|jobs| format!("{table} gets all its rows again, and {jobs}")));
+                }
                 plan.changes.push(change);
             }
             let topic = step.draft.topic.clone();

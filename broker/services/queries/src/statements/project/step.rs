@@ -19,6 +19,10 @@ pub(super) struct Step {
     pub(super) cause: Option<String>,
     /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
     pub(super) renames_column: bool,
+    /// The tables that get all their rows again because of it: its own, and those of materialized views.
+    pub(super) rewritten: Vec<TopicName>,
+    /// Whether it is a materialized view whose dependents are rebuilt, so that it must have its rows before them.
+    pub(super) precedes_rebuild: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
