@@ -29,10 +29,12 @@ const GUARANTEES: &str = "broker/docs/operate/guarantees.md";
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
 /// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an
 /// entry.
-const RELEASED_SECTIONS: [&str; 29] = [
+const RELEASED_SECTIONS: [&str; 31] = [
     "a-certificate-ends",
     "a-disk-fills-up",
     "a-disk-is-slow",
+    "a-mirror-is-behind",
+    "a-mirrored-table-has-failed",
     "a-module-was-rolled-back",
     "a-node-is-down",
     "a-node-is-not-ready",
