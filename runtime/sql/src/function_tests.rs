@@ -609,6 +609,12 @@ fn the_families_of_ksqldb_handle_their_edges() {
     );
 }
 
+/// A declared function wins over any newer built-in one, so a further name would take over the calls of stored queries.
+#[test]
+fn the_first_release_gets_no_further_functions() {
+    assert_eq!(functions().filter(|function| is_of_first_release(function.name)).count(), 77);
+}
+
 #[test]
 fn an_alias_hides_no_function() {
     for alias in functions().flat_map(|function| function.aliases()) {

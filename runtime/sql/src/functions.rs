@@ -21,6 +21,7 @@ mod reference;
 mod sets;
 mod strings;
 mod times;
+mod traits;
 mod urls;
 mod words;
 
@@ -32,11 +33,12 @@ use levada_model::{Feature, Needs};
 pub(crate) use aggregates::{Aggregate, Basis, Statistic};
 pub(crate) use over::{OverFunction, over_function};
 pub(crate) use postgres::{uuid_text, with_texts};
+pub(crate) use traits::{Compares, Evaluates, Means, Reads, Takes, Traits};
 
 use crate::call::{Arguments, Call, Function};
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::syntax::{Name, NamedType, closest};
+use crate::syntax::{Expr, ExprKind, Name, NamedType, SelectItem, closest, parse_select_list};
 use crate::types::Type;
 use crate::value::Failure;
 
@@ -59,46 +61,46 @@ const SUBJECTS: [(&str, &[FunctionInfo]); 16] = [
     ("Lambdas", lambdas::FUNCTIONS),
     ("From PostgreSQL", postgres::FUNCTIONS),
 ];
-/// Other names of functions, each before the name in the table.
-const ALIASES: &[(&str, &str)] = &[
-    ("BTRIM", "TRIM"),
-    ("CEILING", "CEIL"),
-    ("CHARACTER_LENGTH", "LEN"),
-    ("CHAR_LENGTH", "LEN"),
-    ("CURDATE", "CURRENT_DATE"),
-    ("CURRENT_TIMESTAMP", "NOW"),
-    ("DATE_DIFF", "DATEDIFF"),
-    ("DAYOFMONTH", "DAY"),
-    ("GETDATE", "NOW"),
-    ("GET_JSON_OBJECT", "EXTRACTJSONFIELD"),
-    ("IIF", "IF"),
-    ("JSONB_BUILD_ARRAY", "JSON_BUILD_ARRAY"),
-    ("JSONB_BUILD_OBJECT", "JSON_BUILD_OBJECT"),
-    ("JSON_EXTRACT_STRING", "EXTRACTJSONFIELD"),
-    ("JSON_VALID", "IS_JSON_STRING"),
-    ("JSON_VALUE", "EXTRACTJSONFIELD"),
-    ("NVL", "IFNULL"),
-    ("POW", "POWER"),
-    ("PROCTIME", "NOW"),
-    ("REGEXP_MATCHES", "REGEXP_LIKE"),
-    ("ROW_TO_JSON", "TO_JSON"),
-    ("STRING_SPLIT", "SPLIT"),
-    ("TODAY", "CURRENT_DATE"),
-    ("TO_JSONB", "TO_JSON"),
-    ("TRUNCATE", "TRUNC"),
-    ("WEEKOFYEAR", "WEEK"),
+/// Other names of functions, each with the name in the table, and the feature that has added the alias.
+const ALIASES: &[(&str, &str, Feature)] = &[
+    ("BTRIM", "TRIM", Feature::SqlFunctions),
+    ("CEILING", "CEIL", Feature::SqlFunctions),
+    ("CHARACTER_LENGTH", "LEN", Feature::SqlFunctions),
+    ("CHAR_LENGTH", "LEN", Feature::SqlFunctions),
+    ("CURDATE", "CURRENT_DATE", Feature::SqlFunctions),
+    ("CURRENT_TIMESTAMP", "NOW", Feature::SqlFunctions),
+    ("DATE_DIFF", "DATEDIFF", Feature::SqlFunctions),
+    ("DAYOFMONTH", "DAY", Feature::SqlFunctions),
+    ("GETDATE", "NOW", Feature::SqlFunctions),
+    ("GET_JSON_OBJECT", "EXTRACTJSONFIELD", Feature::SqlFunctions),
+    ("IIF", "IF", Feature::SqlFunctions),
+    ("JSONB_BUILD_ARRAY", "JSON_BUILD_ARRAY", Feature::SqlPostgres),
+    ("JSONB_BUILD_OBJECT", "JSON_BUILD_OBJECT", Feature::SqlPostgres),
+    ("JSON_EXTRACT_STRING", "EXTRACTJSONFIELD", Feature::SqlFunctions),
+    ("JSON_VALID", "IS_JSON_STRING", Feature::SqlFunctions),
+    ("JSON_VALUE", "EXTRACTJSONFIELD", Feature::SqlFunctions),
+    ("NVL", "IFNULL", Feature::SqlFunctions),
+    ("POW", "POWER", Feature::SqlFunctions),
+    ("PROCTIME", "NOW", Feature::SqlDialectFunctions),
+    ("REGEXP_MATCHES", "REGEXP_LIKE", Feature::SqlFunctions),
+    ("ROW_TO_JSON", "TO_JSON", Feature::SqlPostgres),
+    ("STRING_SPLIT", "SPLIT", Feature::SqlFunctions),
+    ("TODAY", "CURRENT_DATE", Feature::SqlFunctions),
+    ("TO_JSONB", "TO_JSON", Feature::SqlPostgres),
+    ("TRUNCATE", "TRUNC", Feature::SqlFunctions),
+    ("WEEKOFYEAR", "WEEK", Feature::SqlFunctions),
     // Aggregates.
-    ("STDDEV", "STDDEV_SAMP"),
-    ("VARIANCE", "VAR_SAMP"),
-    ("CORRELATION", "CORR"),
-    ("QUANTILE_CONT", "PERCENTILE_CONT"),
-    ("QUANTILE_DISC", "PERCENTILE_DISC"),
-    ("APPROX_QUANTILE", "APPROX_PERCENTILE"),
-    ("ARG_MIN", "MIN_BY"),
-    ("ARG_MAX", "MAX_BY"),
-    ("LISTAGG", "STRING_AGG"),
-    ("GROUP_CONCAT", "STRING_AGG"),
-    ("JSONB_AGG", "JSON_AGG"),
+    ("STDDEV", "STDDEV_SAMP", Feature::SqlFunctions),
+    ("VARIANCE", "VAR_SAMP", Feature::SqlFunctions),
+    ("CORRELATION", "CORR", Feature::SqlFunctions),
+    ("QUANTILE_CONT", "PERCENTILE_CONT", Feature::SqlFunctions),
+    ("QUANTILE_DISC", "PERCENTILE_DISC", Feature::SqlFunctions),
+    ("APPROX_QUANTILE", "APPROX_PERCENTILE", Feature::SqlFunctions),
+    ("ARG_MIN", "MIN_BY", Feature::SqlFunctions),
+    ("ARG_MAX", "MAX_BY", Feature::SqlFunctions),
+    ("LISTAGG", "STRING_AGG", Feature::SqlFunctions),
+    ("GROUP_CONCAT", "STRING_AGG", Feature::SqlFunctions),
+    ("JSONB_AGG", "JSON_AGG", Feature::SqlPostgres),
 ];
 /// Functions of other products, and what to write instead.
 const ALTERNATIVES: [(&[&str], &str); 9] = [
@@ -125,26 +127,6 @@ const ALTERNATIVES: [(&[&str], &str); 9] = [
     (&["PARSE_JSON"], "CAST(text AS MAP<STRING, JSON>), or text->field"),
     (&["UNNEST"], "EXPLODE(array) in the columns of SELECT, or CROSS JOIN UNNEST(array)"),
 ];
-/// The functions that every release with SQL has. This list never grows.
-const FIRST_RELEASE: &str = "\
-    ABS ARRAY_CONCAT ARRAY_CONTAINS ARRAY_DISTINCT ARRAY_JOIN ARRAY_LENGTH ARRAY_REMOVE ARRAY_SORT AS_VALUE AVG CEIL \
-    COALESCE COLLECT_LIST COLLECT_SET CONCAT CONCAT_WS COUNT COUNT_DISTINCT EARLIEST_BY_OFFSET EXP EXPLODE \
-    EXTRACTJSONFIELD FILTER FLOOR FORMAT_DATE FORMAT_TIMESTAMP FROM_BYTES FROM_UNIXTIME GEO_DISTANCE GREATEST \
-    HISTOGRAM IFNULL INSTR LATEST_BY_OFFSET LCASE LEAST LEN LENGTH LN LOG LOWER LPAD MAP_KEYS MAP_VALUES MAX MIN NOW \
-    NULLIF PARSE_DATE PARSE_TIMESTAMP POWER REDUCE REGEXP_EXTRACT REGEXP_EXTRACT_ALL REGEXP_REPLACE REPLACE ROUND \
-    RPAD SIGN SLICE SPLIT SQRT STDDEV_SAMP SUBSTRING SUM TIMESTAMPADD TIMESTAMPSUB TOPK TOPKDISTINCT TO_BYTES \
-    TO_JSON_STRING TRANSFORM TRIM TRUNC UCASE UNIX_TIMESTAMP UPPER";
-/// The functions that came after [`Feature::SqlFunctions`].
-const LATER_FUNCTIONS: &[(Feature, &[&str])] = &[
-    (Feature::SqlDialectFunctions, &["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"]),
-    (Feature::SqlSeries, &["GENERATE_ARRAY"]),
-    (Feature::SqlSha256, &["SHA256"]),
-    (Feature::SqlPostgres, &["ARRAY_ANY", "CARDINALITY", "CONTAINS_ALL", "CONTAINS_ANY", "TO_UUID"]),
-    (Feature::SqlPostgres, &["JSON_AGG", "JSON_BUILD_ARRAY", "JSON_BUILD_OBJECT", "ROW_TO_JSON", "TO_JSON"]),
-    (Feature::SqlPostgres, &["JSONB_AGG", "JSONB_BUILD_ARRAY", "JSONB_BUILD_OBJECT", "TO_JSONB"]),
-];
-/// The functions that read the clock if they have no argument.
-const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
 /// The end of a range of arguments that has no limit of its own.
 const MANY: usize = usize::MAX;
 
@@ -160,6 +142,9 @@ pub struct FunctionInfo {
     /// The value of the example, as JSON.
     pub result: &'static str,
     pub(crate) arguments: RangeInclusive<usize>,
+    /// The feature that has added it. No new function has [`Feature::Sql`], because a declared function may have its name.
+    since: Feature,
+    pub(crate) traits: Traits,
     code: Code,
 }
 
@@ -196,7 +181,7 @@ impl FunctionInfo {
 
     /// The other names that it has.
     pub fn aliases(&self) -> impl Iterator<Item = &'static str> {
-        ALIASES.iter().filter(|(_, name)| *name == self.name).map(|(alias, _)| *alias)
+        ALIASES.iter().filter(|(_, name, _)| *name == self.name).map(|(alias, ..)| *alias)
     }
 
     fn check_count(&self, count: usize) -> Result<(), String> {
@@ -231,14 +216,14 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     find(name).is_some()
 }
 
-/// The name that the table has for a built-in function, which may have been called by an alias.
-pub(crate) fn listed_name(name: &Name) -> Option<&'static str> {
-    find(&name.text).map(|function| function.name)
+/// The row of a built-in function, which may have been called by an alias.
+pub(crate) fn built_in(name: &Name) -> Option<&'static FunctionInfo> {
+    find(&name.text)
 }
 
 /// Whether every release with SQL has a built-in function of this name, in any case.
 pub(crate) fn is_of_first_release(name: &str) -> bool {
-    FIRST_RELEASE.split(' ').any(|known| known.eq_ignore_ascii_case(name))
+    since(name) == Some(Feature::Sql)
 }
 
 pub(crate) fn is_aggregate(name: &Name) -> bool {
@@ -256,7 +241,18 @@ pub(crate) fn aggregate(name: &Name, count: usize, span: Span) -> Result<Option<
 
 /// Whether a call with so many arguments returns the current time.
 pub(crate) fn reads_clock(name: &Name, count: usize) -> bool {
-    count == 0 && find(&name.text).is_some_and(|function| CLOCKS.contains(&function.name))
+    count == 0 && find(&name.text).is_some_and(|function| function.traits.reads == Reads::Clock)
+}
+
+/// Whether a record that arrives twice changes the result of a document's aggregate with these `calls`.
+pub fn counts_repeated_rows(calls: &str) -> bool {
+    parse_select_list(calls).unwrap_or_default().into_iter().any(|item| match item {
+        SelectItem::Value { value: Expr { kind: ExprKind::Call { name, clauses, .. }, .. }, .. } => {
+            built_in(&name).is_some_and(|function| function.traits.reads == Reads::RowCounts)
+                && clauses.is_none_or(|clauses| !clauses.is_distinct)
+        }
+        _ => false,
+    })
 }
 
 /// The type of `EXPLODE` of a value.
@@ -290,11 +286,7 @@ pub(crate) fn needs_of(name: &Name) -> Needs {
     let mut needs = Needs::default();
     if !is_of_first_release(&name.text) {
         needs.add(Feature::SqlFunctions);
-    }
-    for (feature, names) in LATER_FUNCTIONS {
-        if names.iter().any(|later| later.eq_ignore_ascii_case(&name.text)) {
-            needs.add(*feature);
-        }
+        since(&name.text).into_iter().for_each(|feature| needs.add(feature));
     }
     needs
 }
@@ -314,8 +306,17 @@ pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn find(name: &str) -> Option<&'static FunctionInfo> {
-    let name = ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(name)).map_or(name, |found| found.1);
+    let name = find_alias(name).map_or(name, |(_, listed, _)| listed);
     functions().find(|function| function.name.eq_ignore_ascii_case(name))
+}
+
+fn find_alias(name: &str) -> Option<(&'static str, &'static str, Feature)> {
+    ALIASES.iter().copied().find(|(alias, ..)| alias.eq_ignore_ascii_case(name))
+}
+
+/// The feature that has added this name of a function.
+fn since(name: &str) -> Option<Feature> {
+    find_alias(name).map(|(.., since)| since).or_else(|| Some(find(name)?.since))
 }
 
 /// Converts the arguments that the call has, from the one with the index `first`, to these types.

@@ -43,7 +43,7 @@ pub use aggregates::{AggregateFaults, AggregatePlan, GroupState, SqlAggregator};
 pub use error::{Position, Span, SqlError, SqlErrorKind};
 pub use faults::{Fault, Faults};
 pub use formats::{KeyColumns, ViewLayout};
-pub use functions::{FunctionInfo, FunctionKind, functions};
+pub use functions::{FunctionInfo, FunctionKind, counts_repeated_rows, functions};
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{

@@ -4,6 +4,7 @@
 use levada_model::TimeDoubt;
 
 use crate::faults::excerpt;
+use crate::functions::{Takes, built_in};
 use crate::syntax::{Expr, ExprKind, Name, Operator, Query, Statement, StatementKind};
 use crate::time_pattern::{PostgresPattern, TimePattern};
 use crate::types::Type;
@@ -11,20 +12,6 @@ use crate::types::Type;
 /// Most slips that are reported for one statement.
 pub(crate) const SLIPS_MAX: usize = 8;
 const NO_COLUMN: &str = "because it is a value and no column: name the column, or choose one with CASE ? WHEN 'a' THEN a WHEN 'b' THEN b END";
-/// The functions whose second argument is a pattern of Java.
-const WITH_TIME_PATTERN: [&str; 11] = [
-    "DATETOSTRING",
-    "DATE_FORMAT",
-    "FORMAT_DATE",
-    "FORMAT_TIME",
-    "FORMAT_TIMESTAMP",
-    "PARSE_DATE",
-    "PARSE_TIME",
-    "PARSE_TIMESTAMP",
-    "STRINGTODATE",
-    "STRINGTOTIMESTAMP",
-    "TIMESTAMPTOSTRING",
-];
 
 impl Statement {
     /// A warning with the remedy for each expression that is probably a slip.
@@ -91,7 +78,9 @@ pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
         _ => return None,
     };
     match (&arguments.get(1)?.kind, arguments.len()) {
-        (ExprKind::String(pattern), _) if WITH_TIME_PATTERN.iter().any(|function| name.is(function)) => {
+        (ExprKind::String(pattern), _)
+            if built_in(name).is_some_and(|function| function.traits.takes == Takes::TimePattern) =>
+        {
             TimePattern::new(pattern).ok()?.slip()
         }
         (ExprKind::String(pattern), _) if name.is("TO_CHAR") => PostgresPattern::new(pattern).ok()?.slip(),

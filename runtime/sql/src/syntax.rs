@@ -209,14 +209,3 @@ pub(crate) fn names_in(text: &str) -> Vec<String> {
 pub fn is_complete(text: &str) -> bool {
     tokens(text).iter().rev().nth(1).is_none_or(|last| last.kind == TokenKind::Symbol(";"))
 }
-
-/// The names of the functions in the `calls` of a document's aggregate, without those that have `DISTINCT`.
-pub fn functions_without_distinct(calls: &str) -> Vec<String> {
-    let names = parse_select_list(calls).unwrap_or_default().into_iter().filter_map(|item| {
-        let SelectItem::Value { value: Expr { kind: ExprKind::Call { name, clauses, .. }, .. }, .. } = item else {
-            return None;
-        };
-        clauses.is_none_or(|clauses| !clauses.is_distinct).then(|| name.text.to_ascii_uppercase())
-    });
-    names.collect()
-}

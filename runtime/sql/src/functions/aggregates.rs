@@ -1,5 +1,8 @@
 //! The descriptions of the aggregates. Their examples are for four rows, in which `x` is 3, 1, NULL and 3.
 
+use levada_model::Feature;
+
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
@@ -10,6 +13,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COUNT(x)",
         result: "3",
         arguments: 0..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::Count),
     },
     FunctionInfo {
@@ -19,6 +24,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COUNT_DISTINCT(x)",
         result: "2",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Equality, Means::Nothing),
         code: Code::Aggregate(Aggregate::CountDistinct),
     },
     FunctionInfo {
@@ -28,6 +35,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "APPROX_COUNT_DISTINCT(x)",
         result: "2",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::ApproxCountDistinct),
     },
     FunctionInfo {
@@ -37,6 +46,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COUNT_IF(x > 1)",
         result: "2",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::CountIf),
     },
     FunctionInfo {
@@ -46,6 +57,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "BOOL_OR(x > 1)",
         result: "true",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::BoolOr),
     },
     FunctionInfo {
@@ -55,6 +68,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "BOOL_AND(x > 1)",
         result: "false",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::BoolAnd),
     },
     FunctionInfo {
@@ -64,6 +79,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SUM(x)",
         result: "7",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: statistic(Statistic::Sum),
     },
     FunctionInfo {
@@ -73,6 +90,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "AVG(x)",
         result: "2.3333333333333335",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: statistic(Statistic::Avg),
     },
     FunctionInfo {
@@ -82,6 +101,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STDDEV_SAMP(x)",
         result: "1.1547005383792515",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: statistic(Statistic::StdDev(Basis::Sample)),
     },
     FunctionInfo {
@@ -91,6 +112,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STDDEV_POP(x)",
         result: "0.9428090415820634",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: statistic(Statistic::StdDev(Basis::Population)),
     },
     FunctionInfo {
@@ -100,6 +123,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "VAR_SAMP(x)",
         result: "1.3333333333333333",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: statistic(Statistic::Variance(Basis::Sample)),
     },
     FunctionInfo {
@@ -109,6 +134,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "VAR_POP(x)",
         result: "0.8888888888888888",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: statistic(Statistic::Variance(Basis::Population)),
     },
     FunctionInfo {
@@ -118,6 +145,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COVAR_SAMP(x, 3 * x)",
         result: "4.0",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: statistic(Statistic::Covariance(Basis::Sample)),
     },
     FunctionInfo {
@@ -127,6 +156,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COVAR_POP(x, 9 * x)",
         result: "8.0",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: statistic(Statistic::Covariance(Basis::Population)),
     },
     FunctionInfo {
@@ -136,6 +167,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CORR(x, -x)",
         result: "-1.0",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: statistic(Statistic::Correlation),
     },
     FunctionInfo {
@@ -145,6 +178,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MEDIAN(x)",
         result: "3.0",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Aggregate(Aggregate::Median),
     },
     FunctionInfo {
@@ -157,6 +192,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PERCENTILE_CONT(0.25) WITHIN GROUP (ORDER BY x)",
         result: "2.0",
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Percentile),
         code: Code::Aggregate(Aggregate::PercentileCont),
     },
     FunctionInfo {
@@ -166,6 +203,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PERCENTILE_DISC(x, 0.25)",
         result: "1",
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Order, Means::Percentile),
         code: Code::Aggregate(Aggregate::PercentileDisc),
     },
     FunctionInfo {
@@ -175,6 +214,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "APPROX_PERCENTILE(x * 1111, 0.9)",
         result: "3330.0",
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Percentile),
         code: Code::Aggregate(Aggregate::ApproxPercentile),
     },
     FunctionInfo {
@@ -184,6 +225,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MIN(x)",
         result: "1",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Aggregate(Aggregate::Min),
     },
     FunctionInfo {
@@ -193,6 +236,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAX(x)",
         result: "3",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Aggregate(Aggregate::Max),
     },
     FunctionInfo {
@@ -202,6 +247,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MIN_BY(x, -x)",
         result: "3",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::OrderOfSecond, Means::First),
         code: Code::Aggregate(Aggregate::MinBy),
     },
     FunctionInfo {
@@ -211,6 +258,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAX_BY(x, -x)",
         result: "1",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::OrderOfSecond, Means::First),
         code: Code::Aggregate(Aggregate::MaxBy),
     },
     FunctionInfo {
@@ -220,6 +269,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ANY_VALUE(x)",
         result: "1",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::AnyValue),
     },
     FunctionInfo {
@@ -229,6 +280,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ATTR(x) FILTER (WHERE x > 1)",
         result: "3",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::Attr),
     },
     FunctionInfo {
@@ -238,6 +291,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FIRST(x ORDER BY x)",
         result: "1",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::First),
     },
     FunctionInfo {
@@ -247,6 +302,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LAST(x)",
         result: "3",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::Last),
     },
     FunctionInfo {
@@ -259,6 +316,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EARLIEST_BY_OFFSET(x, 2)",
         result: "[3,1]",
         arguments: 1..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::EarliestByOffset),
     },
     FunctionInfo {
@@ -271,6 +330,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LATEST_BY_OFFSET(x, 2, FALSE)",
         result: "[null,3]",
         arguments: 1..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::LatestByOffset),
     },
     FunctionInfo {
@@ -280,6 +341,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COLLECT_LIST(x)",
         result: "[3,1,null,3]",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::CollectList),
     },
     FunctionInfo {
@@ -289,6 +352,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_AGG(x ORDER BY x DESC)",
         result: "[3,3,1,null]",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::ArrayAgg),
     },
     FunctionInfo {
@@ -298,6 +363,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_AGG(x ORDER BY x)",
         result: "[1,3,3,null]",
         arguments: 1..=1,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Aggregate(Aggregate::JsonAgg),
     },
     FunctionInfo {
@@ -307,6 +374,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STRING_AGG(DISTINCT x, '; ')",
         result: r#""1; 3""#,
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::StringAgg),
     },
     FunctionInfo {
@@ -316,6 +385,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COLLECT_SET(x)",
         result: "[1,3,null]",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowOrder, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Aggregate(Aggregate::CollectSet),
     },
     FunctionInfo {
@@ -325,6 +396,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TOPK(x, 2)",
         result: "[3,3]",
         arguments: 2..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Aggregate(Aggregate::TopK),
     },
     FunctionInfo {
@@ -334,6 +407,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TOPKDISTINCT(x, 2)",
         result: "[3,1]",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Aggregate(Aggregate::TopKDistinct),
     },
     FunctionInfo {
@@ -343,6 +418,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "HISTOGRAM(x)",
         result: r#"{"1":1,"3":2}"#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::RowCounts, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Aggregate(Aggregate::Histogram),
     },
 ];

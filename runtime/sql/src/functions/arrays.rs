@@ -8,6 +8,7 @@ use levada_model::Feature;
 
 use super::conditions::extreme_of;
 use super::prepared::Prepared;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes, expect_types};
 use crate::call::{Arguments, Call, Function};
 use crate::coercion::Operand;
@@ -30,6 +31,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EXPLODE(ARRAY[1, 2])",
         result: "1, 2",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Explode,
     },
     FunctionInfo {
@@ -39,6 +42,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CUBE_EXPLODE(ARRAY[1, 2])",
         result: "[null,null], [null,2], [1,null], [1,2]",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Explode,
     },
     FunctionInfo {
@@ -48,6 +53,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_LENGTH(ARRAY[1, NULL])",
         result: "2",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
     FunctionInfo {
@@ -57,6 +64,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_CONTAINS(ARRAY[1, 2], 2)",
         result: "true",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Equality, Means::Nothing),
         code: Code::Scalar(contains),
     },
     FunctionInfo {
@@ -66,6 +75,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_CONCAT(ARRAY[1], ARRAY[2, 3])",
         result: "[1,2,3]",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Any),
         code: Code::Scalar(concat),
     },
     FunctionInfo {
@@ -75,6 +86,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_JOIN(ARRAY[1, 2], ' + ')",
         result: r#""1 + 2""#,
         arguments: 1..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(join),
     },
     FunctionInfo {
@@ -84,6 +97,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_SORT(ARRAY[1, NULL, 3], 'DESC')",
         result: "[3,1,null]",
         arguments: 1..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(sort),
     },
     FunctionInfo {
@@ -93,6 +108,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_MIN(ARRAY[2, NULL, 1])",
         result: "1",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(|call| extreme(call, Ordering::Less)),
     },
     FunctionInfo {
@@ -102,6 +119,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_MAX(ARRAY[2, NULL, 1])",
         result: "2",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::First),
         code: Code::Scalar(|call| extreme(call, Ordering::Greater)),
     },
     FunctionInfo {
@@ -111,6 +130,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_REMOVE(ARRAY[1, 2, 1], 1)",
         result: "[2]",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Equality, Means::First),
         code: Code::Scalar(remove),
     },
     FunctionInfo {
@@ -120,6 +141,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SLICE(ARRAY[5, 6, 7], 2, 3)",
         result: "[6,7]",
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(slice),
     },
     FunctionInfo {
@@ -129,6 +152,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAP_KEYS(MAP('b' := 1, 'a' := 2))",
         result: r#"["a","b"]"#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(map_keys),
     },
     FunctionInfo {
@@ -138,6 +163,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAP_VALUES(MAP('b' := 1, 'a' := 2))",
         result: "[2,1]",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(map_values),
     },
 ];

@@ -2,6 +2,9 @@
 
 use std::cmp::Ordering;
 
+use levada_model::Feature;
+
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
 use crate::conversion::Conversion;
@@ -21,6 +24,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "COALESCE(NULL, 2, 3)",
         result: "2",
         arguments: 1..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::UntilNotNull, Takes::OneType, Compares::Nothing, Means::Any),
         code: Code::Scalar(coalesce),
     },
     FunctionInfo {
@@ -30,6 +35,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IFNULL(NULL, 'none')",
         result: r#""none""#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::UntilNotNull, Takes::Values, Compares::Nothing, Means::Any),
         code: Code::Scalar(coalesce),
     },
     FunctionInfo {
@@ -39,6 +46,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NULLIF('n/a', 'n/a')",
         result: "null",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::First),
         code: Code::Scalar(null_if),
     },
     FunctionInfo {
@@ -48,6 +57,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "GREATEST(1, NULL, 3)",
         result: "3",
         arguments: 1..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::Any),
         code: Code::Scalar(|call| extreme(call, Ordering::Greater)),
     },
     FunctionInfo {
@@ -57,6 +68,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEAST('b', 'a')",
         result: r#""a""#,
         arguments: 1..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Order, Means::Any),
         code: Code::Scalar(|call| extreme(call, Ordering::Less)),
     },
     FunctionInfo {
@@ -66,6 +79,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IF(1 > 2, 'yes', 'no')",
         result: r#""no""#,
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::OneBranch, Takes::Values, Compares::Nothing, Means::Branch),
         code: Code::Scalar(choose),
     },
     FunctionInfo {
@@ -75,6 +90,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRY_CAST('n/a' AS INT)",
         result: "null",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(try_cast),
     },
     FunctionInfo {
@@ -84,6 +101,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "AS_VALUE(7)",
         result: "7",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(coalesce),
     },
 ];

@@ -9,6 +9,7 @@ use levada_model::Feature;
 
 use super::prepared::Prepared;
 use super::times::zone;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, expect_types};
 use crate::calendar::{DAY_MS, Interval, UNKNOWN_UNIT, civil, from_local, to_local, utc_ms};
 use crate::call::{Call, Function};
@@ -47,7 +48,7 @@ const PARTS: [Part; 14] = [
 
 /// The entry for a function that is named after the part that it returns.
 macro_rules! part {
-    ($name:literal, $summary:literal, $result:literal) => {
+    ($name:literal, $since:expr, $means:expr, $summary:literal, $result:literal) => {
         FunctionInfo {
             name: $name,
             signatures: &[concat!($name, "(time) -> BIGINT")],
@@ -55,6 +56,8 @@ macro_rules! part {
             example: concat!($name, "('2024-12-31 08:30:15')"),
             result: $result,
             arguments: 1..=1,
+            since: $since,
+            traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, $means),
             code: Code::Scalar(|call| part(call, $name)),
         }
     };
@@ -68,6 +71,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INTERVAL('1 year 2 seconds')",
         result: r#"{"months":12,"milliseconds":2000}"#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(interval),
     },
     FunctionInfo {
@@ -77,6 +82,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(DATE_TRUNC('month', '2024-12-31 08:30') AS STRING)",
         result: r#""2024-12-01T00:00:00.000""#,
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TruncatedTime),
         code: Code::Scalar(truncate),
     },
     FunctionInfo {
@@ -86,6 +93,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIME_BUCKET(INTERVAL 5 MINUTES, 420000)",
         result: "300000",
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TruncatedTime),
         code: Code::Scalar(bucket),
     },
     FunctionInfo {
@@ -95,19 +104,27 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_PART('isodow', '2024-12-31')",
         result: "2",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Part),
         code: Code::Scalar(named_part),
     },
-    part!("YEAR", "The year.", "2024"),
-    part!("QUARTER", "The quarter, from 1 to 4.", "4"),
-    part!("MONTH", "The month, from 1 to 12.", "12"),
-    part!("WEEK", "The week of ISO 8601, from 1 to 53.", "1"),
-    part!("DAY", "The day of the month.", "31"),
-    part!("DAYOFYEAR", "The day of the year.", "366"),
-    part!("DAYOFWEEK", "The day of the week: Sunday is 0, and Saturday is 6.", "2"),
-    part!("ISODOW", "The day of the week: Monday is 1, and Sunday is 7.", "2"),
-    part!("HOUR", "The hour, from 0 to 23.", "8"),
-    part!("MINUTE", "The minute.", "30"),
-    part!("SECOND", "The second, without its fraction.", "15"),
+    part!("YEAR", Feature::SqlFunctions, Means::NamedPart, "The year.", "2024"),
+    part!("QUARTER", Feature::SqlFunctions, Means::Nothing, "The quarter, from 1 to 4.", "4"),
+    part!("MONTH", Feature::SqlFunctions, Means::NamedPart, "The month, from 1 to 12.", "12"),
+    part!("WEEK", Feature::SqlFunctions, Means::Nothing, "The week of ISO 8601, from 1 to 53.", "1"),
+    part!("DAY", Feature::SqlFunctions, Means::NamedPart, "The day of the month.", "31"),
+    part!("DAYOFYEAR", Feature::SqlFunctions, Means::Nothing, "The day of the year.", "366"),
+    part!(
+        "DAYOFWEEK",
+        Feature::SqlFunctions,
+        Means::Nothing,
+        "The day of the week: Sunday is 0, and Saturday is 6.",
+        "2"
+    ),
+    part!("ISODOW", Feature::SqlFunctions, Means::Nothing, "The day of the week: Monday is 1, and Sunday is 7.", "2"),
+    part!("HOUR", Feature::SqlFunctions, Means::NamedPart, "The hour, from 0 to 23.", "8"),
+    part!("MINUTE", Feature::SqlFunctions, Means::NamedPart, "The minute.", "30"),
+    part!("SECOND", Feature::SqlFunctions, Means::NamedPart, "The second, without its fraction.", "15"),
     FunctionInfo {
         name: "EPOCH",
         signatures: &["EPOCH(time) -> DOUBLE"],
@@ -115,6 +132,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EPOCH(INTERVAL '1 minute 500 ms')",
         result: "60.5",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::NamedPart),
         code: Code::Scalar(seconds),
     },
     FunctionInfo {
@@ -124,6 +143,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DAYNAME('2024-12-31')",
         result: r#""Tuesday""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| name(call, "EEEE")),
     },
     FunctionInfo {
@@ -133,6 +154,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MONTHNAME('2024-12-31')",
         result: r#""December""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| name(call, "MMMM")),
     },
     FunctionInfo {
@@ -142,6 +165,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE(86400000)",
         result: "1",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| day(call, |date| date)),
     },
     FunctionInfo {
@@ -151,6 +176,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LAST_DAY('1970-01-05')",
         result: "30",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| day(call, Date::last_of_month)),
     },
     FunctionInfo {
@@ -160,6 +187,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MAKE_DATE(1970, 2, 1)",
         result: "31",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::LocalTime),
         code: Code::Scalar(make_date),
     },
     FunctionInfo {
@@ -169,6 +198,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATEDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "1",
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Distance),
         code: Code::Scalar(|call| difference(call, Interval::starts_between)),
     },
     FunctionInfo {
@@ -178,6 +209,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "0",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Distance),
         code: Code::Scalar(|call| difference(call, Interval::fits_between)),
     },
     FunctionInfo {
@@ -187,6 +220,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPADD(MINUTES, 2, FROM_UNIXTIME(0))",
         result: "120000",
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Timestamp, 1)),
     },
     FunctionInfo {
@@ -196,6 +231,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPSUB(SECONDS, 1, FROM_UNIXTIME(5000))",
         result: "4000",
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Timestamp, -1)),
     },
     FunctionInfo {
@@ -205,6 +242,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATEADD(DAYS, 2, DATE '1970-01-01')",
         result: "2",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Date, 1)),
     },
     FunctionInfo {
@@ -214,6 +253,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATESUB(MONTH, 1, DATE '1970-02-01')",
         result: "0",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(2)),
         code: Code::Scalar(|call| add(call, &Type::Date, -1)),
     },
     FunctionInfo {
@@ -223,6 +264,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMEADD(MINUTES, 2, TIME '23:59')",
         result: "60000",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| add(call, &Type::Time, 1)),
     },
     FunctionInfo {
@@ -232,6 +275,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESUB(HOURS, 1, TIME '01:00:01')",
         result: "1000",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| add(call, &Type::Time, -1)),
     },
     FunctionInfo {
@@ -241,6 +286,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_ADD(0, INTERVAL 1 SECOND)",
         result: "1000",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| add_interval(call, 1)),
     },
     FunctionInfo {
@@ -250,6 +297,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_SUB(5000, INTERVAL 1 SECOND)",
         result: "4000",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOf(0)),
         code: Code::Scalar(|call| add_interval(call, -1)),
     },
     FunctionInfo {
@@ -259,6 +308,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(CONVERT_TZ('2024-12-31 08:30', 'UTC', '+02:00') AS TIME)",
         result: "37800000",
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::ConvertedTime),
         code: Code::Scalar(convert_zone),
     },
 ];

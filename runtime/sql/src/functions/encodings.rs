@@ -4,11 +4,12 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use levada_model::{json, parse_base64};
+use levada_model::{Feature, json, parse_base64};
 use md5::{Digest, Md5};
 use sha2::Sha256;
 
 use super::prepared::Prepared;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes};
 use crate::call::{Call, Function};
 use crate::cast::expected;
@@ -25,6 +26,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_BYTES('cafe', 'hex')",
         result: r#""yv4=""#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_bytes),
     },
     FunctionInfo {
@@ -34,6 +37,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FROM_BYTES(TO_BYTES('Hi', 'utf8'), 'hex')",
         result: r#""4869""#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(from_bytes),
     },
     FunctionInfo {
@@ -43,6 +48,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ENCODE('Hi!', 'utf8', 'base64')",
         result: r#""SGkh""#,
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(encode),
     },
     FunctionInfo {
@@ -52,6 +59,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "MD5('abc')",
         result: r#""900150983cd24fb0d6963f7d28e17f72""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(hash::<Md5>),
     },
     FunctionInfo {
@@ -61,6 +70,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SHA256('abc')",
         result: r#""ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad""#,
         arguments: 1..=1,
+        since: Feature::SqlSha256,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(hash::<Sha256>),
     },
     FunctionInfo {
@@ -70,6 +81,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"EXTRACTJSONFIELD('{"a":[{"b":7}]}', '$.a[0].b')"#,
         result: r#""7""#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(extract_json_field),
     },
     FunctionInfo {
@@ -79,6 +92,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_JSON_STRING(ARRAY[1, 2])",
         result: r#""[1,2]""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_json_string),
     },
 ];

@@ -4,9 +4,10 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use levada_model::json;
+use levada_model::{Feature, json};
 
 use super::arrays::ElementTest;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY, check_bytes};
 use crate::call::{Arguments, Call, Function};
 use crate::cast::expected;
@@ -22,6 +23,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "IS_JSON_STRING('[1,')",
         result: "false",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(is_json),
     },
     FunctionInfo {
@@ -31,6 +34,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ARRAY_LENGTH('[1, [2, 3]]')",
         result: "2",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| {
             of_json(call, '[', Type::Int, |array| Value::Int(json::elements(array).count() as i64))
         }),
@@ -42,6 +47,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ARRAY_CONTAINS('[1, 2]', 2)",
         result: "true",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(contains),
     },
     FunctionInfo {
@@ -51,6 +58,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_ITEMS('[1, [2, 3]]')",
         result: r#"["1","[2,3]"]"#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '[', Type::Array(Type::String.into()), items)),
     },
     FunctionInfo {
@@ -60,6 +69,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"JSON_KEYS('{"b":1,"a":2}')"#,
         result: r#"["b","a"]"#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '{', Type::Array(Type::String.into()), keys)),
     },
     FunctionInfo {
@@ -69,6 +80,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r#"JSON_RECORDS('{"a":"x","b":[1]}')"#,
         result: r#"{"a":"x","b":"[1]"}"#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| of_json(call, '{', Type::Map(Type::String.into()), records)),
     },
     FunctionInfo {
@@ -78,6 +91,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_CONCAT('[1, 2]', '3')",
         result: r#""[1,2,3]""#,
         arguments: 1..=MANY,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(concat),
     },
 ];

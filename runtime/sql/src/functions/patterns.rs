@@ -2,9 +2,10 @@
 
 mod search;
 
-use levada_model::folded_chars;
+use levada_model::{Feature, folded_chars};
 
 use super::prepared::Prepared;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes, expect_types};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
@@ -25,6 +26,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_EXTRACT('(\w+)@(\w+)', 'ana@example', 2)",
         result: r#""example""#,
         arguments: 2..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| extract(call, false)),
     },
     FunctionInfo {
@@ -34,6 +37,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_EXTRACT_ALL('\d+', 'a1 b22')",
         result: r#"["1","22"]"#,
         arguments: 2..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| extract(call, true)),
     },
     FunctionInfo {
@@ -43,6 +48,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: r"REGEXP_REPLACE('3 kg', '(\d+) kg', '$1000 g')",
         result: r#""3000 g""#,
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(replace),
     },
     FunctionInfo {
@@ -52,6 +59,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REGEXP_LIKE('a1', '[0-9]$')",
         result: "true",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::ByPattern, Means::Nothing),
         code: Code::Scalar(has_match),
     },
 ];

@@ -3,9 +3,10 @@
 use std::fmt::Write;
 use std::mem;
 
-use levada_model::json;
+use levada_model::{Feature, json};
 
 use super::arrays::{sorted_indexes, spend_comparisons, spend_sort};
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
 use crate::coercion::Operand;
@@ -25,6 +26,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ARRAY_ANY(2, '<', ARRAY[1, NULL, 3])",
         result: "true",
         arguments: 3..=3,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::ByOperator, Means::Nothing),
         code: Code::Scalar(any),
     },
     FunctionInfo {
@@ -34,6 +37,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS_ALL(ARRAY[1, 2], ARRAY[2, 2])",
         result: "true",
         arguments: 2..=2,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::Nothing),
         code: Code::Scalar(contains_all),
     },
     FunctionInfo {
@@ -43,6 +48,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS_ANY(ARRAY[1, NULL], ARRAY[2, NULL])",
         result: "false",
         arguments: 2..=2,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::OneType, Compares::Equality, Means::Nothing),
         code: Code::Scalar(|call| shares_elements(call, Wanted::Any)),
     },
     FunctionInfo {
@@ -52,6 +59,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CARDINALITY(ARRAY[ARRAY[1, 2], ARRAY[3, NULL]])",
         result: "4",
         arguments: 1..=1,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(cardinality),
     },
     FunctionInfo {
@@ -61,6 +70,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_UUID('A0EEBC999C0B4EF8BB6D6BB9BD380A11')",
         result: r#""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11""#,
         arguments: 1..=1,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_uuid),
     },
     FunctionInfo {
@@ -70,6 +81,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_JSON(TIMESTAMP '2026-01-31 12:00')",
         result: r#""2026-01-31T12:00:00+00:00""#,
         arguments: 1..=1,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(|_| Ok(Function::new(Type::Json, |args| with_texts(args.value(0))))),
     },
     FunctionInfo {
@@ -79,6 +92,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_BUILD_OBJECT('id', 7, 'note', NULL)",
         result: r#"{"id":7,"note":null}"#,
         arguments: 0..=MANY,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(build_object),
     },
     FunctionInfo {
@@ -88,6 +103,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "JSON_BUILD_ARRAY(7, 'a', NULL)",
         result: r#"[7,"a",null]"#,
         arguments: 0..=MANY,
+        since: Feature::SqlPostgres,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Json),
         code: Code::Scalar(build_array),
     },
 ];

@@ -6,6 +6,7 @@ use std::ops::Range;
 use levada_model::Feature;
 use memchr::memmem;
 
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY, check_bytes, expect_types, spend_search};
 use crate::call::{Arguments, Call, Function};
 use crate::error::SqlError;
@@ -20,6 +21,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEN('Câmara')",
         result: "6",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
     FunctionInfo {
@@ -29,6 +32,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LENGTH('')",
         result: "0",
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(length),
     },
     FunctionInfo {
@@ -38,6 +43,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UCASE('Câmara')",
         result: r#""CÂMARA""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_uppercase)),
     },
     FunctionInfo {
@@ -47,6 +54,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UPPER('eu')",
         result: r#""EU""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_uppercase)),
     },
     FunctionInfo {
@@ -56,6 +65,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LCASE('CÂMARA')",
         result: r#""câmara""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_lowercase)),
     },
     FunctionInfo {
@@ -65,6 +76,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LOWER('EU')",
         result: r#""eu""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, str::to_lowercase)),
     },
     FunctionInfo {
@@ -74,6 +87,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INITCAP('são VICENTE')",
         result: r#""São Vicente""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, capitalize)),
     },
     FunctionInfo {
@@ -83,6 +98,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REVERSE('abc')",
         result: r#""cba""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| change_text(call, |text| text.chars().rev().collect())),
     },
     FunctionInfo {
@@ -92,6 +109,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REPEAT('ab', 2)",
         result: r#""abab""#,
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(repeat),
     },
     FunctionInfo {
@@ -101,6 +120,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CHR(75)",
         result: r#""K""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(character),
     },
     FunctionInfo {
@@ -110,6 +131,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ASCII('K')",
         result: "75",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(code_point),
     },
     FunctionInfo {
@@ -119,6 +142,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SUBSTRING('stream', 2, 4)",
         result: r#""trea""#,
         arguments: 2..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(substring),
     },
     FunctionInfo {
@@ -128,6 +153,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONCAT('a', NULL, 'b')",
         result: r#""ab""#,
         arguments: 1..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| concat(call, false)),
     },
     FunctionInfo {
@@ -137,6 +164,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONCAT_WS('-', 'a', NULL, 'b')",
         result: r#""a-b""#,
         arguments: 2..=MANY,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| concat(call, true)),
     },
     FunctionInfo {
@@ -146,6 +175,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "REPLACE('a.b.c', '.', '/')",
         result: r#""a/b/c""#,
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(replace),
     },
     FunctionInfo {
@@ -155,6 +186,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "INSTR('banana', 'an', 3)",
         result: "4",
         arguments: 2..=4,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(instr),
     },
     FunctionInfo {
@@ -164,6 +197,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT('a,,b', ',')",
         result: r#"["a","","b"]"#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split),
     },
     FunctionInfo {
@@ -173,6 +208,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LPAD('42', 5, '0')",
         result: r#""00042""#,
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| pad(call, true)),
     },
     FunctionInfo {
@@ -182,6 +219,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RPAD('ab', 5, '.:')",
         result: r#""ab.:.""#,
         arguments: 3..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| pad(call, false)),
     },
 ];

@@ -3,8 +3,10 @@
 #![expect(clippy::disallowed_methods, reason = "the clock, a pattern or the function states the unit of these times")]
 
 use jiff::tz::TimeZone;
+use levada_model::Feature;
 
 use super::prepared::Prepared;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, expect_types};
 use crate::calendar::{DAY_MS, Interval, civil};
 use crate::call::{Call, Function};
@@ -24,6 +26,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NOW() > TIMESTAMP '2020-01-01T00:00:00Z'",
         result: "true",
         arguments: 0..=0,
+        since: Feature::Sql,
+        traits: traits(Reads::Clock, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|_| Ok(Function::new(Type::Timestamp, |args| Ok(Value::computed_timestamp(args.now()))))),
     },
     FunctionInfo {
@@ -33,6 +37,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CURRENT_DATE() = DATE(NOW())",
         result: "true",
         arguments: 0..=0,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Clock, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|_| {
             Ok(Function::new(Type::Date, |args| Value::computed_timestamp(args.now()).cast(&Type::Date)))
         }),
@@ -44,6 +50,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UNIX_TIMESTAMP(TIMESTAMP '1970-01-01T00:01:00Z')",
         result: "60000",
         arguments: 0..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Clock, Evaluates::All, Takes::Values, Compares::Nothing, Means::Moment),
         code: Code::Scalar(unix_timestamp),
     },
     FunctionInfo {
@@ -53,6 +61,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(FROM_UNIXTIME(60000) AS STRING)",
         result: r#""1970-01-01T00:01:00.000""#,
         arguments: 1..=1,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::TimeOfMoment),
         code: Code::Scalar(from_unix_time),
     },
     FunctionInfo {
@@ -62,6 +72,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_TIMESTAMP(1.5)",
         result: "1500",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(from_seconds),
     },
     FunctionInfo {
@@ -71,6 +83,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "EPOCH_MS(DATE '1970-01-02')",
         result: "86400000",
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| if call.ty(0).is_number() { from_unix_time(call) } else { unix_timestamp(call) }),
     },
     FunctionInfo {
@@ -80,6 +94,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "UNIX_DATE(DATE '1970-02-01')",
         result: "31",
         arguments: 0..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Clock, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(unix_date),
     },
     FunctionInfo {
@@ -89,6 +105,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CAST(FROM_DAYS(31) AS STRING)",
         result: r#""1970-02-01""#,
         arguments: 1..=1,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(from_days),
     },
     FunctionInfo {
@@ -98,6 +116,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FORMAT_TIMESTAMP(0, 'd MMM yyyy HH:mm', '+02:00')",
         result: r#""1 Jan 1970 02:00""#,
         arguments: 2..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(format_timestamp),
     },
     FunctionInfo {
@@ -107,6 +127,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATE_FORMAT('2024-03-05 13:05', 'dd.MM.yyyy HH:mm')",
         result: r#""05.03.2024 13:05""#,
         arguments: 2..=2,
+        since: Feature::SqlDialectFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::FormattedTime),
         code: Code::Scalar(date_format),
     },
     FunctionInfo {
@@ -116,6 +138,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TO_CHAR(TIMESTAMP '2024-03-05 13:05', 'FMDDth Mon YYYY, HH24:MI')",
         result: r#""5th Mar 2024, 13:05""#,
         arguments: 2..=2,
+        since: Feature::SqlDialectFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::FormattedTime),
         code: Code::Scalar(to_char),
     },
     FunctionInfo {
@@ -125,6 +149,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PARSE_TIMESTAMP('01.01.1970 00:01', 'dd.MM.yyyy HH:mm')",
         result: "60000",
         arguments: 2..=3,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::ParsedTime),
         code: Code::Scalar(|call| parse_timestamp(call, Type::Timestamp)),
     },
     FunctionInfo {
@@ -134,6 +160,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FORMAT_DATE(DATE '2024-03-05', 'EEEE, d MMMM')",
         result: r#""Tuesday, 5 March""#,
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| format_date(call, &Type::Date)),
     },
     FunctionInfo {
@@ -143,6 +171,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PARSE_DATE('1/31/1970', 'M/d/yyyy')",
         result: "30",
         arguments: 2..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::LocalTime),
         code: Code::Scalar(|call| parse_date(call, Type::Date)),
     },
     FunctionInfo {
@@ -152,6 +182,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "FORMAT_TIME(TIME '13:05', 'h:mm a')",
         result: r#""1:05 PM""#,
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(format_time),
     },
     FunctionInfo {
@@ -161,6 +193,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "PARSE_TIME('00h01', 'HH''h''mm')",
         result: "60000",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(parse_time),
     },
     FunctionInfo {
@@ -170,6 +204,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TIMESTAMPTOSTRING(60000, 'HH:mm')",
         result: r#""00:01""#,
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(format_timestamp),
     },
     FunctionInfo {
@@ -179,6 +215,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STRINGTOTIMESTAMP('00:01', 'HH:mm')",
         result: "60000",
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| parse_timestamp(call, Type::BigInt)),
     },
     FunctionInfo {
@@ -188,6 +226,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "DATETOSTRING(31, 'd MMM')",
         result: r#""1 Feb""#,
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| format_date(call, &Type::Int)),
     },
     FunctionInfo {
@@ -197,6 +237,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STRINGTODATE('1 Feb', 'd MMM')",
         result: "31",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::TimePattern, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| parse_date(call, Type::Int)),
     },
 ];

@@ -6,6 +6,7 @@ use std::ops::Range;
 use levada_model::Feature;
 
 use super::strings::at_least_zero;
+use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, check_bytes, expect_types, spend_search};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
@@ -20,6 +21,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "TRIM(' a b ')",
         result: r#""a b""#,
         arguments: 1..=2,
+        since: Feature::Sql,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::ComparedString, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::Both)),
     },
     FunctionInfo {
@@ -29,6 +32,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LTRIM('00420', '0')",
         result: r#""420""#,
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::Start)),
     },
     FunctionInfo {
@@ -38,6 +43,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RTRIM('/a/', '/')",
         result: r#""/a""#,
         arguments: 1..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| trim(call, Ends::End)),
     },
     FunctionInfo {
@@ -47,6 +54,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "LEFT('stream', 3)",
         result: r#""str""#,
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| end(call, true)),
     },
     FunctionInfo {
@@ -56,6 +65,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "RIGHT('stream', -2)",
         result: r#""ream""#,
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| end(call, false)),
     },
     FunctionInfo {
@@ -65,6 +76,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SUBSTR('stream', 0, 3)",
         result: r#""st""#,
         arguments: 2..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(substring),
     },
     FunctionInfo {
@@ -74,6 +87,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_PART('a/b/c', '/', 2)",
         result: r#""b""#,
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_part),
     },
     FunctionInfo {
@@ -83,6 +98,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_INDEX('a/b/c', '/', 2)",
         result: r#""c""#,
         arguments: 3..=3,
+        since: Feature::SqlDialectFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_index),
     },
     FunctionInfo {
@@ -92,6 +109,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "SPLIT_TO_MAP('a=1;b=2', ';', '=')",
         result: r#"{"a":"1","b":"2"}"#,
         arguments: 3..=3,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(split_to_map),
     },
     FunctionInfo {
@@ -101,6 +120,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STRPOS('banana', 'an')",
         result: "2",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(position),
     },
     FunctionInfo {
@@ -110,6 +131,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CONTAINS('banana', 'nan')",
         result: "true",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.contains(part))),
     },
     FunctionInfo {
@@ -119,6 +142,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "STARTS_WITH('banana', 'nan')",
         result: "false",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.starts_with(part))),
     },
     FunctionInfo {
@@ -128,6 +153,8 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "ENDS_WITH('banana', 'na')",
         result: "true",
         arguments: 2..=2,
+        since: Feature::SqlFunctions,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(|call| test(call, |text, part| text.ends_with(part))),
     },
 ];

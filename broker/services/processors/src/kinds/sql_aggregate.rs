@@ -2,8 +2,7 @@
 
 use levada_api::{ProcessorRow, RowKindWord};
 use levada_metadata::{OperatorSpec, ProcessorSpec, SinkKey};
-use levada_sql::syntax::functions_without_distinct;
-use levada_sql::{AggregatePlan, Columns};
+use levada_sql::{AggregatePlan, Columns, counts_repeated_rows};
 use levada_streams::OperatorOptions;
 
 use super::aggregate::{aggregate_properties, check_aggregate, window_options};
@@ -11,10 +10,6 @@ use super::plan::{CompiledOperator, Function, Grouping, Kind, ResultForm};
 use super::properties::{OperatorInput, OperatorProperties, Routing, TimeUse};
 use crate::fields::{WrongFields, check_rules};
 use crate::parts::{InvalidDocument, from_text, read_part};
-
-/// The aggregates whose value changes if a row comes twice, and the words by which their families begin.
-const ADDING_FUNCTIONS: [&str; 6] = ["SUM", "AVG", "COUNT", "COUNT_IF", "MEDIAN", "HISTOGRAM"];
-const ADDING_FAMILIES: [&str; 6] = ["STDDEV", "VAR", "COVAR", "CORR", "PERCENTILE", "QUANTILE"];
 
 pub(super) struct SqlAggregate<'a> {
     pub(super) spec: &'a ProcessorSpec,
@@ -62,8 +57,7 @@ impl Kind for SqlAggregate<'_> {
     fn adds_records(&self) -> bool {
         let row = self.spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
         let calls = self.read().map(|sql| sql.calls).unwrap_or_default();
-        row.is_none_or(|row| row.kind == RowKindWord::Stream)
-            && functions_without_distinct(&calls).iter().any(|name| is_adding(name))
+        row.is_none_or(|row| row.kind == RowKindWord::Stream) && counts_repeated_rows(&calls)
     }
 }
 
@@ -75,9 +69,4 @@ impl SqlAggregate<'_> {
     fn subtracts(&self) -> bool {
         self.read().is_ok_and(|sql| sql.subtract)
     }
-}
-
-fn is_adding(function: &str) -> bool {
-    let function = function.trim_start_matches("APPROX_");
-    ADDING_FUNCTIONS.contains(&function) || ADDING_FAMILIES.iter().any(|start| function.starts_with(start))
 }

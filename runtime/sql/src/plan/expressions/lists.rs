@@ -4,6 +4,7 @@
 use super::names::Names;
 use super::trees;
 use crate::error::{Span, SqlError};
+use crate::functions::{Takes, built_in};
 use crate::intervals::is_comparison;
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
@@ -115,7 +116,7 @@ fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)
 fn nested_value(operand: &Expr) -> Option<&Expr> {
     let adjusts_text = match &operand.kind {
         ExprKind::Call { name, .. } => {
-            ["LOWER", "LCASE", "UPPER", "UCASE", "TRIM"].iter().any(|function| name.is(function))
+            built_in(name).is_some_and(|function| function.traits.takes == Takes::ComparedString)
         }
         kind => matches!(kind, ExprKind::Binary { operator: Operator::Concat, .. }),
     };

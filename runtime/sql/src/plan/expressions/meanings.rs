@@ -20,10 +20,9 @@ use serde::{Deserialize, Serialize};
 pub(in crate::plan) use self::database::{DatabaseMeaning, Usage, check_clause, check_using};
 use self::database::{read_json_text, read_json_texts};
 use super::names::Names;
-use super::postgres::JSON_BUILDERS;
 use super::trees;
 use crate::calendar::{DAY_MS, Interval};
-use crate::functions::listed_name;
+use crate::functions::{FunctionInfo, Means};
 use crate::intervals::{is_comparison, wants_intervals};
 use crate::slips::slip_in_constant;
 use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, SubqueryKind};
@@ -32,11 +31,6 @@ use crate::types::Type;
 
 /// Most subtractions that one [`Meaning::Difference`] remembers.
 const SUBTRACTIONS_MAX: usize = 16;
-/// The functions whose result means what their first argument means. An array has the meaning of its elements.
-const KEEP_MEANING: &str = "\
-    ABS ANY_VALUE ARRAY_AGG ARRAY_DISTINCT ARRAY_MAX ARRAY_MIN ARRAY_REMOVE ARRAY_SORT AS_VALUE ATTR AVG CEIL \
-    COLLECT_LIST COLLECT_SET EARLIEST_BY_OFFSET EXPLODE FILTER FIRST FIRST_VALUE FLOOR LAST LAST_VALUE LATEST_BY_OFFSET \
-    MAX MAX_BY MEDIAN MIN MIN_BY MOD NTH_VALUE NULLIF ROUND SLICE STDDEV_POP STDDEV_SAMP SUM TOPK TOPKDISTINCT TRUNC TRY_CAST";
 
 /// A declaration stores it as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -265,10 +259,10 @@ impl Walk<'_> {
                 self.choose(results.map(|(_, result)| result).collect())
             }
             ExprKind::Call { name, arguments, .. } => {
-                self.call((self.built_in(name)?, arguments.len()), expr, meanings)
+                self.call((self.names.built_in(name)?, arguments.len()), expr, meanings)
             }
             ExprKind::Over(call) => {
-                let function = (self.built_in(&call.name)?, call.arguments.len());
+                let function = (self.names.built_in(&call.name)?, call.arguments.len());
                 if call.window.frame.is_some_and(|frame| frame.unit == FrameUnit::Time) {
                     // A frame with a duration has one value in `ORDER BY`, which is the last child.
                     self.count_milliseconds(&mut operands(expr, meanings.clone()).pop()?);
@@ -292,61 +286,61 @@ impl Walk<'_> {
     /// `count` is the number of its arguments. The other children are the values of its clauses.
     fn call(
         &self,
-        (function, count): (&str, usize),
+        (function, count): (&FunctionInfo, usize),
         expr: &mut Expr,
         meanings: Vec<Option<Meaning>>,
     ) -> Option<Meaning> {
-        if function == "CONVERT_TZ" && count == 3 {
-            return self.convert_zone(expr, meanings[0].as_ref());
-        }
-        if function == "FROM_UNIXTIME" {
-            return self.window_time(expr).filter(Meaning::can_be_local);
+        // The binder reports the error.
+        if !function.arguments.contains(&count) {
+            return None;
         }
         let takes_differences = wants_intervals(expr, false);
         let mut operands = operands(expr, meanings);
-        match (function, count) {
-            ("COALESCE" | "IFNULL" | "GREATEST" | "LEAST" | "ARRAY_CONCAT", _) => self.choose(operands),
-            _ if JSON_BUILDERS.contains(&function) => {
+        match function.traits.means {
+            Means::Nothing => None,
+            Means::Any => self.choose(operands),
+            Means::Branch => self.choose(operands.split_off(1)),
+            Means::FirstOrDefault if count == 3 => self.choose(operands.into_iter().take(3).step_by(2).collect()),
+            Means::Percentile if count == 1 => operands.get(1)?.meaning.clone(),
+            Means::First | Means::FirstOrDefault | Means::Percentile => operands[0].meaning.clone(),
+            Means::Json => {
                 let casts = operands.into_iter().filter(|operand| matches!(operand.expr.kind, ExprKind::Cast { .. }));
                 casts.for_each(|cast| read_json_text(cast.expr));
                 Some(Meaning::Database(DatabaseMeaning::Json))
             }
-            ("IF", 3) => self.choose(operands.split_off(1)),
-            ("LAG" | "LEAD", 3) => self.choose(operands.into_iter().take(3).step_by(2).collect()),
-            // `WITHIN GROUP` has the value.
-            ("PERCENTILE_CONT" | "PERCENTILE_DISC" | "APPROX_PERCENTILE", 1) => operands.get(1)?.meaning.clone(),
-            ("PERCENTILE_CONT" | "PERCENTILE_DISC" | "APPROX_PERCENTILE" | "LAG" | "LEAD", 1..) => {
-                operands[0].meaning.clone()
-            }
-            ("MAKE_DATE" | "PARSE_DATE", _) => Some(Meaning::LocalTime),
-            ("PARSE_TIMESTAMP", 2) => {
+            Means::Moment => Some(Meaning::Moment),
+            Means::LocalTime => Some(Meaning::LocalTime),
+            Means::ParsedTime => {
                 let is_literal = text_of(operands[0].expr).is_some();
-                (is_literal && lacks_zone(operands[1].expr)).then_some(Meaning::LocalTime)
+                (count == 2 && is_literal && lacks_zone(operands[1].expr)).then_some(Meaning::LocalTime)
             }
-            ("DATE" | "LAST_DAY", 1) | ("DATE_ADD" | "DATE_SUB", 2) | ("GENERATE_ARRAY", 3) => operands[0].local_time(),
-            ("DATE_TRUNC" | "TIME_BUCKET", 2) => operands[1].local_time(),
-            ("TIMESTAMPADD" | "TIMESTAMPSUB" | "DATEADD" | "DATESUB", 3) => operands[2].local_time(),
-            ("TO_CHAR" | "DATE_FORMAT", 2) if operands[0].is_length() => {
-                // So the binder rejects it.
-                self.multiply_by_unit(&mut operands[0], "1 MILLISECONDS", None);
+            Means::TimeOf(index) => operands[index].local_time(),
+            Means::TruncatedTime if count == 2 => operands[1].local_time(),
+            Means::Series if count == 3 => operands[0].local_time(),
+            Means::TruncatedTime | Means::Series => None,
+            Means::ConvertedTime => {
+                let time = operands.swap_remove(0).meaning;
+                self.convert_zone(expr, time.as_ref())
+            }
+            Means::TimeOfMoment => self.window_time(expr).filter(Meaning::can_be_local),
+            Means::FormattedTime => {
+                if operands[0].is_length() {
+                    // So the binder rejects it.
+                    self.multiply_by_unit(&mut operands[0], "1 MILLISECONDS", None);
+                }
                 None
             }
-            ("UNIX_TIMESTAMP", _) => Some(Meaning::Moment),
-            ("DATEDIFF", 2) => Some(Meaning::Days),
-            ("DATEDIFF" | "TIMESTAMPDIFF", 3) => Some(match text_of(operands[0].expr).and_then(Interval::of_unit) {
+            Means::Distance if count == 2 => Some(Meaning::Days),
+            Means::Distance => Some(match text_of(operands[0].expr).and_then(Interval::of_unit) {
                 Some(Interval { months: 0, ms: DAY_MS }) => Meaning::Days,
                 Some(Interval { months: 0, ms: 1 }) => Meaning::Milliseconds,
                 _ => Meaning::OtherUnit,
             }),
-            ("DATE_PART", 2) => {
+            Means::Part => {
                 let part = text_of(operands[0].expr)?.to_ascii_uppercase();
                 self.take_part(part.trim_end_matches('S'), &mut operands[1], takes_differences)
             }
-            ("EPOCH" | "YEAR" | "MONTH" | "DAY" | "HOUR" | "MINUTE" | "SECOND", 1) => {
-                self.take_part(function, &mut operands[0], takes_differences)
-            }
-            (_, 1..) if KEEP_MEANING.split(' ').any(|name| name == function) => operands[0].meaning.clone(),
-            _ => None,
+            Means::NamedPart => self.take_part(function.name, &mut operands[0], takes_differences),
         }
     }
 
@@ -385,10 +379,6 @@ impl Walk<'_> {
         if is_comparison(expr) {
             notes.add_comparison(expr, self.names);
         }
-    }
-
-    fn built_in(&self, function: &Name) -> Option<&'static str> {
-        if self.names.module(function).is_some() { None } else { listed_name(function) }
     }
 
     fn is_variable(&self, name: &Name) -> bool {

@@ -9,7 +9,7 @@ use levada_api::CallStep;
 use super::names::Names;
 use super::trees;
 use crate::error::SqlError;
-use crate::functions::{is_of_first_release, listed_name, reads_clock};
+use crate::functions::{Evaluates, is_of_first_release, reads_clock};
 use crate::plan::catalog::{self, Catalog};
 use crate::plan::clauses::outputs::{Outputs, short_text};
 use crate::plan::planner::Mode;
@@ -109,23 +109,23 @@ impl CallLifter<'_, '_> {
             return Ok(());
         }
         let outer_guards = self.guards.len();
-        let built_in = match &expr.kind {
-            ExprKind::Call { name, .. } if self.names.module(name).is_none() => listed_name(name),
+        let evaluates = match &expr.kind {
+            ExprKind::Call { name, .. } => self.names.built_in(name).map(|function| function.traits.evaluates),
             _ => None,
         };
-        match (&mut expr.kind, built_in) {
+        match (&mut expr.kind, evaluates) {
             (ExprKind::Case { operand, branches, otherwise }, _) => {
                 operand.iter_mut().try_for_each(|operand| self.lift(operand))?;
                 branches.iter_mut().try_for_each(|(when, then)| self.lift_branch(operand.as_deref(), when, then))?;
                 otherwise.iter_mut().try_for_each(|otherwise| self.lift(otherwise))?;
             }
-            (ExprKind::Call { arguments, .. }, Some("IF")) => {
+            (ExprKind::Call { arguments, .. }, Some(Evaluates::OneBranch)) => {
                 if let [when, then, otherwise] = &mut arguments[..] {
                     self.lift_branch(None, when, then)?;
                     self.lift(otherwise)?;
                 }
             }
-            (ExprKind::Call { arguments, .. }, Some("COALESCE" | "IFNULL")) => {
+            (ExprKind::Call { arguments, .. }, Some(Evaluates::UntilNotNull)) => {
                 // The conversion to the common type can give NULL too.
                 let nulls: Vec<_> =
                     arguments.iter().map(|argument| self.null_like(argument)).collect::<Result<_, _>>()?;

@@ -11,13 +11,10 @@ use super::meanings::{DatabaseMeaning, Meaning};
 use super::names::Names;
 use super::{lists, trees};
 use crate::error::{Span, SqlError};
-use crate::functions::{listed_name, uuid_text};
+use crate::functions::{Means, Takes, uuid_text};
 use crate::intervals::is_comparison;
 use crate::syntax::{Expr, ExprKind, Name, NamedType, Operator};
 use crate::types::Type;
-
-/// The functions that build JSON.
-pub(in crate::plan) const JSON_BUILDERS: [&str; 4] = ["JSON_AGG", "JSON_BUILD_ARRAY", "JSON_BUILD_OBJECT", "TO_JSON"];
 
 /// The elements of an array that the text or a `?` shows.
 struct WrittenArray {
@@ -62,7 +59,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
 /// In the arguments of a function that builds JSON, replaces the alias of a source by its columns. These are not
 /// resolved yet.
 pub(in crate::plan) fn write_out_rows(function: &Name, arguments: &mut [Expr], names: &Names<'_>) {
-    if names.module(function).is_some() || !listed_name(function).is_some_and(|name| JSON_BUILDERS.contains(&name)) {
+    if names.built_in(function).is_none_or(|function| function.traits.means != Means::Json) {
         return;
     }
     for argument in arguments {
@@ -162,8 +159,8 @@ fn read_array_texts(expr: &mut Expr, names: &Names<'_>) {
         return;
     }
     let has_like_operands = match &expr.kind {
-        ExprKind::Call { name, .. } if names.module(name).is_none() => {
-            matches!(listed_name(name), Some("COALESCE" | "CONTAINS_ALL" | "CONTAINS_ANY" | "NULLIF"))
+        ExprKind::Call { name, .. } => {
+            names.built_in(name).is_some_and(|function| function.traits.takes == Takes::OneType)
         }
         _ => is_comparison(expr),
     };

@@ -2,12 +2,9 @@
 
 use levada_api::EmitWord;
 
-use crate::functions::{self, is_aggregate, listed_name};
+use crate::functions::{self, is_aggregate};
 use crate::plan::expressions::{clock, trees};
 use crate::syntax::{Expr, ExprKind, List, Name, Operator, Query, SelectItem, SourceInput, parse_statements};
-
-/// Without arguments, these functions read the clock.
-const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
 
 /// Follows a warning or an error of a push query that a live query does not have.
 pub(in crate::plan) const OR_LIVE: &str =
@@ -17,7 +14,7 @@ pub(in crate::plan) const OR_LIVE: &str =
 pub fn reads_clock(printed: &str) -> bool {
     printed.match_indices("()").any(|(end, _)| {
         let before = printed[..end].trim_end_matches(|char: char| char.is_ascii_alphanumeric() || char == '_');
-        listed_name(&Name::exact(&printed[before.len()..end])).is_some_and(|name| CLOCKS.contains(&name))
+        functions::reads_clock(&Name::exact(&printed[before.len()..end]), 0)
     })
 }
 

@@ -6,6 +6,7 @@ use levada_model::Feature;
 
 use super::Select;
 use crate::error::{Span, SqlError};
+use crate::functions::Reads;
 use crate::once::{OnceSort, SortKey};
 use crate::plan::catalog::Column;
 use crate::plan::clauses::outputs::Outputs;
@@ -15,22 +16,6 @@ use crate::plan::planner::{Mode, Wish};
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::plan::relations::shape::{Kind, Shape};
 use crate::syntax::{Expr, ExprKind, Name, SelectItem, SortOrder};
-
-/// Without `ORDER BY`, these aggregates take the rows in the order of their records.
-const AGGREGATES_IN_ORDER: [&str; 12] = [
-    "EARLIEST_BY_OFFSET",
-    "LATEST_BY_OFFSET",
-    "FIRST",
-    "LAST",
-    "COLLECT_LIST",
-    "COLLECT_SET",
-    "ARRAY_AGG",
-    "JSON_AGG",
-    "JSONB_AGG",
-    "STRING_AGG",
-    "LISTAGG",
-    "GROUP_CONCAT",
-];
 
 /// Is offered each part of an expression before its columns are carried. It returns whether it has dealt with all of
 /// that part.
@@ -168,11 +153,11 @@ impl Select<'_> {
         self.mode() != Mode::Bounded && !self.order.is_empty() && self.limit.is_some()
     }
 
-    /// Whether it has an aggregate whose result depends on the order in which the rows come.
+    /// Whether it has an aggregate whose result depends on the order in which the rows come. Any module may.
     fn depends_on_order(&self) -> bool {
         self.results().into_iter().flat_map(Expr::parts).any(|part| match &part.kind {
             ExprKind::Call { name, clauses, .. } if self.names.is_aggregate(name) => {
-                (self.names.module(name).is_some() || AGGREGATES_IN_ORDER.iter().any(|function| name.is(function)))
+                self.names.built_in(name).is_none_or(|function| function.traits.reads == Reads::RowOrder)
                     && clauses.as_ref().is_none_or(|clauses| clauses.order_by.is_empty())
             }
             _ => false,

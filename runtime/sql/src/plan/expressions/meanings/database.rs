@@ -7,18 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Meaning, Operand, Walk, of, text_of};
 use crate::error::Span;
-use crate::functions::uuid_text;
+use crate::functions::{Compares, FunctionInfo, uuid_text};
 use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
 use crate::syntax::{AggregateClauses, Expr, ExprKind, Operator, SubqueryKind};
 use crate::types::Type;
-
-/// The functions that order all their arguments, or the elements of these.
-const ORDERING: &str = "\
-    ARRAY_MAX ARRAY_MIN ARRAY_SORT GREATEST LEAST MAX MEDIAN MIN PERCENTILE_DISC TOPK TOPKDISTINCT";
-/// The functions that test their arguments for equality, or the elements of these.
-const EQUATING: &str = "ARRAY_CONTAINS ARRAY_REMOVE CONTAINS_ALL CONTAINS_ANY COUNT_DISTINCT NULLIF";
 
 const INTERVAL: &str = "interval";
 
@@ -121,12 +115,17 @@ impl Walk<'_> {
                 if is_order { Usage::Order } else { Usage::Equality }
             }
             ExprKind::Call { name, arguments, clauses } => {
-                return self.check_call(self.built_in(name), arguments, clauses.as_deref(), &children);
+                return self.check_call(self.names.built_in(name), arguments, clauses.as_deref(), &children);
             }
             ExprKind::Over(call) => {
                 self.check_each(Usage::Order, call.window.order_by.iter().map(|item| &item.value), &children);
                 self.check_each(Usage::Equality, &call.window.partition_by, &children);
-                return self.check_call(self.built_in(&call.name), &call.arguments, call.clauses.as_deref(), &children);
+                return self.check_call(
+                    self.names.built_in(&call.name),
+                    &call.arguments,
+                    call.clauses.as_deref(),
+                    &children,
+                );
             }
             _ => return,
         };
@@ -149,7 +148,7 @@ impl Walk<'_> {
 
     fn check_call(
         &self,
-        function: Option<&str>,
+        function: Option<&FunctionInfo>,
         arguments: &[Expr],
         clauses: Option<&AggregateClauses>,
         children: &[Typed<'_>],
@@ -157,20 +156,20 @@ impl Walk<'_> {
         let Some(function) = function else { return };
         let order = clauses.iter().flat_map(|clauses| &clauses.order_by);
         self.check_each(Usage::Order, order.map(|item| &item.value), children);
-        match (function, &children[..arguments.len()]) {
-            ("MIN_BY" | "MAX_BY", [_, other]) => check(Usage::Order, &[*other], self.names),
-            ("ARRAY_ANY", [value, (comparison, _), array]) => {
+        match (function.traits.compares, &children[..arguments.len()]) {
+            (Compares::Order, _) => self.check_each(Usage::Order, arguments, children),
+            (Compares::Equality, all) => check(Usage::Equality, all, self.names),
+            (Compares::OrderOfSecond, [_, other]) => check(Usage::Order, &[*other], self.names),
+            (Compares::ByOperator, [value, (comparison, _), array]) => {
                 let is_order = !matches!(text_of(comparison), Some("=" | "<>"));
                 check(if is_order { Usage::Order } else { Usage::Equality }, &[*value, *array], self.names);
             }
-            ("REGEXP_LIKE", [text @ (_, Some(DatabaseMeaning::Citext)), (pattern, _)])
+            (Compares::ByPattern, [text @ (_, Some(DatabaseMeaning::Citext)), (pattern, _)])
                 if !pattern.to_string().contains("(?i") =>
             {
                 check(Usage::Equality, &[*text], self.names);
             }
-            _ if ORDERING.split(' ').any(|name| name == function) => self.check_each(Usage::Order, arguments, children),
-            (_, all) if EQUATING.split(' ').any(|name| name == function) => check(Usage::Equality, all, self.names),
-            _ => (),
+            (Compares::Nothing | Compares::OrderOfSecond | Compares::ByOperator | Compares::ByPattern, _) => (),
         }
     }
 

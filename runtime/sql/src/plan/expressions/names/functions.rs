@@ -2,7 +2,9 @@
 
 use super::Names;
 use crate::error::SqlError;
-use crate::functions::{is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function};
+use crate::functions::{
+    FunctionInfo, built_in, is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function,
+};
 use crate::plan::catalog;
 use crate::plan::expressions::typing::Module;
 use crate::plan::expressions::{postgres, trees};
@@ -11,6 +13,11 @@ use crate::syntax::{Expr, ExprKind, Name};
 impl Names<'_> {
     pub(in crate::plan) fn module(&self, name: &Name) -> Option<&Module> {
         self.modules.iter().find(|module| module.declaration.name == name.text)
+    }
+
+    /// None if a declared function has the name.
+    pub(in crate::plan) fn built_in(&self, name: &Name) -> Option<&'static FunctionInfo> {
+        if self.module(name).is_some() { None } else { built_in(name) }
     }
 
     pub(in crate::plan) fn is_aggregate(&self, name: &Name) -> bool {
