@@ -119,6 +119,7 @@ impl Telemetry {
             // `Unsupported` is a property of the module. The others were counted when the call stopped, or have another
             // cause.
             ModuleCallError::Unsupported
+            | ModuleCallError::BeyondSqlLimit { .. }
             | ModuleCallError::Stopped { .. }
             | ModuleCallError::Busy(_)
             | ModuleCallError::Off

@@ -206,6 +206,14 @@ impl FunctionKind {
     }
 }
 
+impl Expr {
+    /// Whether it calls a function that returns the current time.
+    pub(crate) fn reads_clock(&self) -> bool {
+        matches!(&self.kind, ExprKind::Call { name, arguments, .. } if reads_clock(name, arguments.len()))
+            || self.children().into_iter().any(Self::reads_clock)
+    }
+}
+
 /// All built-in functions, by subject.
 pub fn functions() -> impl Iterator<Item = &'static FunctionInfo> + Clone {
     SUBJECTS.iter().flat_map(|(_, functions)| *functions)

@@ -299,8 +299,5 @@ impl Operator for OneRow {
 
 /// Without stored states, an aggregate fails only beyond a limit.
 fn beyond_limit(error: &ModuleCallError) -> SqlError {
-    match error {
-        ModuleCallError::Failed { reason } => SqlError::too_large(Span::default(), reason),
-        other => SqlError::too_large(Span::default(), other.to_string()),
-    }
+    SqlError::too_large(Span::default(), error.to_string())
 }

@@ -21,6 +21,7 @@ pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, FunctionScript, NamedSchema, NamedSchemas, SchemaFacts,
     Selected, TopicFacts,
 };
+pub use definitions::documents::{depends_on_order, reads_clock};
 pub use definitions::lineage::term_at_source;
 pub use definitions::mirrored::{DatabaseType, MirroredColumn};
 pub use definitions::review::{Review, review};
@@ -37,7 +38,7 @@ pub use types::{
     CreatePlan, MaterializedPlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan,
     QuerySource, Settings, Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
 };
-pub use warnings::advice::{reads_clock, table_for_parameters};
+pub use warnings::advice::table_for_parameters;
 pub use warnings::expectations::FieldPath;
 pub use warnings::sample::Sample;
 

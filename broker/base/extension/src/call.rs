@@ -59,6 +59,9 @@ pub enum ModuleCallError {
     /// The module returned an error.
     #[error("{reason}")]
     Failed { reason: String },
+    /// An aggregate of SQL has exceeded one of the limits of SQL. No module causes this error.
+    #[error("too large: {reason}")]
+    BeyondSqlLimit { reason: String },
     /// The module was stopped; its instance is lost.
     #[error("{reason}")]
     Stopped { cause: StopCause, reason: String },

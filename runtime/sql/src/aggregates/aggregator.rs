@@ -16,7 +16,7 @@ use levada_extension::{
 use levada_model::Offset;
 
 use super::call::{AggregateCall, Change};
-use super::encoding::{StateError, TOO_LARGE, failed, too_large};
+use super::encoding::{StateError, failed, too_large};
 use super::list::ListRule;
 use super::module::CalledModules;
 use super::plan::{Plan, Slot};
@@ -72,7 +72,7 @@ impl SqlAggregator {
 
     /// Whether a call failed because of a limit of SQL.
     pub fn is_too_large(error: &ModuleCallError) -> bool {
-        matches!(error, ModuleCallError::Failed { reason } if reason.starts_with(TOO_LARGE))
+        matches!(error, ModuleCallError::BeyondSqlLimit { .. })
     }
 
     /// The state of a group without rows, for a query that stores no accumulators. A module has no part in it.

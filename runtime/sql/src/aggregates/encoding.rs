@@ -5,9 +5,6 @@ use levada_model::varint;
 
 use crate::limits::{SQL_COLLECTED_VALUES_MAX, SQL_VALUE_BYTES_MAX};
 
-/// The start of the reason of a call that exceeds a limit.
-pub(super) const TOO_LARGE: &str = "too large: ";
-
 /// Why an accumulator cannot be read or changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StateError {
@@ -53,7 +50,7 @@ pub(super) fn failed(reason: String) -> ModuleCallError {
 }
 
 pub(crate) fn too_large(detail: &str) -> ModuleCallError {
-    failed(format!("{TOO_LARGE}{detail}"))
+    ModuleCallError::BeyondSqlLimit { reason: detail.to_owned() }
 }
 
 /// Writes seven bits a byte, the lowest first.

@@ -95,6 +95,19 @@ pub(super) struct Tree {
     pub(super) warnings: Vec<String>,
 }
 
+/// Why a query has no tree.
+enum BuildError {
+    /// A join with `FOR SYSTEM_TIME AS OF` does not join a stream with a table.
+    LacksStream(SqlError),
+    Other(SqlError),
+}
+
+impl From<SqlError> for BuildError {
+    fn from(error: SqlError) -> Self {
+        Self::Other(error)
+    }
+}
+
 impl<'a> Planner<'a> {
     pub(super) fn new(catalog: &'a dyn Catalog, settings: &'a Settings<'a>, mode: Mode) -> Self {
         Self {
@@ -136,10 +149,11 @@ impl<'a> Planner<'a> {
 
     /// `target` has the columns of the declared stream that gets the rows.
     pub(super) fn tree(self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
-        self.build(query, wish, target).map_err(|error| error.or_at(query.span))
+        self.build(query, wish, target)
+            .map_err(|(BuildError::LacksStream(error) | BuildError::Other(error))| error.or_at(query.span))
     }
 
-    fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
+    fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, BuildError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
         self.notes.needs.get_mut().merge(query.needs);
@@ -153,14 +167,14 @@ impl<'a> Planner<'a> {
         let limit = select.ending_limit();
         let has_new_text_key = select.makes_key();
         let mut relation = select.build(wish)?;
-        temporal::check_joins(&relation, &self)?;
+        temporal::check_joins(&relation, &self).map_err(BuildError::LacksStream)?;
         let mut memberships = Vec::new();
         if let Some(ticket) = &self.ticket {
             let selected = ticket.select_first(&relation, &self);
             // Only the whole tree shows which tables have a selector. Their joins are then built again.
             if self.selected_tables.borrow().len() > known_tables {
                 return match self.again().build(query, wish, target) {
-                    Err(error) if temporal::lacks_stream(&error) => self.with_versions().build(query, wish, target),
+                    Err(BuildError::LacksStream(_)) => self.with_versions().build(query, wish, target),
                     tree => tree,
                 };
             }

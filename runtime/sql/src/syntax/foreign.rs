@@ -60,10 +60,10 @@ const AFTER_SOURCES: [(&str, Remedy); 9] = [
     ("MINUS SELECT", ("MINUS is", "write EXCEPT")),
 ];
 
-/// If the error rejects a word before `JOIN`: that word, and what to write instead.
-pub(crate) fn rejected_join(error: &SqlError) -> Option<(&'static str, &'static str)> {
-    let (word, (_, remedy)) = JOIN_KINDS.into_iter().find(|(_, (feature, _))| error.detail.starts_with(feature))?;
-    Some((word, remedy))
+/// If a word before `JOIN` is why the statements do not parse: that word, and what to write instead.
+pub(crate) fn rejected_join(text: &str) -> Option<(&'static str, &'static str)> {
+    let mut parser = Parser::new(text).ok()?;
+    parser.statements().err().and(parser.rejected_join)
 }
 
 impl Parser<'_> {
@@ -100,11 +100,13 @@ impl Parser<'_> {
     }
 
     /// For the place of a join.
-    pub(super) fn reject_foreign_join(&self) -> Result<(), SqlError> {
+    pub(super) fn reject_foreign_join(&mut self) -> Result<(), SqlError> {
         self.reject(&AFTER_SOURCES)?;
         let words = (0..self.join_words().unwrap_or(0)).map(|ahead| self.ahead(ahead));
-        let mut kinds = words.filter_map(|word| Some((word.span, JOIN_KINDS.iter().find(|kind| word.is(kind.0))?.1)));
-        kinds.next().map_or(Ok(()), |(span, (feature, remedy))| Err(SqlError::unsupported(span, feature, remedy)))
+        let mut kinds = words.filter_map(|word| Some((word.span, JOIN_KINDS.iter().find(|kind| word.is(kind.0))?)));
+        let Some((span, &(word, (feature, remedy)))) = kinds.next() else { return Ok(()) };
+        self.rejected_join = Some((word, remedy));
+        Err(SqlError::unsupported(span, feature, remedy))
     }
 
     /// How many words come before the next `JOIN`, if each of them belongs to a join in some dialect.

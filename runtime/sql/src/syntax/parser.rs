@@ -42,6 +42,8 @@ pub(super) struct Parser<'a> {
     pub(super) named: Vec<NamedQuery>,
     /// The features of the spellings so far. The tree does not show them.
     pub(super) needs: Needs,
+    /// The word of another dialect before `JOIN` that has caused an error, and what to write instead.
+    pub(super) rejected_join: Option<(&'static str, &'static str)>,
 }
 
 /// Parses one part of the grammar.
@@ -73,6 +75,7 @@ impl<'a> Parser<'a> {
             queries: 0,
             named: Vec::new(),
             needs: Needs::default(),
+            rejected_join: None,
         })
     }
 

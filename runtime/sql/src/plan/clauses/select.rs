@@ -31,7 +31,6 @@ use crate::plan::expressions::{meanings, module_calls, ratios, trees};
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::reads::bounds::NoColumns;
 use crate::plan::types::OpenFields;
-use crate::plan::warnings::advice::reads_clock;
 use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem, Source};
 use crate::types::Type;
 use crate::value::Value;
@@ -339,7 +338,7 @@ impl<'a> Select<'a> {
 
 /// The value of a resolved expression, if that is a `BIGINT` which depends on no row and no clock.
 fn whole_constant(expr: &Expr) -> Option<Value<'static>> {
-    if reads_clock(&expr.to_string()) {
+    if expr.reads_clock() {
         return None;
     }
     let bound = bind_as(expr, &Type::BigInt, &mut NoColumns).ok()?;

@@ -74,11 +74,6 @@ pub(in crate::plan) fn check_joins(result: &Relation, planner: &Planner<'_>) -> 
     Ok(())
 }
 
-/// Whether the error is that of a join with these words and without a stream.
-pub(in crate::plan) fn lacks_stream(error: &SqlError) -> bool {
-    error.detail == RULE
-}
-
 /// Whether a column of a source has the time of its rows. The relations do not tell that, because they drop unused
 /// columns.
 fn is_time(column: &Name, source: &Source, catalog: &dyn Catalog) -> bool {

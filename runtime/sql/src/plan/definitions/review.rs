@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use crate::error::SqlError;
+use super::documents::expressions;
 use crate::plan::catalog::{Catalog, Column, Declaration};
-use crate::plan::expressions::meanings::ColumnMeanings;
+use crate::plan::expressions::meanings::{ColumnMeanings, Rewrite};
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::statements::views::Expansion;
 use crate::plan::types::Settings;
 use crate::plan::warnings::notes::OR_MATERIALIZED;
-use crate::syntax::{Query, parse_statements, rejected_join};
+use crate::syntax::{Expr, Query, parse_statements, rejected_join};
 
 /// What the statement of a stored query shows.
 #[derive(Default)]
@@ -33,10 +33,7 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
         true => "TERMINATE the query and run its INSERT again; the rows that it has written stay".to_owned(),
         false => format!("DROP {} with DELETE TOPIC, and create it again", result.name),
     };
-    let statements = match parse_statements(statement) {
-        Ok(statements) => statements,
-        Err(error) => return of_rejected(&error, &remedy),
-    };
+    let Ok(statements) = parse_statements(statement) else { return of_rejected(statement, &remedy) };
     let [statement] = &statements[..] else { return Review::default() };
     let Ok(statement) = Expansion::new(catalog).statement(statement) else { return Review::default() };
     let selected = if is_insert { None } else { result.selected.as_ref() };
@@ -55,12 +52,12 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
         return Review { faults: clock_fault.into_iter().collect(), ..Review::default() };
     }
     let mut missing = planner.notes.corrections.take();
-    missing.retain(|correction| !documents.iter().any(|document| document.contains(&correction.written)));
+    missing.retain(|correction| !documents.iter().any(|document| has_rewrite(document, &correction.rewrite)));
     // No document has a column of an inner query that nothing reads.
     if !missing.is_empty()
-        && let Some(planned) = planned_documents(query, result, catalog, &settings)
+        && let Some(planned) = planned_expressions(query, result, catalog, &settings)
     {
-        missing.retain(|correction| planned.contains(&correction.written));
+        missing.retain(|correction| correction.rewrite.is_in(&planned));
     }
     let mut faults: Vec<_> = missing
         .iter()
@@ -83,8 +80,8 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
 }
 
 /// For a statement that only an earlier release can parse.
-fn of_rejected(error: &SqlError, remedy: &str) -> Review {
-    let Some((word, instead)) = rejected_join(error) else { return Review::default() };
+fn of_rejected(statement: &str, remedy: &str) -> Review {
+    let Some((word, instead)) = rejected_join(statement) else { return Review::default() };
     let fault = format!(
         "an earlier release has planned its query, in which {word} before JOIN is only the alias of a source: {remedy}. \
          For {word} JOIN, {instead}"
@@ -92,18 +89,24 @@ fn of_rejected(error: &SqlError, remedy: &str) -> Review {
     Review { faults: vec![fault], has_wrong_rows: true, ..Review::default() }
 }
 
-/// The text of all documents that this release makes of the query. None if it cannot plan the query.
-fn planned_documents(
+/// `document` is stored JSON.
+fn has_rewrite(document: &str, rewrite: &Rewrite) -> bool {
+    serde_json::from_str(document).is_ok_and(|document| expressions(&document).is_ok_and(|all| rewrite.is_in(&all)))
+}
+
+/// The expressions of all documents that this release makes of the query. None if it cannot plan the query.
+fn planned_expressions(
     query: &Query,
     result: &Declaration,
     catalog: &dyn Catalog,
     settings: &Settings<'_>,
-) -> Option<String> {
+) -> Option<Vec<Expr>> {
     let mut planner = Planner::new(catalog, settings, Mode::Persistent);
     planner.notes.continues_older = true;
     let tree = planner.tree(query, if result.is_table() { Wish::Table } else { Wish::Stream }, None).ok()?;
     let stages = tree.stages(&result.name, ["earliest"; 2]).ok()?;
-    stages.iter().map(|stage| serde_json::to_string(&stage.document).ok()).collect()
+    let of_stages = stages.iter().map(|stage| expressions(&stage.document).ok());
+    Some(of_stages.collect::<Option<Vec<_>>>()?.concat())
 }
 
 fn moved_keys(selected: &[Column], result: &Declaration) -> Option<String> {

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub(in crate::plan) use self::database::{DatabaseMeaning, Usage, check_clause, check_using};
 use self::database::{read_json_text, read_json_texts};
+pub(in crate::plan) use self::uses::Rewrite;
 use super::names::Names;
 use super::trees;
 use crate::calendar::{DAY_MS, Interval};

@@ -9,7 +9,7 @@ use levada_api::CallStep;
 use super::names::Names;
 use super::trees;
 use crate::error::SqlError;
-use crate::functions::{Evaluates, is_of_first_release, reads_clock};
+use crate::functions::{Evaluates, is_of_first_release};
 use crate::plan::catalog::{self, Catalog};
 use crate::plan::clauses::outputs::{Outputs, short_text};
 use crate::plan::planner::Mode;
@@ -225,8 +225,8 @@ impl LiftedCall {
     /// Whether the module already gets all rows that meet a condition, because that begins with the guards of an
     /// earlier place.
     fn covers(&self, condition: Option<&Expr>) -> bool {
-        let text = condition.map(Expr::to_string).unwrap_or_default();
-        self.conditions.as_ref().is_none_or(|known| known.iter().any(|known| text.starts_with(&known.to_string())))
+        let guards = condition.map(guard_texts).unwrap_or_default();
+        self.conditions.as_ref().is_none_or(|known| known.iter().any(|known| guards.starts_with(&guard_texts(known))))
     }
 
     fn add_place(&mut self, condition: Option<Expr>) {
@@ -251,10 +251,13 @@ fn test(operand: Option<&Expr>, when: &Expr, is_chosen: bool) -> Expr {
     Expr { kind, span: when.span }
 }
 
+/// Two resolved expressions are the same if their texts are.
+fn guard_texts(condition: &Expr) -> Vec<String> {
+    trees::conjuncts(condition.clone()).iter().map(Expr::to_string).collect()
+}
+
 fn is_repeatable(guard: &Expr) -> bool {
-    !guard.parts().into_iter().any(|part| {
-        matches!(&part.kind, ExprKind::Call { name, arguments, .. } if name.is("EXPLODE") || reads_clock(name, arguments.len()))
-    })
+    !guard.reads_clock() && !guard.parts().into_iter().any(is_explode)
 }
 
 fn uses_results(condition: &Expr, calls: &[LiftedCall]) -> bool {

@@ -14,11 +14,10 @@ use crate::aggregates::AggregatePlan;
 use crate::binder::bind;
 use crate::expression::Bound;
 use crate::faults::Faults;
-use crate::functions;
 use crate::once::JoinResult;
+use crate::plan::definitions::documents::texts_of_aggregate;
 use crate::plan::expressions::trees;
 use crate::plan::relations::relation::{Operation, Relation, Scan};
-use crate::plan::warnings::advice::reads_clock;
 use crate::rows::{RoutingColumn, time_ms};
 use crate::syntax::{Expr, ExprKind, SelectItem, parse_select_list};
 use crate::types::Type;
@@ -145,7 +144,7 @@ fn uses_of(rows: &Relation) -> Vec<ClockUse> {
     let is_filter = matches!(rows.operation, Operation::Filter(_));
     let (expressions, texts) = expressions_of(&rows.operation);
     expressions.into_iter().for_each(|expr| add_uses(expr, &rows.inputs, is_filter, &mut uses));
-    for text in texts.into_iter().filter(|text| reads_clock(text)) {
+    for text in texts {
         // The names in `HAVING` are those of results.
         let is_of_rows = matches!(&rows.operation, Operation::Aggregate(aggregate) if aggregate.calls.calls == *text);
         let inputs = if is_of_rows { &rows.inputs[..] } else { &[] };
@@ -175,12 +174,7 @@ fn expressions_of(operation: &Operation) -> (Vec<&Expr>, Vec<&String>) {
         Operation::Rank((_, call), _) => vec![call],
         Operation::Over { calls, .. } => calls.iter().map(|(_, call)| call).collect(),
         Operation::Call(CallStep { arguments, .. }) => return (Vec::new(), vec![arguments]),
-        Operation::Aggregate(aggregate) => {
-            let calls = &aggregate.calls;
-            let of_module = calls.module.iter().map(|call| &call.arguments);
-            let of_module = of_module.chain(calls.further_calls.iter().map(|call| &call.arguments));
-            return (Vec::new(), of_module.chain([&calls.calls]).chain(&calls.having).chain(&calls.columns).collect());
-        }
+        Operation::Aggregate(aggregate) => return (Vec::new(), texts_of_aggregate(&aggregate.calls)),
     };
     (trees, Vec::new())
 }
@@ -194,7 +188,7 @@ fn value_of(item: &SelectItem) -> Option<&Expr> {
 
 /// Adds the largest parts of an expression that read only the clock. `is_required`: a row must meet the expression.
 fn add_uses(expr: &Expr, inputs: &[Relation], is_required: bool, uses: &mut Vec<ClockUse>) {
-    if !has_clock(expr) {
+    if !expr.reads_clock() {
         return;
     }
     if let Some(value) = bind_small_value(expr) {
@@ -207,7 +201,7 @@ fn add_uses(expr: &Expr, inputs: &[Relation], is_required: bool, uses: &mut Vec<
         let is_required = is_required && matches!(expr.kind, ExprKind::And(_));
         return expr.children().into_iter().for_each(|child| add_uses(child, inputs, is_required, uses));
     }
-    let orders = orders.into_iter().filter(|(small, large, _)| has_clock(small) || has_clock(large));
+    let orders = orders.into_iter().filter(|(small, large, _)| small.reads_clock() || large.reads_clock());
     let compared = orders.map(|(small, large, is_strict)| {
         let of_start = if is_required { GroupEffect::Expires { is_strict } } else { GroupEffect::Discards };
         comparison(large, small, inputs, of_start).or_else(|| comparison(small, large, inputs, GroupEffect::Discards))
@@ -243,11 +237,6 @@ fn stored_column<'a>(column: &'a Expr, inputs: &'a [Relation]) -> Option<(&'a Sc
 fn input_with<'a>(column: &Expr, inputs: &'a [Relation]) -> Option<&'a Relation> {
     let name = column.as_column()?;
     inputs.iter().find(|rows| rows.columns.iter().any(|column| column.name == name.text))
-}
-
-fn has_clock(expr: &Expr) -> bool {
-    matches!(&expr.kind, ExprKind::Call { name, arguments, .. } if functions::reads_clock(name, arguments.len()))
-        || expr.children().into_iter().any(has_clock)
 }
 
 /// None if it needs a row, or is a nested value. A series is cheaper to watch through its ends.

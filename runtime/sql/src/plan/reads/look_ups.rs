@@ -14,7 +14,6 @@ use crate::plan::expressions::trees;
 use crate::plan::relations::stages::stage_row;
 use crate::plan::tickets::selectors::keeps_unmatched;
 use crate::plan::types::{QueryPlan, Settings, Stage, TopicRead};
-use crate::plan::warnings::advice::reads_clock;
 use crate::rows::{RoutingColumn, RoutingTerm, RowDecoder, RowJoin, source_rows};
 use crate::syntax::{Expr, ExprKind, PartParser};
 use crate::types::Type;
@@ -184,7 +183,7 @@ fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<L
 /// after a stage, which no longer knows its schema.
 fn join_key(row: &ProcessorRow, steps: &[ProcessorStep], parts: Vec<Expr>, types: &[Type]) -> Option<RoutingColumn> {
     let has_time = types.iter().any(|ty| ty.contains(Type::is_time));
-    if parts.is_empty() || has_time || parts.iter().any(|part| reads_clock(&part.to_string())) {
+    if parts.is_empty() || has_time || parts.iter().any(Expr::reads_clock) {
         return None;
     }
     let parts: Vec<_> = parts.into_iter().map(|part| before_steps(part, steps)).collect::<Option<_>>()?;

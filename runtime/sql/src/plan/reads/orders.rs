@@ -18,7 +18,6 @@ use crate::once::{JoinResult, OnceJoin, OnceOperation, Operation};
 use crate::plan::expressions::trees;
 use crate::plan::tickets::selectors::keeps_unmatched;
 use crate::plan::types::{QueryPlan, Stage};
-use crate::plan::warnings::advice::reads_clock;
 use crate::rows::{Rank, RoutingColumn, RowChain, source_rows};
 use crate::syntax::{Expr, ExprKind, Operator, parse_select_list};
 use crate::types::Type;
@@ -126,7 +125,7 @@ impl SortedColumn<'_> {
         let orders = match &term.kind {
             ExprKind::And(terms) => return Allowed::All(terms.iter().map(|term| self.allowed_by(term)).collect()),
             ExprKind::Or(terms) => return Allowed::Any(terms.iter().map(|term| self.allowed_by(term)).collect()),
-            _ if trees::columns(term).is_empty() && !reads_clock(&term.to_string()) => {
+            _ if trees::columns(term).is_empty() && !term.reads_clock() => {
                 let condition = bind(term, &mut NoColumns).ok().filter(|condition| *condition.ty() == Type::Boolean);
                 return condition.map_or(Allowed::All(Vec::new()), Allowed::If);
             }
@@ -264,7 +263,7 @@ fn depends_on_clock(value: &Expr) -> bool {
     {
         return false;
     }
-    reads_clock(&value.to_string())
+    value.reads_clock()
 }
 
 fn as_text(time: Bound) -> Bound {

@@ -14,7 +14,6 @@ use crate::expression::{Bound, Node};
 use crate::faults::Faults;
 use crate::plan::expressions::trees;
 use crate::plan::types::{QueryPlan, Stage};
-use crate::plan::warnings::advice::reads_clock;
 use crate::rows::{RoutingColumn, RowChain, source_rows, time_ms};
 use crate::syntax::{Expr, Operator};
 use crate::types::Type;
@@ -115,7 +114,7 @@ fn limits_in(steps: &[ProcessorStep], row: &ProcessorRow) -> Vec<(RoutingColumn,
 
 fn limit(column: &Expr, end: End, value: &Expr, row: &ProcessorRow) -> Option<(RoutingColumn, Limit)> {
     let compared = TimeComparison::new(column, value, row)?;
-    Some((compared.column, Limit { end, value: compared.value, reads_clock: reads_clock(&value.to_string()) }))
+    Some((compared.column, Limit { end, value: compared.value, reads_clock: value.reads_clock() }))
 }
 
 impl TimeComparison {

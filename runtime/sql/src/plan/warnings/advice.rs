@@ -10,14 +10,6 @@ use crate::syntax::{Expr, ExprKind, List, Name, Operator, Query, SelectItem, Sou
 pub(in crate::plan) const OR_LIVE: &str =
     ". Or write LIVE before the query in place of EMIT, which keeps its whole result up to date";
 
-/// Whether printed expressions, such as those in documents, may read the clock. A string with such a call counts too.
-pub fn reads_clock(printed: &str) -> bool {
-    printed.match_indices("()").any(|(end, _)| {
-        let before = printed[..end].trim_end_matches(|char: char| char.is_ascii_alphanumeric() || char == '_');
-        functions::reads_clock(&Name::exact(&printed[before.len()..end]), 0)
-    })
-}
-
 /// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads
 /// those of one. None if the text is another statement, or has parameters that such a table cannot take. A push query
 /// that reads the clock gets its form with `LIVE`.

@@ -16,7 +16,7 @@ use crate::error::{Span, SqlError};
 use crate::functions::reads_clock;
 use crate::plan::catalog::OlderQuery;
 use crate::plan::clauses::select::{Heading, Select};
-use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning};
+use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, Rewrite};
 use crate::plan::expressions::names::{NamedSource, Names};
 use crate::plan::expressions::trees;
 use crate::plan::planner::{Mode, Planner};
@@ -59,8 +59,8 @@ pub(in crate::plan) struct Notes {
 pub(in crate::plan) struct Correction {
     /// What they did.
     pub(in crate::plan) fault: String,
-    /// A part of the text that the planner writes there. A document that lacks it has the fault.
-    pub(in crate::plan) written: String,
+    /// What the planner writes there. A document that lacks it has the fault.
+    pub(in crate::plan) rewrite: Rewrite,
 }
 
 impl<'a> Planner<'a> {
@@ -143,10 +143,10 @@ impl Notes {
         }
     }
 
-    pub(in crate::plan) fn add_correction(&self, fault: String, written: &str) {
+    pub(in crate::plan) fn add_correction(&self, fault: String, rewrite: Rewrite) {
         let mut corrections = self.corrections.borrow_mut();
-        if corrections.iter().all(|known| known.written != written) {
-            corrections.push(Correction { fault, written: written.to_owned() });
+        if corrections.iter().all(|known| known.rewrite != rewrite) {
+            corrections.push(Correction { fault, rewrite });
         }
     }
 

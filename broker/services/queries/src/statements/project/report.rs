@@ -224,7 +224,7 @@ fn time_dependencies(spec: &ProcessorSpec) -> Vec<&'static str> {
     let sides = document.join.as_ref().map(|join| [join.left.row.kind, join.right.row.kind]);
     let mut starts = document.sources.iter().map(|source| source.start.as_str());
     let causes = [
-        (reads_clock(&spec.document), "NOW()"),
+        (reads_clock(&document), "NOW()"),
         (document.idle_ms.is_some(), "IDLE"),
         (starts.any(|start| start == "latest" || start.starts_with("tail:")), "a start at the latest records"),
         (

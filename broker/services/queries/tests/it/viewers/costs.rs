@@ -88,6 +88,7 @@ fn explain_says_whether_a_query_is_routed_indexed_and_shared() {
         node.sql("CREATE STREAM s (shop INT, n INT); CREATE TABLE t (id STRING PRIMARY KEY, shop INT)").await;
         for (sql, wanted) in [
             ("SELECT * FROM t WHERE shop = 7 EMIT CHANGES", "routed, indexed, shared"),
+            ("SELECT 'Date.now()' AS v FROM t WHERE shop = 7 EMIT CHANGES", "routed, indexed, shared"),
             ("SELECT * FROM t WHERE id = 'a'", "indexed, not shared"),
             ("SELECT * FROM s WHERE n > 1", "not indexed, not shared"),
             ("SELECT t.shop FROM s JOIN t ON s.ROWKEY = t.id WHERE s.shop = 7", "indexed, indexed, not shared"),

@@ -165,7 +165,7 @@ impl Walk<'_> {
                 check(if is_order { Usage::Order } else { Usage::Equality }, &[*value, *array], self.names);
             }
             (Compares::ByPattern, [text @ (_, Some(DatabaseMeaning::Citext)), (pattern, _)])
-                if !pattern.to_string().contains("(?i") =>
+                if !pattern.parts().into_iter().filter_map(text_of).any(|text| text.contains("(?i")) =>
             {
                 check(Usage::Equality, &[*text], self.names);
             }

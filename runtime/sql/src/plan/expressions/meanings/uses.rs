@@ -2,7 +2,7 @@
 //! result than the releases before feature level 15 is noted, so that a stored query of such a release can say so
 //! (`review`).
 
-use super::{Meaning, Operand, Walk, lacks_zone, operands};
+use super::{Meaning, Operand, Walk, lacks_zone, operands, text_of};
 use crate::calendar::DAY_MS;
 use crate::coercion::BYTES_AS_TEXT;
 use crate::intervals::INTERVAL;
@@ -10,6 +10,8 @@ use crate::plan::catalog::Column;
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
+
+const DAY_SECONDS: i64 = DAY_MS / 1_000;
 
 /// Why a number must become an interval.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +21,39 @@ pub(super) enum Need {
     /// As a number it gives the usual result in most cases. A query that continues an older one keeps the number, and
     /// so its state.
     Type,
+}
+
+/// What the planner writes where an earlier release has computed a wrong result.
+#[derive(PartialEq, Eq)]
+pub(in crate::plan) enum Rewrite {
+    /// `CONVERT_TZ(time, zone, 'UTC')`.
+    ConversionToUtc,
+    /// `ARRAY_CONCAT(a, b)`.
+    ArrayConcat,
+    /// `EPOCH(length) / 86400`.
+    EpochInDays,
+    /// `length * factor`, with the text of the factor.
+    Factor(String),
+}
+
+impl Rewrite {
+    /// Whether any part of these expressions has this form.
+    pub(in crate::plan) fn is_in(&self, expressions: &[Expr]) -> bool {
+        expressions.iter().flat_map(Expr::parts).any(|part| match (self, &part.kind) {
+            (Self::ConversionToUtc, ExprKind::Call { name, arguments, .. }) => {
+                name.is("CONVERT_TZ") && arguments.last().and_then(text_of) == Some("UTC")
+            }
+            (Self::ArrayConcat, ExprKind::Call { name, .. }) => name.is("ARRAY_CONCAT"),
+            (Self::EpochInDays, ExprKind::Binary { operator: Operator::Divide, left, right }) => {
+                matches!(&left.kind, ExprKind::Call { name, .. } if name.is("EPOCH"))
+                    && matches!(&right.kind, ExprKind::Number(digits) if digits.parse() == Ok(DAY_SECONDS))
+            }
+            (Self::Factor(factor), ExprKind::Binary { operator: Operator::Multiply, right, .. }) => {
+                right.to_string() == *factor
+            }
+            _ => false,
+        })
+    }
 }
 
 impl Walk<'_> {
@@ -57,7 +92,7 @@ impl Walk<'_> {
     pub(super) fn convert_zone(&self, call: &mut Expr, time: Option<&Meaning>) -> Option<Meaning> {
         if time.is_some_and(Meaning::is_local) && call.turn_to_moment() {
             let time = self.names.shown(call.children()[0]);
-            self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), ", 'UTC')");
+            self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), Rewrite::ConversionToUtc);
         }
         if time == Some(&Meaning::MixedTime) && call.clone().turn_to_moment() {
             self.names.planner.notes.add_slip(format!(
@@ -126,7 +161,7 @@ impl Walk<'_> {
             }
             return None;
         }
-        self.note(format!("{} joins the texts of arrays", self.names.shown(expr)), "ARRAY_CONCAT(");
+        self.note(format!("{} joins the texts of arrays", self.names.shown(expr)), Rewrite::ArrayConcat);
         let span = expr.span;
         let arrays = expr.children().into_iter().zip(&types).map(|(operand, sql_type)| {
             let is_element = !matches!(sql_type, Type::Array(_) | Type::Json | Type::Null)
@@ -153,8 +188,8 @@ impl Walk<'_> {
             && (tested.meaning == Some(Meaning::Milliseconds) || self.type_of(tested.expr).as_ref() == Some(&*INTERVAL))
         {
             let span = tested.expr.span;
-            let day = Expr { kind: ExprKind::Number((DAY_MS / 1_000).to_string()), span };
-            self.note(format!("{} is compared with days", self.names.shown(tested.expr)), &format!(") / {day}"));
+            let day = Expr { kind: ExprKind::Number(DAY_SECONDS.to_string()), span };
+            self.note(format!("{} is compared with days", self.names.shown(tested.expr)), Rewrite::EpochInDays);
             *tested.expr = trees::binary(Operator::Divide, Expr::call("EPOCH", vec![tested.expr.clone()], span), day);
         }
     }
@@ -216,12 +251,12 @@ impl Walk<'_> {
     fn multiply(&self, value: &mut Operand<'_>, factor: ExprKind, fault: Option<&str>) {
         let factor = Expr { kind: factor, span: value.expr.span };
         if let Some(fault) = fault {
-            self.note(format!("{} {fault}", self.names.shown(value.expr)), &format!(" * {factor}"));
+            self.note(format!("{} {fault}", self.names.shown(value.expr)), Rewrite::Factor(factor.to_string()));
         }
         *value.expr = trees::binary(Operator::Multiply, value.expr.clone(), factor);
     }
 
-    fn note(&self, fault: String, written: &str) {
-        self.names.planner.notes.add_correction(fault, written);
+    fn note(&self, fault: String, rewrite: Rewrite) {
+        self.names.planner.notes.add_correction(fault, rewrite);
     }
 }
