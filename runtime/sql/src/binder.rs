@@ -5,7 +5,7 @@ use levada_model::Needs;
 
 use crate::call::Call;
 use crate::coercion::{Operand, Typed};
-use crate::error::{Span, SqlError};
+use crate::error::SqlError;
 use crate::expression::{Bound, Node};
 use crate::faults::excerpt;
 use crate::functions::{bind_scalar, is_aggregate};
@@ -24,8 +24,8 @@ pub(crate) trait Scope {
     /// outside. A column needs an answer or an error. An aggregate or a module's function may get one.
     fn resolve(&mut self, expr: &Expr, is_in_lambda: bool) -> Result<Option<(usize, Type)>, SqlError>;
 
-    /// Gets the place of each quotient that has fewer decimals than it needs.
-    fn note_short_quotient(&mut self, _: Span) {}
+    /// Gets each quotient that has fewer decimals than it needs.
+    fn note_short_quotient(&mut self, _: &Expr) {}
 
     /// Gets the features of each expression. A scope that compiles a part of a document keeps them.
     fn note_needs(&mut self, _: Needs) {}
@@ -74,7 +74,7 @@ impl Binder<'_> {
             });
         }
         if is_short_quotient(expr, &operands) {
-            self.scope.note_short_quotient(expr.span);
+            self.scope.note_short_quotient(expr);
         }
         let typed = match &expr.kind {
             ExprKind::Call { name, arguments, .. } => self.bind_call(expr, name, arguments, operands),

@@ -228,7 +228,7 @@ impl CallSite<'_> {
             (Aggregate::MinBy | Aggregate::MaxBy, _) => (first.kind.clone(), Nulls::IgnoredAlsoInSortKeys),
             _ => (first.kind.clone(), Nulls::Ignored),
         };
-        Ok((bind(&Expr { kind, span: first.span }, self.scope)?, nulls))
+        Ok((bind(&Expr::new(kind, first.span), self.scope)?, nulls))
     }
 
     /// What orders a list, if that is neither its values nor their records.

@@ -126,7 +126,8 @@ impl RoutingTerm {
     pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
         let own = &self.column.0;
         let Purpose::Equality(conversion) = &own.purpose else { return None };
-        let column = Expr { span: name.span, kind: ExprKind::Column { source: None, name } };
+        let span = name.span;
+        let column = Expr::new(ExprKind::Column { source: None, name }, span);
         let old = bind(&parse_expression(&own.text).ok()?, &mut RowChain::of_source(&own.row).ok()?).ok()?;
         let new = bind(&column, &mut RowChain::of_source(row).ok()?).ok()?;
         if old.ty() != new.ty() {
@@ -169,7 +170,8 @@ impl RoutingColumn {
 
     /// None unless the column has this type.
     pub(crate) fn unconverted(row: &ProcessorRow, name: Name, ty: &Type) -> Option<Self> {
-        let column = Expr { span: name.span, kind: ExprKind::Column { source: None, name } };
+        let span = name.span;
+        let column = Expr::new(ExprKind::Column { source: None, name }, span);
         let bound = bind(&column, &mut RowChain::of_source(row).ok()?).ok()?;
         if bound.ty() == ty { Self::new(row, &column, None) } else { None }
     }

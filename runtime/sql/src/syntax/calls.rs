@@ -114,7 +114,7 @@ impl OverCall {
     /// The call without `OVER`.
     pub(crate) fn call(&self) -> Expr {
         let Self { name, arguments, clauses, .. } = self.clone();
-        Expr { span: name.span, kind: ExprKind::Call { name, arguments, clauses } }
+        Expr::new(ExprKind::Call { name, arguments, clauses }, self.name.span)
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &Expr> {

@@ -10,10 +10,9 @@ const JOIN_KEY: &str = "join key";
 impl Expr {
     /// The same constant with a tag that the text of a document keeps. `IN` compares a list of these as a join does.
     pub(crate) fn into_join_key(self) -> Self {
-        let span = self.span;
         let name = Name::exact(JOIN_KEY);
-        let value = Self { kind: ExprKind::Struct(vec![(name.clone(), self)]), span }.into();
-        Self { kind: ExprKind::Field { value, name }, span }
+        let tagged = self.wrapped_in(|key| ExprKind::Struct(vec![(name.clone(), key)]));
+        tagged.wrapped_in(|value| ExprKind::Field { value: value.into(), name })
     }
 
     pub(crate) fn is_join_key(&self) -> bool {
@@ -38,7 +37,7 @@ impl Expr {
         let ExprKind::And(mut filters) = self.kind else { return vec![self] };
         let rest = filters.split_off(filters.iter().take_while(|term| is_equality(term)).count());
         if rest.len() > 1 {
-            filters.push(Self { kind: ExprKind::And(rest), span: self.span });
+            filters.push(Self::new(ExprKind::And(rest), self.span));
         } else {
             filters.extend(rest);
         }

@@ -60,7 +60,7 @@ impl Parser<'_> {
         if self.depth > SQL_DEPTH_MAX {
             return Err(self.too_deep().at(self.since(start)));
         }
-        Ok(Expr { kind, span: self.since(start) })
+        Ok(Expr::new(kind, self.since(start)))
     }
 
     fn next_operator(&self) -> Option<Operator> {
@@ -168,11 +168,11 @@ impl Parser<'_> {
         self.needs.add(Feature::SqlSpellings);
         if kind == TokenKind::Number {
             let position = ExprKind::Number(self.whole_number()?.saturating_add(1).to_string());
-            return Ok(ExprKind::Index { value, index: Expr { kind: position, span }.into() });
+            return Ok(ExprKind::Index { value, index: Expr::new(position, span).into() });
         }
         match self.string()? {
             path if path.starts_with("$.") || path.starts_with("$[") => {
-                Ok(Expr::call("EXTRACTJSONFIELD", vec![*value, Expr { kind: ExprKind::String(path), span }], span).kind)
+                Ok(Expr::call("EXTRACTJSONFIELD", vec![*value, Expr::new(ExprKind::String(path), span)], span).kind)
             }
             text => Ok(ExprKind::Field { value, name: Name { text, is_quoted: true, span } }),
         }
@@ -239,7 +239,7 @@ impl Parser<'_> {
             return Err(self.none_of(&["NULL", "TRUE", "FALSE", "DISTINCT FROM"]));
         };
         let operator = if is_negated { Operator::IsDistinctFrom } else { Operator::IsNotDistinctFrom };
-        Ok(ExprKind::Binary { operator, left: value, right: Expr { kind: ExprKind::Boolean(truth == 1), span }.into() })
+        Ok(ExprKind::Binary { operator, left: value, right: Expr::new(ExprKind::Boolean(truth == 1), span).into() })
     }
 
     /// `ILIKE` is `LIKE` on small letters. A literal stays one, so that its pattern is compiled only once.
@@ -247,7 +247,7 @@ impl Parser<'_> {
         let [value, pattern] = [value, self.compared()?].map(|text| {
             let span = text.span;
             Box::new(match text.kind {
-                ExprKind::String(text) => Expr { kind: ExprKind::String(text.to_lowercase()), span },
+                ExprKind::String(text) => Expr::new(ExprKind::String(text.to_lowercase()), span),
                 _ => Expr::call("LCASE", vec![*text], span),
             })
         });

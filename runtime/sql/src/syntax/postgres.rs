@@ -122,7 +122,7 @@ impl Parser<'_> {
     fn with_flags(&mut self, pattern: Expr, ignores_case: bool) -> Result<Expr, SqlError> {
         let flags = if ignores_case { "(?is)" } else { "(?s)" };
         let span = pattern.span;
-        let left = Expr { kind: ExprKind::String(flags.to_owned()), span }.into();
+        let left = Expr::new(ExprKind::String(flags.to_owned()), span).into();
         self.node(ExprKind::Binary { operator: Operator::Concat, left, right: pattern.into() }, span)
     }
 }

@@ -362,7 +362,7 @@ impl Parser<'_> {
         }
         let span = self.since(start);
         let items = columns.into_iter().map(|values| {
-            let array = Expr { kind: ExprKind::Array(values), span };
+            let array = Expr::new(ExprKind::Array(values), span);
             SelectItem::Value { value: Expr::call("EXPLODE", vec![array], span), alias: None }
         });
         Query { span, items: items.collect(), is_values: true, ..Query::default() }.checked()

@@ -108,7 +108,7 @@ impl Parser<'_> {
         let time = self.expression()?;
         self.expect("TO")?;
         let unit = self.member()?;
-        let unit = Expr { kind: ExprKind::String(unit.text.to_ascii_uppercase()), span: unit.span };
+        let unit = Expr::new(ExprKind::String(unit.text.to_ascii_uppercase()), unit.span);
         Ok(Expr::call("DATE_TRUNC", vec![unit, time], start).kind)
     }
 
@@ -120,7 +120,7 @@ impl Parser<'_> {
 
     fn substring(&mut self, start: Span) -> Result<ExprKind, SqlError> {
         let text = self.expression()?;
-        let first = Expr { kind: ExprKind::Number("1".to_owned()), span: start };
+        let first = Expr::new(ExprKind::Number("1".to_owned()), start);
         let mut arguments = vec![text, self.after("FROM", Self::expression)?.unwrap_or(first)];
         arguments.extend(self.after("FOR", Self::expression)?);
         Ok(Expr::call("SUBSTR", arguments, start).kind)
@@ -139,7 +139,7 @@ impl Parser<'_> {
         let value = self.expression()?;
         self.expect("AS")?;
         let first = self.peek().span;
-        let to = Expr { kind: ExprKind::String(self.sql_type()?.to_string()), span: self.since(first) };
+        let to = Expr::new(ExprKind::String(self.sql_type()?.to_string()), self.since(first));
         Ok(Expr::call("TRY_CAST", vec![value, to], start).kind)
     }
 }

@@ -158,11 +158,14 @@ fn equal_rows(values: &[Expr], rows: Vec<Vec<Expr>>, span: Span) -> Result<Vec<E
             let detail = format!("the row has {} values: expected {}", row.len(), values.len());
             return Err(SqlError::syntax(row[0].span, detail));
         }
-        let pairs = values.iter().zip(row).map(|(left, right)| Expr {
-            span: right.span,
-            kind: ExprKind::Binary { operator: Operator::Equal, left: left.clone().into(), right: right.into() },
+        let pairs = values.iter().zip(row).map(|(left, right)| {
+            right.wrapped_in(|right| ExprKind::Binary {
+                operator: Operator::Equal,
+                left: left.clone().into(),
+                right: right.into(),
+            })
         });
-        Ok(Expr { kind: ExprKind::And(pairs.collect()), span })
+        Ok(Expr::new(ExprKind::And(pairs.collect()), span))
     });
     tests.collect()
 }

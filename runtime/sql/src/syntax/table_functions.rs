@@ -62,7 +62,7 @@ fn series(arguments: Vec<Expr>, span: Span) -> Result<Expr, SqlError> {
 
 /// The numbers from 1 to the length of the longest array.
 fn positions(arrays: &[Expr], span: Span) -> Expr {
-    let [zero, one] = ["0", "1"].map(|digits| Expr { kind: ExprKind::Number(digits.to_owned()), span });
+    let [zero, one] = ["0", "1"].map(|digits| Expr::new(ExprKind::Number(digits.to_owned()), span));
     let lengths = arrays.iter().map(|array| Expr::call("ARRAY_LENGTH", vec![array.clone()], span));
     Expr::call("GENERATE_ARRAY", vec![one, Expr::call("GREATEST", lengths.chain([zero]).collect(), span)], span)
 }

@@ -7,6 +7,7 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
+use super::provenance::Provenance;
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::calendar::{Interval, unit_name};
 use crate::error::{Span, SqlError};
@@ -96,8 +97,7 @@ impl Parser<'_> {
     pub(super) fn at_time_zone(&mut self, time: Expr) -> Result<ExprKind, SqlError> {
         let zone = self.zone()?;
         let span = time.span;
-        // Only here an argument has the place of the function's name. `Expr::turn_to_moment` knows the call by that.
-        let utc = Expr { kind: ExprKind::String("UTC".to_owned()), span };
+        let utc = Expr::new(ExprKind::String("UTC".to_owned()), span).with(Provenance::ImpliedZone);
         let arguments = if is_local(&time) { vec![time, zone, utc] } else { vec![time, utc, zone] };
         Ok(Expr::call("CONVERT_TZ", arguments, span).kind)
     }
@@ -170,8 +170,8 @@ impl Expr {
     /// If it is `AT TIME ZONE` of what its text shows as a moment: lets it convert a local time instead, and returns
     /// true.
     pub(crate) fn turn_to_moment(&mut self) -> bool {
-        let ExprKind::Call { name, arguments, .. } = &mut self.kind else { return false };
-        let is_turned = name.is("CONVERT_TZ") && arguments.len() == 3 && arguments[1].span == name.span;
+        let ExprKind::Call { arguments, .. } = &mut self.kind else { return false };
+        let is_turned = matches!(&arguments[..], [_, from, _] if from.provenance == Provenance::ImpliedZone);
         if is_turned {
             arguments.swap(1, 2);
         }

@@ -2,6 +2,7 @@
 
 use super::calls::{AggregateClauses, OverCall};
 use super::name::Name;
+use super::provenance::Provenance;
 use super::subqueries::Subquery;
 use crate::error::Span;
 use crate::types::Type;
@@ -11,6 +12,7 @@ pub struct Expr {
     pub kind: ExprKind,
     /// Where it was written.
     pub span: Span,
+    pub(crate) provenance: Provenance,
 }
 
 #[derive(Clone, Debug)]
@@ -174,14 +176,18 @@ macro_rules! children {
 }
 
 impl Expr {
+    pub fn new(kind: ExprKind, span: Span) -> Self {
+        Self { kind, span, provenance: Provenance::Plain }
+    }
+
     /// The column that is known to have exactly this name.
     pub fn column(name: &str, span: Span) -> Self {
-        Self { kind: ExprKind::Column { source: None, name: Name { span, ..Name::exact(name) } }, span }
+        Self::new(ExprKind::Column { source: None, name: Name { span, ..Name::exact(name) } }, span)
     }
 
     /// A call of the built-in function with this name.
     pub fn call(function: &str, arguments: Vec<Self>, span: Span) -> Self {
-        Self { kind: ExprKind::Call { name: Name { span, ..Name::exact(function) }, arguments, clauses: None }, span }
+        Self::new(ExprKind::Call { name: Name { span, ..Name::exact(function) }, arguments, clauses: None }, span)
     }
 
     /// The name, if it is a column without a source.

@@ -345,7 +345,7 @@ impl Grower<'_> {
     }
 
     fn one(&mut self) -> Box<Expr> {
-        Box::new(Expr { kind: self.kind(), span: Span::default() })
+        Box::new(Expr::new(self.kind(), Span::default()))
     }
 
     fn list(&mut self, least: usize) -> Vec<Expr> {
@@ -390,7 +390,7 @@ impl Grower<'_> {
             17 => ExprKind::Struct(vec![(self.name(), *self.one())]),
             18 => {
                 let kind = ExprKind::Lambda { parameters: vec![self.name(); self.pick(&[1, 2])], body: self.one() };
-                let lambda = is_negated.then_some(Expr { kind, span: Span::default() });
+                let lambda = is_negated.then_some(Expr::new(kind, Span::default()));
                 ExprKind::Call {
                     name: self.name(),
                     arguments: self.list(0).into_iter().chain(lambda).collect(),

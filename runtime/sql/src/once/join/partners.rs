@@ -122,7 +122,7 @@ impl Partners {
     pub(super) fn bind_all(&self, conditions: Vec<Expr>) -> Result<Option<Bound>, SqlError> {
         let Some(span) = conditions.first().map(|first| first.span) else { return Ok(None) };
         let mut both = RowDecoder::new(&[self.decoders[LEFT].columns(), self.decoders[RIGHT].columns()].concat());
-        bind_as(&Expr { kind: ExprKind::And(conditions), span }, &Type::Boolean, &mut both).map(Some)
+        bind_as(&Expr::new(ExprKind::And(conditions), span), &Type::Boolean, &mut both).map(Some)
     }
 
     pub(super) fn decode<'a>(&self, side: usize, row: RowRef<'a>, faults: &mut Faults) -> Vec<Value<'a>> {

@@ -85,13 +85,15 @@ impl Subquery {
         let mut start = b"{".to_vec();
         json::write_string(column, &mut start);
         start.push(b':');
-        let equalities = values.iter().map(|[left, right]| Expr {
-            kind: ExprKind::Binary {
-                operator: Comparison::Equal,
-                left: left.clone().into(),
-                right: right.clone().into(),
-            },
-            span: left.span,
+        let equalities = values.iter().map(|[left, right]| {
+            Expr::new(
+                ExprKind::Binary {
+                    operator: Comparison::Equal,
+                    left: left.clone().into(),
+                    right: right.clone().into(),
+                },
+                left.span,
+            )
         });
         let exists = ExistsState {
             start,

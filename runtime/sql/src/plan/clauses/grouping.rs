@@ -187,7 +187,7 @@ impl Lifter<'_> {
         let is_mixed = types.iter().any(|other| *other != types[0]);
         let elements =
             groups.iter().map(|group| if is_mixed { trees::cast(group.clone(), &Type::Json) } else { group.clone() });
-        let array = self.input.carry(&Expr { kind: ExprKind::Array(elements.collect()), span: first.span })?;
+        let array = self.input.carry(&Expr::new(ExprKind::Array(elements.collect()), first.span))?;
         for ((group, sql_type), position) in groups.iter().zip(&types).zip(1_usize..) {
             let value = trees::element(array.clone(), position);
             self.keys.push((group.to_string(), if is_mixed { trees::cast(value, sql_type) } else { value }));
@@ -200,7 +200,7 @@ impl Lifter<'_> {
             // In a lambda, the same text could have a variable where the key has a column.
             let text = (!is_in_lambda || expr.as_column().is_some()).then(|| expr.to_string());
             if let Some((_, key)) = self.keys.iter().find(|key| Some(&key.0) == text.as_ref()) {
-                *expr = Expr { span: expr.span, ..key.clone() };
+                *expr = expr.replaced_by(key.kind.clone());
                 return Ok(true);
             }
             if let Some(clock) = clock::without_fields(expr) {

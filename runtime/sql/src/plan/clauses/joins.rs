@@ -163,7 +163,7 @@ fn filter_source(rows: Relation, mut conditions: Vec<Expr>, names: &Names<'_>) -
 /// Makes one column of both sides for `USING`, and returns its condition.
 fn merge(name: &Name, kind: JoinKindWord, names: &mut Names<'_>) -> Result<Expr, SqlError> {
     names.visible -= 1;
-    let left = names.resolve(&Expr { kind: ExprKind::Column { source: None, name: name.clone() }, span: name.span })?;
+    let left = names.resolve(&Expr::new(ExprKind::Column { source: None, name: name.clone() }, name.span))?;
     names.visible += 1;
     let right = names.column_of(names.visible - 1, name, name.span)?;
     let value = match kind {
@@ -203,7 +203,7 @@ fn side_rows(rows: Relation, index: usize, needed: &[&Name], names: &Names<'_>) 
     for name in needed {
         if let Some(origin) = names.origin(name).filter(|origin| origin.source == Some(index)) {
             let kind = ExprKind::Column { source: None, name: origin.name.clone() };
-            outputs.push(name.text.clone(), Expr { kind, span: name.span })?;
+            outputs.push(name.text.clone(), Expr::new(kind, name.span))?;
             columns.push(Column::new(&name.text, origin.sql_type.clone()));
         }
     }

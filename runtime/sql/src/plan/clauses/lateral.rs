@@ -65,7 +65,7 @@ pub(in crate::plan) fn elements(
     }
     if clause.kind == JoinKindWord::Left {
         // The longest array decides the number of rows.
-        let one = Expr { kind: ExprKind::Array(vec![Expr { kind: ExprKind::Boolean(true), span }]), span };
+        let one = Expr::new(ExprKind::Array(vec![Expr::new(ExprKind::Boolean(true), span)]), span);
         elements.push(names.new_name("kept"), Expr::call("EXPLODE", vec![one], span))?;
     }
     Ok(elements)

@@ -129,10 +129,10 @@ impl Outputs {
     /// The same, where a new column gets about this name.
     pub(in crate::plan) fn carry_as(&mut self, name: String, value: &Expr) -> Result<Expr, SqlError> {
         if let Some(index) = self.position(value) {
-            return Ok(Expr::column(&self.named[index].name, value.span));
+            return Ok(column_for(&self.named[index].name, value));
         }
         let name = self.unused_name(name);
-        let column = Expr::column(&name, value.span);
+        let column = column_for(&name, value);
         self.push(name, value.clone()).and(Ok(column))
     }
 
@@ -158,7 +158,7 @@ impl Outputs {
     pub(in crate::plan) fn columns_with(&self, values: &[Expr]) -> Vec<Expr> {
         let texts: Vec<_> = values.iter().map(Expr::to_string).collect();
         let found = self.named.iter().filter(|output| texts.contains(&output.text));
-        found.map(|output| Expr::column(&output.name, output.value.span)).collect()
+        found.map(|output| column_for(&output.name, &output.value)).collect()
     }
 
     /// Lets the columns be found by the values that they have now.
@@ -343,7 +343,7 @@ impl Selection<'_, '_> {
             Type::Struct(fields) => fields.iter().try_for_each(|(name, _)| {
                 let copy = self.names.expand(&value, value.span)?;
                 let kind = ExprKind::Field { value: copy.into(), name: Name::exact(name) };
-                self.push(Expr { kind, span: value.span }, Naming::Given(prefix_text(prefix.as_ref()) + name))
+                self.push(Expr::new(kind, value.span), Naming::Given(prefix_text(prefix.as_ref()) + name))
             }),
             other => Err(SqlError::invalid(value.span, format!("->* needs a STRUCT or JSON, but this is {other}"))),
         }
@@ -398,4 +398,9 @@ fn check_count(count: usize, span: Span) -> Result<(), SqlError> {
         return Err(SqlError::too_large(span, format!("a row has at most {SQL_COLUMNS_MAX} columns: select fewer")));
     }
     Ok(())
+}
+
+/// The column that takes the place of a value.
+fn column_for(name: &str, value: &Expr) -> Expr {
+    value.replaced_by(Expr::column(name, value.span).kind)
 }

@@ -191,7 +191,7 @@ impl<'a> Select<'a> {
         }
         self.outputs = Outputs::default();
         for (column, value) in target.iter().zip(values) {
-            let value = value.unwrap_or(Expr { kind: ExprKind::Null, span: self.query.span });
+            let value = value.unwrap_or(Expr::new(ExprKind::Null, self.query.span));
             let text = value.to_string();
             let from = self.names.result_type(&value)?;
             let value = trees::convert(value, &from, &column.sql_type);

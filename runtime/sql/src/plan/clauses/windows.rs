@@ -13,7 +13,8 @@ use crate::functions::is_aggregate;
 use crate::plan::catalog::{self, Catalog, Declaration};
 use crate::plan::expressions::trees::{self, binary, rewrite};
 use crate::syntax::{
-    Expr, ExprKind, Name, Operator, Query, SelectItem, Source, SourceInput, SourceWindow, Window, WindowKind,
+    Expr, ExprKind, Name, Operator, Provenance, Query, SelectItem, Source, SourceInput, SourceWindow, Window,
+    WindowKind,
 };
 use crate::types::Type;
 
@@ -218,7 +219,7 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
     check_window(&window)?;
     let [size, advance] = [size_ms, advance_ms].map(u64::cast_signed);
     let time = trees::cast(time_of(source, &function, catalog), &Type::Timestamp);
-    let ms = Expr::call("UNIX_TIMESTAMP", vec![time.clone()], span);
+    let ms = Expr::call("UNIX_TIMESTAMP", vec![time.clone()], span).with(Provenance::WindowTime);
     // `%` is negative before 1970.
     let rest = binary(Operator::Remainder, plus(ms.clone(), -offset_ms), number(advance, span));
     let rest = binary(Operator::Remainder, plus(rest, advance), number(advance, span));
@@ -236,7 +237,7 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
         span,
         items: [SelectItem::All { source: None, span }].into_iter().chain(bounds).collect(),
         from: Some(source.clone()),
-        condition: Some(Expr { kind: ExprKind::IsNull { value: time.into(), is_negated: true }, span }),
+        condition: Some(Expr::new(ExprKind::IsNull { value: time.into(), is_negated: true }, span)),
         ..Query::default()
     };
     *source = Source {
@@ -254,7 +255,7 @@ fn time_of(source: &Source, function: &SourceWindow, catalog: &dyn Catalog) -> E
     let has_pattern = row.and_then(|row| row.timestamp).is_some_and(|column| means(&function.time, &column));
     let span = function.time.span;
     let name = if has_pattern { Name { span, ..Name::exact("ROWTIME") } } else { function.time.clone() };
-    Expr { kind: ExprKind::Column { source: own_name(source).cloned(), name }, span }
+    Expr::new(ExprKind::Column { source: own_name(source).cloned(), name }, span)
 }
 
 /// Whether the joined rows of a query are a stream, or closed windows. Where the text does not show that, it says yes,
@@ -332,5 +333,5 @@ fn plus(value: Expr, amount: i64) -> Expr {
 }
 
 fn number(value: i64, span: Span) -> Expr {
-    Expr { kind: ExprKind::Number(value.to_string()), span }
+    Expr::new(ExprKind::Number(value.to_string()), span)
 }

@@ -66,6 +66,12 @@ fn sql_texts(document: &ProcessorDocument) -> Vec<&String> {
         on_error: _,
         guarantee: _,
         commit_interval_ms: _,
+        from: _,
+        max_records: _,
+        compare_with: _,
+        until: _,
+        rules: _,
+        script: _,
     } = document;
     let sides = join.iter().flat_map(|join| [&join.left, &join.right]);
     let inputs = inputs.iter().chain(sides.clone().flat_map(|side| &side.inputs));

@@ -59,7 +59,7 @@ fn results_of_empty_lists(statement: &str, params: &[Box<RawValue>]) -> Result<V
             if let ExprKind::In { list, is_negated, .. } = &test.kind
                 && let [Expr { kind: ExprKind::Parameter(index), .. }] = list[..]
                 && params.get(index).is_some_and(|value| is_empty_list(value.get()))
-                && (*is_negated || filters.iter().all(|term| term.span != test.span))
+                && (*is_negated || filters.iter().all(|term| !std::ptr::eq(*term, test)))
                 && seen.insert(index)
             {
                 let result = if *is_negated { " OR TRUE)" } else { " AND FALSE)" };

@@ -3,7 +3,7 @@
 //! The planner writes them as `NOW()`. So in a document these names are always columns or fields.
 
 use super::trees;
-use crate::syntax::{Expr, ExprKind, Name};
+use crate::syntax::{Expr, ExprKind, Name, Provenance};
 use crate::types::Type;
 
 /// The expression that reads the clock, if the name is one of the two.
@@ -20,13 +20,10 @@ pub(in crate::plan) fn after_fields(mut fields: Vec<Expr>, clock: Expr, name: &N
         return clock;
     }
     fields.push(clock);
-    Expr::call("COALESCE", fields, name.span)
+    Expr::call("COALESCE", fields, name.span).with(Provenance::ClockAfterFields)
 }
 
-/// The clock in a result of [`after_fields`], for a group, which has no fields. Only there a call has the place of its
-/// arguments.
+/// The clock in a result of [`after_fields`], for a group, which has no fields.
 pub(in crate::plan) fn without_fields(expr: &Expr) -> Option<Expr> {
-    let ExprKind::Call { name, arguments, .. } = &expr.kind else { return None };
-    let clock = arguments.last().filter(|last| name.is("COALESCE") && last.span == name.span)?;
-    trees::find_call(clock, &|name| name.is("NOW")).map(|_| clock.clone())
+    if expr.provenance == Provenance::ClockAfterFields { expr.children().pop().cloned() } else { None }
 }

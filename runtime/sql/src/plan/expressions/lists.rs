@@ -6,7 +6,7 @@ use super::trees;
 use crate::error::{Span, SqlError};
 use crate::functions::{Takes, built_in};
 use crate::intervals::is_comparison;
-use crate::syntax::{Expr, ExprKind, Operator};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance};
 use crate::types::Type;
 
 const AS_ONE_VALUE: &str = "is a list or an object, but is compared as one value: write IN (?) with a list of plain values, or \
@@ -20,8 +20,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
         && let Some(elements) = elements(only)
         && !is_one_value(&elements, value, names)
     {
-        *expr =
-            membership((**value).clone(), elements.into_iter().cloned().collect(), *is_negated, [expr.span, only.span]);
+        *expr = membership((**value).clone(), elements.into_iter().cloned().collect(), only, *is_negated, expr.span);
     }
     match whole_value(expr, names) {
         // The holder of a ticket gets no warning about the text.
@@ -40,24 +39,25 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
     Ok(())
 }
 
-/// `value [NOT] IN (list)`, also for an empty list. The places are those of the whole test and of the list.
+/// `value [NOT] IN (list)`, also for an empty list. `array` is where the elements come from.
 pub(in crate::plan) fn membership(
     value: Expr,
     mut list: Vec<Expr>,
+    array: &Expr,
     is_negated: bool,
-    [span, of_list]: [Span; 2],
+    span: Span,
 ) -> Expr {
     let is_empty = list.is_empty();
     if is_empty {
-        list.push(Expr { kind: ExprKind::Null, span: of_list });
+        list.push(array.replaced_by(ExprKind::Null));
     }
-    let test = Expr { kind: ExprKind::In { value: value.into(), list, is_negated }, span };
+    let test = Expr::new(ExprKind::In { value: value.into(), list, is_negated }, span);
     if !is_empty {
         return test;
     }
     // SQL has no empty list. The test stays beside its result, because it may be the selector of a ticket.
-    let terms = vec![test, Expr { kind: ExprKind::Boolean(is_negated), span }];
-    Expr { kind: if is_negated { ExprKind::Or(terms) } else { ExprKind::And(terms) }, span }
+    let terms = vec![test, Expr::new(ExprKind::Boolean(is_negated), span)];
+    Expr::new(if is_negated { ExprKind::Or(terms) } else { ExprKind::And(terms) }, span).with(Provenance::EmptyList)
 }
 
 /// Whether the tested value is such a list itself: an `ARRAY`, or the key of several columns.
@@ -69,7 +69,7 @@ fn is_one_value(elements: &[&Expr], tested: &Expr, names: &Names<'_>) -> bool {
 /// A filter need not tell FALSE from NULL. So there, the test of an empty list is a plain `IN (NULL)`.
 pub(in crate::plan) fn simplify_filter(condition: &mut Expr) {
     match &mut condition.kind {
-        ExprKind::And(terms) if matches!(terms[0].kind, ExprKind::In { .. }) && terms[0].span == terms[1].span => {
+        ExprKind::And(terms) if condition.provenance == Provenance::EmptyList => {
             *condition = terms.swap_remove(0);
         }
         ExprKind::And(terms) | ExprKind::Or(terms) => terms.iter_mut().for_each(simplify_filter),
@@ -104,7 +104,7 @@ fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)
     // The key of several columns is the text of an array.
     let other_type = if names.is_row_key(other) { Type::Json } else { names.result_type(other).ok()? };
     let is_element =
-        matches!(expr.kind, ExprKind::In { .. }) && operands.iter().any(|operand| operand.span == value.span);
+        matches!(expr.kind, ExprKind::In { .. }) && operands.iter().any(|operand| std::ptr::eq(*operand, value));
     let is_doubtful = match &other_type {
         Type::Json => elements(value).is_some() && !is_element,
         known => !known.is_nested(),

@@ -26,7 +26,7 @@ use crate::calendar::{DAY_MS, Interval};
 use crate::functions::{FunctionInfo, Means};
 use crate::intervals::{is_comparison, wants_intervals};
 use crate::slips::slip_in_constant;
-use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, SubqueryKind};
+use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, Provenance, SubqueryKind};
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
 
@@ -223,7 +223,7 @@ impl Walk<'_> {
         self.check_database_types(expr, &meanings);
         let notes = &self.names.planner.notes;
         let meaning = self.finish(expr, meanings, wants_interval);
-        let meaning = notes.cast_at(expr.span).map(Meaning::Database).or(meaning);
+        let meaning = notes.cast_type(expr).map(Meaning::Database).or(meaning);
         if meaning.as_ref().is_some_and(Meaning::is_of_database) {
             notes.has_database_types.set(true);
         }
@@ -349,8 +349,7 @@ impl Walk<'_> {
     fn window_time(&self, call: &Expr) -> Option<Meaning> {
         call.parts().into_iter().find_map(|part| match &part.kind {
             ExprKind::Column { name, .. } if self.names.is_window_bound(name) => self.names.window_time.clone(),
-            // Only the calls that `windows` writes share a place.
-            ExprKind::Call { name, arguments, .. } if name.is("UNIX_TIMESTAMP") && part.span == call.span => {
+            ExprKind::Call { arguments, .. } if part.provenance == Provenance::WindowTime => {
                 of(arguments.first()?, self.names)
             }
             _ => None,

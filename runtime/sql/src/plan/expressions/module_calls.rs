@@ -132,11 +132,11 @@ impl CallLifter<'_, '_> {
                 self.lift_in_turn(arguments, |argument| {
                     let all = [argument].into_iter().chain(&nulls).cloned().collect();
                     let value = Expr::call("COALESCE", all, argument.span).into();
-                    Expr { kind: ExprKind::IsNull { value, is_negated: false }, span: argument.span }
+                    Expr::new(ExprKind::IsNull { value, is_negated: false }, argument.span)
                 })?;
             }
             (ExprKind::And(operands), _) => self.lift_in_turn(operands, |operand| {
-                test(None, &Expr { kind: ExprKind::Not(operand.clone().into()), span: operand.span }, false)
+                test(None, &Expr::new(ExprKind::Not(operand.clone().into()), operand.span), false)
             })?,
             (ExprKind::Or(operands), _) => self.lift_in_turn(operands, |operand| test(None, operand, false))?,
             _ => expr.children_mut().into_iter().try_for_each(|child| self.lift(child))?,
@@ -175,10 +175,10 @@ impl CallLifter<'_, '_> {
         trees::rewrite(&mut value, &mut |expr, _| {
             let ExprKind::Call { name, .. } = &expr.kind else { return Ok(false) };
             let Some(module) = self.names.module(name) else { return Ok(false) };
-            *expr = trees::cast(Expr { kind: ExprKind::Null, span: expr.span }, &module.returns);
+            *expr = trees::cast(Expr::new(ExprKind::Null, expr.span), &module.returns);
             Ok(true)
         })?;
-        Ok(trees::only_if(Expr { kind: ExprKind::Boolean(false), span: value.span }, value))
+        Ok(trees::only_if(Expr::new(ExprKind::Boolean(false), value.span), value))
     }
 
     /// Equal calls share a step, unless the guards of the later one need a result that comes after this step.
@@ -244,11 +244,10 @@ impl LiftedCall {
 
 /// Whether a branch of `CASE` is chosen, or with `is_chosen` false, whether it is not.
 fn test(operand: Option<&Expr>, when: &Expr, is_chosen: bool) -> Expr {
-    let [then, otherwise] =
-        [is_chosen, !is_chosen].map(|truth| Expr { kind: ExprKind::Boolean(truth), span: when.span });
+    let [then, otherwise] = [is_chosen, !is_chosen].map(|truth| Expr::new(ExprKind::Boolean(truth), when.span));
     let operand = operand.cloned().map(Box::new);
     let kind = ExprKind::Case { operand, branches: vec![(when.clone(), then)], otherwise: Some(otherwise.into()) };
-    Expr { kind, span: when.span }
+    Expr::new(kind, when.span)
 }
 
 /// Two resolved expressions are the same if their texts are.

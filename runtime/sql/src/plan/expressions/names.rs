@@ -239,7 +239,7 @@ impl<'a> Names<'a> {
             }
         }
         self.origins.entry(name.to_string()).or_insert(origin);
-        Expr { kind: ExprKind::Column { source: None, name: Name { span, ..name } }, span }
+        Expr::new(ExprKind::Column { source: None, name: Name { span, ..name } }, span)
     }
 }
 

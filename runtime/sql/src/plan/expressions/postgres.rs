@@ -13,14 +13,14 @@ use super::{lists, trees};
 use crate::error::{Span, SqlError};
 use crate::functions::{Means, Takes, uuid_text};
 use crate::intervals::is_comparison;
-use crate::syntax::{Expr, ExprKind, Name, NamedType, Operator};
+use crate::syntax::{Expr, ExprKind, Name, NamedType, Operator, Provenance};
 use crate::types::Type;
 
 /// The elements of an array that the text or a `?` shows.
-struct WrittenArray {
+struct WrittenArray<'e> {
     elements: Vec<Expr>,
-    /// A ticket knows the values of its page by their places.
-    span: Span,
+    /// The array or its text, without casts. It may be the value of a `?`.
+    literal: &'e Expr,
 }
 
 /// Whether a call of this name can be the right side of `= ANY(array)`. A declared function wins.
@@ -81,15 +81,15 @@ fn whole_row(alias: &Name, names: &Names<'_>) -> Option<Expr> {
     let has_key = columns.iter().any(|column| column.is_key);
     for column in columns {
         let name = Name { span, ..Name::exact(&column.name) };
-        let value = Expr { kind: ExprKind::Column { source: Some(alias.clone()), name: name.clone() }, span };
+        let value = Expr::new(ExprKind::Column { source: Some(alias.clone()), name: name.clone() }, span);
         if column.is_key || !has_key {
-            tests.push(Expr { kind: ExprKind::IsNull { value: value.clone().into(), is_negated: false }, span });
+            tests.push(Expr::new(ExprKind::IsNull { value: value.clone().into(), is_negated: false }, span));
         }
         fields.push((name, value));
     }
-    let row = Expr { kind: ExprKind::Struct(fields), span };
+    let row = Expr::new(ExprKind::Struct(fields), span);
     // Where an outer join has no partner, the whole row is NULL.
-    let exists = Expr { kind: ExprKind::Not(trees::all(tests)?.into()), span };
+    let exists = Expr::new(ExprKind::Not(trees::all(tests)?.into()), span);
     Some(if names.is_join() { trees::only_if(exists, row) } else { row })
 }
 
@@ -97,15 +97,15 @@ fn any(value: &Expr, operator: Operator, array: &Expr, is_negated: bool, span: S
     let list = match &array.kind {
         _ if operator != Operator::Equal => None,
         // A ticket is planned with NULL for each value of its page.
-        _ if let Some(null) = null_in(array) => Some(WrittenArray { span: null.span, elements: vec![null.clone()] }),
+        _ if let Some(null) = null_in(array) => Some(WrittenArray { elements: vec![null.clone()], literal: null }),
         _ => written_array(array),
     };
     if let Some(list) = list {
-        return lists::membership(value.clone(), list.elements, is_negated, [span, list.span]);
+        return lists::membership(value.clone(), list.elements, list.literal, is_negated, span);
     }
-    let comparison = Expr { kind: ExprKind::String(operator.text().to_owned()), span };
+    let comparison = Expr::new(ExprKind::String(operator.text().to_owned()), span);
     let call = Expr::call("ARRAY_ANY", vec![value.clone(), comparison, array.clone()], span);
-    if is_negated { Expr { kind: ExprKind::Not(call.into()), span } } else { call }
+    if is_negated { Expr::new(ExprKind::Not(call.into()), span) } else { call }
 }
 
 fn cast(value: &Expr, to: &NamedType<'_>, span: Span, names: &Names<'_>) -> Result<Expr, SqlError> {
@@ -120,21 +120,20 @@ fn cast(value: &Expr, to: &NamedType<'_>, span: Span, names: &Names<'_>) -> Resu
     let strings = Type::Array(Type::String.into());
     let result = match written_array(value) {
         _ if !to.is_array => converted(value, &meaning)?,
-        Some(WrittenArray { elements, span }) => {
+        Some(WrittenArray { elements, literal }) => {
             let elements = elements.iter().map(|element| converted(element, &meaning)).collect::<Result<_, _>>()?;
-            trees::cast(Expr { kind: ExprKind::Array(elements), span }, &strings)
+            trees::cast(literal.replaced_by(ExprKind::Array(elements)), &strings)
         }
         None => {
             let body = converted(&Expr::column("element", span), &meaning)?.into();
-            let lambda = Expr { kind: ExprKind::Lambda { parameters: vec![Name::exact("element")], body }, span };
+            let lambda = Expr::new(ExprKind::Lambda { parameters: vec![Name::exact("element")], body }, span);
             Expr::call("TRANSFORM", vec![trees::cast(value.clone(), &strings), lambda], span)
         }
     };
     if trees::is_constant(&result) {
         return Ok(result);
     }
-    names.planner.notes.add_cast(span, meaning);
-    Ok(Expr { span, ..result })
+    Ok(Expr::new(result.kind, span).with(Provenance::DatabaseCast(names.planner.notes.add_cast(meaning))))
 }
 
 /// One value as a `uuid` or as the label of an enum.
@@ -144,7 +143,7 @@ fn converted(value: &Expr, to: &DatabaseMeaning) -> Result<Expr, SqlError> {
         _ if *to != DatabaseMeaning::Uuid => Ok(element_as(value.clone(), &Type::String)),
         ExprKind::Null => Ok(value.clone()),
         ExprKind::String(text) => match uuid_text(text) {
-            Ok(text) => Ok(Expr { kind: ExprKind::String(text), span }),
+            Ok(text) => Ok(value.replaced_by(ExprKind::String(text))),
             Err(failure) => Err(SqlError::invalid(span, format!("invalid uuid '{}': {}", echo(text), failure.cause()))),
         },
         _ => Ok(Expr::call("TO_UUID", vec![value.clone()], span)),
@@ -174,10 +173,10 @@ fn read_array_texts(expr: &mut Expr, names: &Names<'_>) {
     let Some(array_type) = types.into_iter().find(|found| matches!(found, Type::Array(_))) else { return };
     for child in expr.children_mut() {
         if let ExprKind::String(text) = &child.kind
-            && let Some(elements) = parse_array(text, child.span)
+            && let Some(elements) = parse_array(text, child)
         {
             names.planner.need(Feature::SqlPostgres);
-            *child = trees::cast(Expr { kind: ExprKind::Array(elements), span: child.span }, &array_type);
+            *child = trees::cast(child.replaced_by(ExprKind::Array(elements)), &array_type);
         }
     }
 }
@@ -191,11 +190,10 @@ fn null_in(value: &Expr) -> Option<&Expr> {
     }
 }
 
-fn written_array(array: &Expr) -> Option<WrittenArray> {
-    let span = array.span;
+fn written_array(array: &Expr) -> Option<WrittenArray<'_>> {
     match &array.kind {
-        ExprKind::Array(elements) => Some(WrittenArray { elements: elements.clone(), span }),
-        ExprKind::String(text) => Some(WrittenArray { elements: parse_array(text, span)?, span }),
+        ExprKind::Array(elements) => Some(WrittenArray { elements: elements.clone(), literal: array }),
+        ExprKind::String(text) => Some(WrittenArray { elements: parse_array(text, array)?, literal: array }),
         // The literal of a `?` with a list. A stored statement has it as text.
         ExprKind::Cast { value, to: Type::Json } => {
             let ExprKind::Array(casts) = &value.kind else { return None };
@@ -203,12 +201,12 @@ fn written_array(array: &Expr) -> Option<WrittenArray> {
                 ExprKind::Cast { value, to: Type::Json } => Some((**value).clone()),
                 _ => None,
             });
-            Some(WrittenArray { elements: elements.collect::<Option<_>>()?, span })
+            Some(WrittenArray { elements: elements.collect::<Option<_>>()?, literal: array })
         }
         ExprKind::Cast { value, to: Type::Array(element_type) } => {
-            let WrittenArray { elements, span } = written_array(value)?;
+            let WrittenArray { elements, literal } = written_array(value)?;
             let elements = elements.into_iter().map(|element| element_as(element, element_type));
-            Some(WrittenArray { elements: elements.collect(), span })
+            Some(WrittenArray { elements: elements.collect(), literal })
         }
         _ => None,
     }
@@ -221,14 +219,14 @@ fn element_as(value: Expr, to: &Type) -> Expr {
         (ExprKind::Number(digits) | ExprKind::String(digits), Type::Int | Type::BigInt)
             if let Ok(number) = digits.parse::<i64>() =>
         {
-            Expr { kind: ExprKind::Number(number.to_string()), span: value.span }
+            value.replaced_by(ExprKind::Number(number.to_string()))
         }
         _ => trees::cast(value, to),
     }
 }
 
-/// The elements of PostgreSQL's text for an array of one dimension, such as `{a, "b c", NULL}`.
-fn parse_array(text: &str, span: Span) -> Option<Vec<Expr>> {
+/// The elements of PostgreSQL's text for an array of one dimension, such as `{a, "b c", NULL}`. `literal` has that text.
+fn parse_array(text: &str, literal: &Expr) -> Option<Vec<Expr>> {
     let mut rest = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
     let mut elements = Vec::new();
     while !rest.is_empty() {
@@ -246,7 +244,7 @@ fn parse_array(text: &str, span: Span) -> Option<Vec<Expr>> {
                 }
             }
         };
-        elements.push(Expr { kind, span });
+        elements.push(literal.replaced_by(kind));
         rest = after.trim_start();
     }
     Some(elements)

@@ -4,21 +4,24 @@
 //! the point. So the planner divides it as a `DOUBLE`. A query that has chosen `DECIMAL` for a column or in a cast
 //! keeps that type.
 
+use std::collections::BTreeSet;
+
 use super::meanings::Meaning;
 use super::names::Names;
 use super::trees::{self, rewrite};
 use super::typing::{Place, Typing};
 use crate::aggregates::result_type;
 use crate::binder::{Scope, bind};
-use crate::error::{Span, SqlError};
+use crate::error::SqlError;
 use crate::over::over_type;
-use crate::syntax::{Expr, ExprKind, Operator};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance};
 use crate::types::Type;
 
 /// Gives types to expressions that may have aggregates, and notes their quotients that lose decimals.
 struct Quotients<'a> {
     names: &'a Names<'a>,
-    short: Vec<Span>,
+    /// The numbers of these divisions.
+    short: BTreeSet<u32>,
 }
 
 /// Lets each ratio in a resolved expression have all its digits.
@@ -26,22 +29,21 @@ pub(in crate::plan) fn widen(expr: &mut Expr, names: &Names<'_>) -> Result<(), S
     if !has_division(expr) {
         return Ok(());
     }
-    let mut quotients = Quotients { names, short: Vec::new() };
+    // The binder works on copies of some parts, so only a number tells the divisions apart.
+    let mut numbered = expr.clone();
+    for_each_division(&mut numbered, &mut |division, number| division.provenance = Provenance::Quotient(number))?;
+    let mut quotients = Quotients { names, short: BTreeSet::new() };
     // The checks of its clause report an error, in better words.
-    if bind(expr, &mut quotients).is_err() {
+    if bind(&numbered, &mut quotients).is_err() {
         return Ok(());
     }
-    quotients.short.sort_unstable_by_key(|span| (span.start, span.end));
-    rewrite(expr, &mut |expr, _| {
-        let place = (expr.span.start, expr.span.end);
-        let is_short = quotients.short.binary_search_by_key(&place, |span| (span.start, span.end)).is_ok();
-        if is_short
-            && !has_chosen_decimal(expr, names)
-            && let ExprKind::Binary { operator: Operator::Divide, left, .. } = &mut expr.kind
+    for_each_division(expr, &mut |division, number| {
+        if quotients.short.contains(&number)
+            && !has_chosen_decimal(division, names)
+            && let ExprKind::Binary { left, .. } = &mut division.kind
         {
             **left = trees::cast((**left).clone(), &Type::Double);
         }
-        Ok(false)
     })
 }
 
@@ -74,7 +76,21 @@ impl Scope for Quotients<'_> {
         }
     }
 
-    fn note_short_quotient(&mut self, span: Span) {
-        self.short.push(span);
+    fn note_short_quotient(&mut self, division: &Expr) {
+        if let Provenance::Quotient(number) = division.provenance {
+            self.short.insert(number);
+        }
     }
+}
+
+/// Numbers the divisions from the outside.
+fn for_each_division(expr: &mut Expr, visit: &mut dyn FnMut(&mut Expr, u32)) -> Result<(), SqlError> {
+    let mut number = 0;
+    rewrite(expr, &mut |part, _| {
+        if matches!(part.kind, ExprKind::Binary { operator: Operator::Divide, .. }) {
+            visit(part, number);
+            number += 1;
+        }
+        Ok(false)
+    })
 }

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_PARAMETER_DEPTH_MAX;
-use crate::syntax::{Expr, ExprKind, Name, Operator};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance};
 use crate::types::Type;
 
 /// It gets an expression, and whether that is in a lambda. It returns whether it has finished with all of it.
@@ -69,7 +69,8 @@ pub(in crate::plan) fn all(mut conditions: Vec<Expr>) -> Option<Expr> {
     if conditions.len() <= 1 {
         return conditions.pop();
     }
-    Some(Expr { span: conditions[0].span, kind: ExprKind::And(conditions) })
+    let span = conditions[0].span;
+    Some(Expr::new(ExprKind::And(conditions), span))
 }
 
 pub(in crate::plan) fn equal(left: Expr, right: Expr) -> Expr {
@@ -77,29 +78,25 @@ pub(in crate::plan) fn equal(left: Expr, right: Expr) -> Expr {
 }
 
 pub(in crate::plan) fn binary(operator: Operator, left: Expr, right: Expr) -> Expr {
-    Expr { span: right.span, kind: ExprKind::Binary { operator, left: left.into(), right: right.into() } }
+    right.wrapped_in(|right| ExprKind::Binary { operator, left: left.into(), right: right.into() })
 }
 
 /// The value where the condition is true, and otherwise NULL.
 pub(in crate::plan) fn only_if(condition: Expr, value: Expr) -> Expr {
-    Expr {
-        span: value.span,
-        kind: ExprKind::Case { operand: None, branches: vec![(condition, value)], otherwise: None },
-    }
+    value.wrapped_in(|value| ExprKind::Case { operand: None, branches: vec![(condition, value)], otherwise: None })
 }
 
 pub(in crate::plan) fn cast(value: Expr, to: &Type) -> Expr {
-    Expr { span: value.span, kind: ExprKind::Cast { value: value.into(), to: to.clone() } }
+    value.wrapped_in(|value| ExprKind::Cast { value: value.into(), to: to.clone() })
 }
 
 /// A value in the type that is expected of it. `CAST` would cut the JSON `2.5` to an integer in silence. As an element
 /// of JSON, it must fit, or it is NULL and counted.
 pub(in crate::plan) fn convert(value: Expr, from: &Type, to: &Type) -> Expr {
-    let span = value.span;
     match (from, to) {
         _ if from == to => value,
         (Type::Json, Type::Int | Type::BigInt) => {
-            let json = cast(Expr { kind: ExprKind::Array(vec![value]), span }, &Type::Json);
+            let json = cast(value.wrapped_in(|value| ExprKind::Array(vec![value])), &Type::Json);
             element(cast(json, &Type::Array(to.clone().into())), 1)
         }
         _ => cast(value, to),
@@ -108,8 +105,8 @@ pub(in crate::plan) fn convert(value: Expr, from: &Type, to: &Type) -> Expr {
 
 /// `array[position]`.
 pub(in crate::plan) fn element(array: Expr, position: usize) -> Expr {
-    let index = Expr { kind: ExprKind::Number(position.to_string()), span: array.span };
-    Expr { span: array.span, kind: ExprKind::Index { value: array.into(), index: index.into() } }
+    let index = Expr::new(ExprKind::Number(position.to_string()), array.span);
+    array.wrapped_in(|array| ExprKind::Index { value: array.into(), index: index.into() })
 }
 
 /// The value of a `?` as a literal. Arrays and objects have the type `JSON`.
@@ -119,14 +116,13 @@ pub(in crate::plan) fn parameter(index: usize, params: &[Box<RawValue>], span: S
     };
     // The text is JSON, so only its depth can fail. Each level of the value needs two in the tree.
     let text = json::check(value.get().as_bytes()).map_err(|_| too_deep(span))?;
-    literal(text, SQL_PARAMETER_DEPTH_MAX, span)
+    literal(text, span, Provenance::NestedParameter(index as u32))
 }
 
-/// The array or the struct in the literal of a `?`. A cast that the user has written has another place than its value.
+/// The array or the struct in the literal of a `?`.
 pub(in crate::plan) fn nested_parameter(literal: &Expr) -> Option<&ExprKind> {
     let ExprKind::Cast { value, to: Type::Json } = &literal.kind else { return None };
-    (matches!(value.kind, ExprKind::Array(_) | ExprKind::Struct(_)) && value.span == literal.span)
-        .then_some(&value.kind)
+    matches!(literal.provenance, Provenance::NestedParameter(_)).then_some(&value.kind)
 }
 
 fn too_deep(span: Span) -> SqlError {
@@ -134,7 +130,12 @@ fn too_deep(span: Span) -> SqlError {
     SqlError::too_large(span, detail)
 }
 
-pub(in crate::plan) fn literal(text: &str, levels: usize, span: Span) -> Result<Expr, SqlError> {
+/// JSON as a literal. Each cast around an array or an object gets the provenance, and all other nodes inherit it.
+pub(in crate::plan) fn literal(text: &str, span: Span, provenance: Provenance) -> Result<Expr, SqlError> {
+    literal_within(text, SQL_PARAMETER_DEPTH_MAX, span, provenance)
+}
+
+fn literal_within(text: &str, levels: usize, span: Span, provenance: Provenance) -> Result<Expr, SqlError> {
     let inner = levels.checked_sub(1).ok_or_else(|| too_deep(span))?;
     let kind = match text.as_bytes().first() {
         Some(b'n') => ExprKind::Null,
@@ -143,18 +144,19 @@ pub(in crate::plan) fn literal(text: &str, levels: usize, span: Span) -> Result<
             SqlError::invalid(span, "the value of this ? has half a surrogate pair: give valid Unicode")
         })?),
         Some(b'[') => {
-            let elements = json::elements(text).map(|element| Ok(cast(literal(element, inner, span)?, &Type::Json)));
+            let elements = json::elements(text)
+                .map(|element| Ok(cast(literal_within(element, inner, span, provenance)?, &Type::Json)));
             ExprKind::Array(elements.collect::<Result<_, SqlError>>()?)
         }
         Some(b'{') => {
-            let fields =
-                json::members(text).map(|(name, value)| Ok((Name::exact(&name), literal(value, inner, span)?)));
+            let fields = json::members(text)
+                .map(|(name, value)| Ok((Name::exact(&name), literal_within(value, inner, span, provenance)?)));
             ExprKind::Struct(fields.collect::<Result<_, SqlError>>()?)
         }
         _ => ExprKind::Number(text.to_owned()),
     };
-    let value = Expr { kind, span };
-    Ok(if text.starts_with(['[', '{']) { cast(value, &Type::Json) } else { value })
+    let value = Expr::new(kind, span).with(provenance.inherited());
+    Ok(if text.starts_with(['[', '{']) { cast(value, &Type::Json).with(provenance) } else { value })
 }
 
 fn rewrite_within(expr: &mut Expr, variables: &mut Vec<Name>, visitor: &mut Visitor<'_>) -> Result<(), SqlError> {

@@ -106,6 +106,8 @@ pub(in crate::plan) struct Join {
     pub(in crate::plan) within_ms: Option<(u64, u64)>,
     pub(in crate::plan) grace_ms: Option<u64>,
     pub(in crate::plan) keeps_left_time: bool,
+    /// Whether the text has `FOR SYSTEM_TIME AS OF`.
+    pub(in crate::plan) has_as_of: bool,
 }
 
 impl Relation {

@@ -13,14 +13,15 @@ use serde_json::value::RawValue;
 use crate::coercion::comparison_type;
 use crate::conversion::key_text;
 use crate::error::{Span, SqlError};
-use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::plan::catalog::Catalog;
 use crate::plan::expressions::trees;
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::reads::equalities::moved_equality;
 use crate::plan::statements::queries;
 use crate::plan::types::{QueryPlan, Settings};
-use crate::syntax::{Expr, ExprKind, Name, Operator, Query, SelectItem, Source, SourceInput, Subquery, SubqueryKind};
+use crate::syntax::{
+    Expr, ExprKind, Name, Operator, Provenance, Query, SelectItem, Source, SourceInput, Subquery, SubqueryKind,
+};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -43,6 +44,8 @@ pub(in crate::plan) struct Members<'a> {
     pub(in crate::plan) list: &'a str,
     pub(in crate::plan) sql_type: &'a Type,
     pub(in crate::plan) span: Span,
+    /// That of its values.
+    pub(in crate::plan) provenance: Provenance,
 }
 
 /// Plans a `SELECT`. If a ticket accepts it as it is, its inner queries stay joins, which have no limit of values.
@@ -112,7 +115,7 @@ impl Memberships<'_> {
                 // Beside JSON, the page's value may be compared in another way than beside the outer column.
                 let of_page = if plan.columns[0].sql_type == Type::Json { &[] } else { of_page };
                 let narrowed = narrowed(&subquery.query, &value, of_page).and_then(|query| self.plan(&query).ok());
-                let list = vec![Expr { kind: ExprKind::Parameter(self.params.len()), span: subquery.query.span }];
+                let list = vec![Expr::new(ExprKind::Parameter(self.params.len()), subquery.query.span)];
                 term.kind = ExprKind::In { value: value.into(), list, is_negated: false };
                 self.add(narrowed.unwrap_or(plan));
             }
@@ -171,31 +174,31 @@ impl Memberships<'_> {
 impl<'a> Members<'a> {
     /// None unless this list of an `IN` stands for a membership.
     pub(in crate::plan) fn of(list: &[Expr], planner: &'a Planner<'a>) -> Option<Self> {
-        let &[Expr { kind: ExprKind::Parameter(index), span }] = list else { return None };
+        let &[Expr { kind: ExprKind::Parameter(index), span, .. }] = list else { return None };
         let params = planner.settings.params;
         let types = planner.settings.member_types;
         let sql_type = types.get(index.checked_sub(params.len() - types.len())?)?;
-        Some(Self { list: params[index].get(), sql_type, span })
+        Some(Self { list: params[index].get(), sql_type, span, provenance: Provenance::Parameter(index as u32) })
     }
 
     /// The list with which `IN` accepts the same values of this type as with the inner query.
     pub(in crate::plan) fn beside(&self, tested: &Type) -> Result<Vec<Expr>, SqlError> {
         if matches!(self.list, "null" | "[]") {
-            return Ok(vec![Expr { kind: ExprKind::Null, span: self.span }]);
+            return Ok(vec![Expr::new(ExprKind::Null, self.span).with(self.provenance)]);
         }
         json::elements(self.list).map(|member| self.constant(member, tested)).collect()
     }
 
     /// A plain literal would choose a conversion of its own: beside JSON, `7` also accepts `"007"`.
     fn constant(&self, member: &str, tested: &Type) -> Result<Expr, SqlError> {
-        let literal = trees::literal(member, SQL_PARAMETER_DEPTH_MAX, self.span)?;
+        let literal = trees::literal(member, self.span, self.provenance)?;
         let types = [tested, self.sql_type];
         if types == [&Type::String; 2] || types.iter().all(|ty| ty.digits().is_some()) {
             return Ok(literal);
         }
         let value = Value::Json(member.into());
         // Only a text keeps all digits of a number.
-        let string = |text: String| Expr { kind: ExprKind::String(text), span: self.span };
+        let string = |text: String| literal.replaced_by(ExprKind::String(text));
         let key = match comparison_type(tested, self.sql_type) {
             Some(Type::Json) => trees::cast(string(key_text(value)), &Type::Json),
             Some(Type::String) if let Ok(Value::String(text)) = value.borrowed().convert(&Type::String) => {

@@ -22,13 +22,14 @@ use crate::plan::planner::Planner;
 use crate::plan::reads::equalities::{is_plain_equality, named_item};
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::plan::types::QuerySource;
-use crate::syntax::{Expr, ExprKind, Operator, Query, SelectItem};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, Query, SelectItem};
 use crate::types::Type;
 
-/// The places of the `?` in the query of a ticket. The value of each keeps its place in the plan.
+/// The `?` in the query of a ticket, by their indexes. In the plan, each value [knows its `?`](Expr::parameter).
 pub(in crate::plan) struct TicketValues {
-    of_ticket: Vec<Span>,
-    of_page: Vec<Span>,
+    /// Each with its place in the text, for an error.
+    of_ticket: Vec<(usize, Span)>,
+    of_page: Vec<usize>,
 }
 
 /// A tree whose sources test the ticket's terms first.
@@ -56,8 +57,8 @@ struct Selection<'a> {
     partners: Vec<Partners>,
     /// That of each source's selector.
     strengths: Vec<Strength>,
-    /// The places of all parts of the terms that a source tests, and that could be its selector.
-    tested: Vec<Span>,
+    /// The indexes of the `?` in the terms that a source tests, and that could be its selector.
+    tested: Vec<usize>,
 }
 
 impl TicketValues {
@@ -65,8 +66,8 @@ impl TicketValues {
         let mut values = Self { of_ticket: Vec::new(), of_page: Vec::new() };
         for part in query.all_queries().into_iter().flat_map(Query::expressions).flat_map(Expr::parts) {
             match part.kind {
-                ExprKind::Parameter(index) if page_params.contains(&index) => values.of_page.push(part.span),
-                ExprKind::Parameter(_) => values.of_ticket.push(part.span),
+                ExprKind::Parameter(index) if page_params.contains(&index) => values.of_page.push(index),
+                ExprKind::Parameter(index) => values.of_ticket.push((index, part.span)),
                 _ => (),
             }
         }
@@ -106,11 +107,15 @@ impl TicketValues {
         if self.of_ticket.is_empty() {
             return self.strength_of(term).is_some_and(|strength| strength.is_equality);
         }
-        has_part_at(term, &self.of_ticket) && !trees::columns(term).is_empty()
+        self.has_ticket_value(term) && !trees::columns(term).is_empty()
     }
 
     pub(in crate::plan) fn has_page_value(&self, expr: &Expr) -> bool {
-        has_part_at(expr, &self.of_page)
+        parameters_in(expr).any(|index| self.of_page.contains(&index))
+    }
+
+    fn has_ticket_value(&self, expr: &Expr) -> bool {
+        parameters_in(expr).any(|index| self.of_ticket.iter().any(|(own, _)| *own == index))
     }
 
     /// None if a term cannot be a selector. A bad value in a second column would count also for a row that the first
@@ -124,12 +129,12 @@ impl TicketValues {
             return None;
         }
         let is_equality = self.find_equality(term).is_some();
-        Some(Strength { is_equality, has_ticket_value: has_part_at(term, &self.of_ticket) })
+        Some(Strength { is_equality, has_ticket_value: self.has_ticket_value(term) })
     }
 
     /// The selector that follows from an `OR` of several `AND`, such as a conversation: `sender = ? OR recipient = ?`
     /// from `(sender = ? AND recipient = 'bo') OR (sender = 'bo' AND recipient = ?)`, and from `? IN (sender,
-    /// recipient)`. It has no place in the text.
+    /// recipient)`.
     fn implied_selector(&self, term: &Expr) -> Option<Expr> {
         let branches = match &term.kind {
             ExprKind::Or(branches) => branches.clone(),
@@ -147,12 +152,12 @@ impl TicketValues {
             own.retain(|part| is_plain_equality(part) && !self.has_page_value(part));
             // The value that the first branch names is probably the customer in the others too.
             let customer = equalities.first().map(constants_of);
-            let best = own.into_iter().min_by_key(|part| {
-                (!has_part_at(part, &self.of_ticket), customer.as_ref() != Some(&constants_of(part)))
-            });
+            let best = own
+                .into_iter()
+                .min_by_key(|part| (!self.has_ticket_value(part), customer.as_ref() != Some(&constants_of(part))));
             equalities.push(best?);
         }
-        Some(Expr { kind: ExprKind::Or(equalities), span: Span::default() })
+        Some(Expr::new(ExprKind::Or(equalities), Span::default()).with(Provenance::ImpliedSelector))
     }
 
     /// The first `=`, `IN` or `LIKE` in a term that compares a row with values which the page does not choose.
@@ -297,11 +302,11 @@ impl Selection<'_> {
             terms.into_iter().partition(|term| values.has_page_value(term));
         of_page.sort_by_key(|term| !is_plain_equality(term));
         of_ticket.sort_by_cached_key(|term| {
-            let is_written = term.span != Span::default();
+            let is_written = term.provenance != Provenance::ImpliedSelector;
             Reverse((values.strength_of(term), is_plain_equality(term), is_written))
         });
         let candidates = of_ticket.iter().filter(|term| values.strength_of(term).is_some());
-        self.tested.extend(candidates.flat_map(Expr::parts).map(|part| part.span));
+        self.tested.extend(candidates.flat_map(parameters_in));
         self.strengths[source] = of_ticket.first().and_then(|term| values.strength_of(term)).unwrap_or_default();
         let later = of_ticket.split_off(of_ticket.len().min(1));
         scan.filter(of_ticket).filter(later).filter(of_page)
@@ -330,8 +335,9 @@ fn constants_of(equality: &Expr) -> Vec<String> {
     equality.children().into_iter().filter(|value| trees::is_constant(value)).map(Expr::to_string).collect()
 }
 
-fn has_part_at(expr: &Expr, places: &[Span]) -> bool {
-    expr.parts().iter().any(|part| places.contains(&part.span))
+/// The indexes of the `?` whose values a resolved expression has.
+fn parameters_in(expr: &Expr) -> impl Iterator<Item = usize> {
+    expr.parts().into_iter().filter_map(Expr::parameter)
 }
 
 /// Gives the columns of a term the names that they have before a select list. Returns false unless the list passes them

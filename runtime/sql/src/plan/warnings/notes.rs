@@ -12,7 +12,7 @@ use std::sync::Arc;
 use levada_model::Needs;
 
 use super::advice::OR_LIVE;
-use crate::error::{Span, SqlError};
+use crate::error::SqlError;
 use crate::functions::reads_clock;
 use crate::plan::catalog::OlderQuery;
 use crate::plan::clauses::select::{Heading, Select};
@@ -23,7 +23,7 @@ use crate::plan::planner::{Mode, Planner};
 use crate::plan::relations::relation::Relation;
 use crate::plan::types::OpenFields;
 use crate::slips::SLIPS_MAX;
-use crate::syntax::{Expr, ExprKind, Name, Query};
+use crate::syntax::{Expr, ExprKind, Name, Provenance, Query};
 
 /// Follows the warning of a stored query that reads the clock.
 pub(in crate::plan) const OR_MATERIALIZED: &str =
@@ -35,8 +35,8 @@ pub(in crate::plan) struct Notes {
     pub(in crate::plan) continues_older: bool,
     /// Whether a value so far has a [`Meaning::Database`]. Other queries need not look for one.
     pub(in crate::plan) has_database_types: Cell<bool>,
-    /// The types of the casts to `uuid` and to enums, by their places. The trees no longer show them.
-    casts: RefCell<HashMap<(u32, u32), DatabaseMeaning>>,
+    /// The types of the casts to `uuid` and to enums. The trees have only their indexes.
+    casts: RefCell<Vec<DatabaseMeaning>>,
     /// By the index of the source.
     stored: RefCell<HashMap<usize, Rc<ColumnMeanings>>>,
     /// The texts of the subtractions of `JSON` whose results the query uses as intervals.
@@ -150,13 +150,17 @@ impl Notes {
         }
     }
 
-    pub(in crate::plan) fn add_cast(&self, span: Span, to: DatabaseMeaning) {
-        self.casts.borrow_mut().insert((span.start, span.end), to);
+    /// Returns the index for [`Provenance::DatabaseCast`].
+    pub(in crate::plan) fn add_cast(&self, to: DatabaseMeaning) -> u32 {
+        let mut casts = self.casts.borrow_mut();
+        casts.push(to);
+        casts.len() as u32 - 1
     }
 
-    /// What the expression at this place means, if it was such a cast.
-    pub(in crate::plan) fn cast_at(&self, span: Span) -> Option<DatabaseMeaning> {
-        self.casts.borrow().get(&(span.start, span.end)).cloned()
+    /// The type of an expression that was such a cast.
+    pub(in crate::plan) fn cast_type(&self, expr: &Expr) -> Option<DatabaseMeaning> {
+        let Provenance::DatabaseCast(index) = expr.provenance else { return None };
+        self.casts.borrow().get(index as usize).cloned()
     }
 
     pub(in crate::plan) fn add_subtractions_of_times(&self, texts: &[Arc<str>]) {
@@ -209,7 +213,7 @@ impl Notes {
             return Ok(());
         }
         let column = ExprKind::Column { source: source.cloned(), name: name.clone() };
-        let column = Expr { kind: column, span: source.unwrap_or(name).span.to(name.span) };
+        let column = Expr::new(column, source.unwrap_or(name).span.to(name.span));
         let detail = format!(
             "{column} is an outer column two levels up, but a query can use only the columns of the query directly \
              around it: join the two inner queries in one FROM, or move the condition to the query between them"

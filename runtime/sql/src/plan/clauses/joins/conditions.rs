@@ -71,7 +71,7 @@ impl SourceSet {
                 trees::conjuncts(branch.clone()).into_iter().filter(|term| self.can_filter(term, names)).collect(),
             )
         });
-        Some(Expr { kind: ExprKind::Or(own.collect::<Option<_>>()?), span: condition.span })
+        Some(Expr::new(ExprKind::Or(own.collect::<Option<_>>()?), condition.span))
     }
 
     fn of(value: &Expr, names: &Names<'_>) -> Option<Self> {
@@ -105,7 +105,7 @@ pub(super) fn without_common_parts(condition: Expr) -> Vec<Expr> {
         .into_iter()
         .map(|parts| trees::all(parts.into_iter().filter(|part| !common.contains(&&unordered_text(part))).collect()));
     if let Some(rests) = rests.collect() {
-        conditions.push(Expr { kind: ExprKind::Or(rests), span: condition.span });
+        conditions.push(Expr::new(ExprKind::Or(rests), condition.span));
     }
     conditions
 }

@@ -123,7 +123,7 @@ impl Sum {
                 [Expr { kind: ExprKind::String(unit), .. }, Expr { kind: ExprKind::Number(count), .. }, time]
                     if name.is("TIMESTAMPADD") || name.is("TIMESTAMPSUB") =>
                 {
-                    let text = Expr { kind: ExprKind::String(format!("{count} {unit}")), span: Span::default() };
+                    let text = Expr::new(ExprKind::String(format!("{count} {unit}")), Span::default());
                     let interval = Expr::call("INTERVAL", vec![text], Span::default());
                     self.add_constant(&interval, if name.is("TIMESTAMPADD") { sign } else { -sign })?;
                     self.add(time, sign)?;

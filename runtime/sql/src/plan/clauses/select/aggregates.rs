@@ -152,7 +152,7 @@ impl Select<'_> {
             let span = part.value.span;
             let mut value = part.value.clone();
             if has_value(absent, &value) {
-                value = trees::cast(Expr { kind: ExprKind::Null, span }, &self.names.type_of(&value)?);
+                value = trees::cast(Expr::new(ExprKind::Null, span), &self.names.type_of(&value)?);
             } else if let ExprKind::Call { name, arguments, .. } = &value.kind
                 && self.names.is_grouping(name)
             {
@@ -165,7 +165,7 @@ impl Select<'_> {
                 }
                 let bits =
                     arguments.iter().fold(0_u32, |bits, argument| bits << 1 | u32::from(has_value(absent, argument)));
-                value = Expr { kind: ExprKind::Number(bits.to_string()), span };
+                value = Expr::new(ExprKind::Number(bits.to_string()), span);
             }
             outputs.push(part.name.clone(), value)?;
         }

@@ -167,7 +167,7 @@ impl Select<'_> {
             let Some(rest) = without_prefix(field, &spread.prefix) else { continue };
             let value = match (spread.source, &spread.item) {
                 (None, SelectItem::Fields { value, .. }) => {
-                    Expr { kind: ExprKind::Field { value: value.clone().into(), name: rest }, span: field.span }
+                    Expr::new(ExprKind::Field { value: value.clone().into(), name: rest }, field.span)
                 }
                 (source, _) => self.names.column_of(source.unwrap_or(0), &rest, field.span)?,
             };
@@ -244,7 +244,7 @@ fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -
         }
         let names = Names::of_columns(&rows.columns, planner);
         let mut outputs = Outputs::of_columns(&rows.columns)?;
-        outputs.push("the side".to_owned(), Expr { kind: ExprKind::Number(side.to_string()), span: set.span })?;
+        outputs.push("the side".to_owned(), Expr::new(ExprKind::Number(side.to_string()), set.span))?;
         tagged.push(rows.select(Vec::new(), outputs, &names)?);
     }
     let rows = union(tagged, Wish::Any, planner.mode);

@@ -93,9 +93,9 @@ impl Select<'_> {
 
     /// The rows for which a call of `ROW_NUMBER` is at most `count`.
     fn keep_first(&mut self, rows: Relation, call: Expr, count: u64) -> Result<Relation, SqlError> {
-        let limit = Expr { kind: ExprKind::Number(count.to_string()), span: call.span };
+        let limit = Expr::new(ExprKind::Number(count.to_string()), call.span);
         let kind = ExprKind::Binary { operator: Operator::LessOrEqual, left: call.into(), right: limit.into() };
-        self.qualify = vec![Expr { kind, span: self.query.span }];
+        self.qualify = vec![Expr::new(kind, self.query.span)];
         self.add_over(rows, Wish::Table)
     }
 
@@ -154,7 +154,7 @@ impl Select<'_> {
     ) -> Result<(Relation, Vec<(Column, Expr)>), SqlError> {
         let mut added = Vec::new();
         for call in calls {
-            let value = Expr { kind: ExprKind::Over(Box::new(call.clone())), span: call.name.span };
+            let value = Expr::new(ExprKind::Over(Box::new(call.clone())), call.name.span);
             added.push((Column::new(&self.names.new_name("over"), self.names.result_type(&value)?), value));
         }
         let texts: Vec<_> = calls.iter().map(OverCall::to_string).collect();
@@ -233,7 +233,7 @@ impl Select<'_> {
 pub(super) fn row_number(partition_by: Vec<Expr>, order_by: Vec<SortItem>, span: Span) -> Expr {
     let name = Name { span, ..Name::exact("ROW_NUMBER") };
     let window = OverWindow { partition_by, order_by, ..OverWindow::default() };
-    Expr { kind: ExprKind::Over(Box::new(OverCall { name, arguments: Vec::new(), clauses: None, window })), span }
+    Expr::new(ExprKind::Over(Box::new(OverCall { name, arguments: Vec::new(), clauses: None, window })), span)
 }
 
 /// The first rows of each partition. All values of the call are columns.

@@ -191,10 +191,10 @@ impl Select<'_> {
             .map(|function| trees::binary(operator, tested.clone(), Expr::call(function, vec![value.clone()], span)));
         let rows = Expr::call("COUNT", Vec::new(), span);
         let has_null = trees::binary(Operator::Less, Expr::call("COUNT", vec![value.clone()], span), rows.clone());
-        let unknown = Expr::call("NULLIF", vec![has_null, Expr { kind: ExprKind::Boolean(true), span }], span);
-        let any = Expr { kind: ExprKind::Or(tests.chain([unknown]).collect()), span };
-        let has_rows = trees::binary(Operator::Greater, rows, Expr { kind: ExprKind::Number("0".to_owned()), span });
-        let test = Expr { kind: ExprKind::And(vec![has_rows, any]), span };
+        let unknown = Expr::call("NULLIF", vec![has_null, Expr::new(ExprKind::Boolean(true), span)], span);
+        let any = Expr::new(ExprKind::Or(tests.chain([unknown]).collect()), span);
+        let has_rows = trees::binary(Operator::Greater, rows, Expr::new(ExprKind::Number("0".to_owned()), span));
+        let test = Expr::new(ExprKind::And(vec![has_rows, any]), span);
         self.names.check_result(&test, &Type::Boolean).and(Ok(test))
     }
 
@@ -216,7 +216,7 @@ impl Select<'_> {
                 call
             }
             (value, _) => {
-                Expr::call("EARLIEST_BY_OFFSET", vec![value, Expr { kind: ExprKind::Boolean(false), span }], span)
+                Expr::call("EARLIEST_BY_OFFSET", vec![value, Expr::new(ExprKind::Boolean(false), span)], span)
             }
         };
         let mut calls = Vec::new();
@@ -392,7 +392,7 @@ impl Select<'_> {
         if !is_keyed {
             members = Self::distinct(members, span, self.names.planner)?;
         }
-        let found = self.with_column(members, prefix, Expr { kind: ExprKind::Boolean(true), span })?;
+        let found = self.with_column(members, prefix, Expr::new(ExprKind::Boolean(true), span))?;
         let kind = if only_filters { JoinKindWord::Inner } else { JoinKindWord::Left };
         let join = Join { span, kind, on: [Some(tested.clone()), None], ..Join::default() };
         let mut rows = if looks_up {
@@ -407,7 +407,7 @@ impl Select<'_> {
         let mut is_unknown = format!("({}) IS NULL", tested[0]);
         if let Some(members) = nulls {
             // The one row of this table has the key `[]`.
-            let on = [Some(vec![Expr { kind: ExprKind::String("[]".to_owned()), span }]), None];
+            let on = [Some(vec![Expr::new(ExprKind::String("[]".to_owned()), span)]), None];
             rows = rows.join_table(self.has_null(members, prefix)?, Join { span, kind, on, ..Join::default() }, wish);
             is_unknown = format!(r#""{prefix} null" OR ("{prefix} null" IS NOT NULL AND {is_unknown})"#);
         }
@@ -422,7 +422,7 @@ impl Select<'_> {
         let name = format!("{prefix} null");
         let span = self.query.span;
         let kind = ExprKind::IsNull { value: Expr::column(&members.columns[0].name, span).into(), is_negated: false };
-        let rows = self.with_column(members, &name, Expr { kind, span })?;
+        let rows = self.with_column(members, &name, Expr::new(kind, span))?;
         let names = Names::of_columns(&rows.columns, self.names.planner);
         let column = Outputs::of_columns(&rows.columns)?;
         let order = SortItem {

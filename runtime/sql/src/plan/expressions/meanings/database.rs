@@ -6,9 +6,7 @@ use levada_model::json;
 use serde::{Deserialize, Serialize};
 
 use super::{Meaning, Operand, Walk, of, text_of};
-use crate::error::Span;
 use crate::functions::{Compares, FunctionInfo, uuid_text};
-use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
 use crate::syntax::{AggregateClauses, Expr, ExprKind, Operator, SubqueryKind};
@@ -204,11 +202,9 @@ pub(super) fn read_json_text(value: &mut Expr) {
     if let ExprKind::String(text) = &literal.kind
         && let Ok(spelled) = json::check(text.as_bytes())
         && spelled.starts_with(['{', '[', '"'])
-        && let Ok(read) = trees::literal(spelled, SQL_PARAMETER_DEPTH_MAX, literal.span)
+        && let Ok(read) = trees::literal(spelled, literal.span, literal.provenance.inherited())
     {
-        // With the place of its value, the cast would count as the list of a `?`.
-        let span = if spelled.starts_with('"') { read.span } else { Span { end: read.span.start, ..read.span } };
-        *value = Expr { span, ..read };
+        *value = read;
     }
 }
 

@@ -166,7 +166,7 @@ impl Walk<'_> {
         let arrays = expr.children().into_iter().zip(&types).map(|(operand, sql_type)| {
             let is_element = !matches!(sql_type, Type::Array(_) | Type::Json | Type::Null)
                 || types.contains(&Type::Array(sql_type.clone().into())) && matches!(sql_type, Type::Array(_));
-            if is_element { Expr { kind: ExprKind::Array(vec![operand.clone()]), span } } else { operand.clone() }
+            if is_element { Expr::new(ExprKind::Array(vec![operand.clone()]), span) } else { operand.clone() }
         });
         *expr = Expr::call("ARRAY_CONCAT", arrays.collect(), span);
         Meaning::of_choices(operands(expr, meanings).into_iter().map(|array| (array.meaning, false)))
@@ -188,7 +188,7 @@ impl Walk<'_> {
             && (tested.meaning == Some(Meaning::Milliseconds) || self.type_of(tested.expr).as_ref() == Some(&*INTERVAL))
         {
             let span = tested.expr.span;
-            let day = Expr { kind: ExprKind::Number(DAY_SECONDS.to_string()), span };
+            let day = Expr::new(ExprKind::Number(DAY_SECONDS.to_string()), span);
             self.note(format!("{} is compared with days", self.names.shown(tested.expr)), Rewrite::EpochInDays);
             *tested.expr = trees::binary(Operator::Divide, Expr::call("EPOCH", vec![tested.expr.clone()], span), day);
         }
@@ -227,7 +227,7 @@ impl Walk<'_> {
     /// `unit` is the text of an interval.
     pub(super) fn multiply_by_unit(&self, length: &mut Operand<'_>, unit: &str, fault: Option<&str>) {
         let span = length.expr.span;
-        let unit = Expr::call("INTERVAL", vec![Expr { kind: ExprKind::String(unit.to_owned()), span }], span);
+        let unit = Expr::call("INTERVAL", vec![Expr::new(ExprKind::String(unit.to_owned()), span)], span);
         self.multiply(length, unit.kind, fault);
         length.meaning = None;
     }
@@ -249,7 +249,7 @@ impl Walk<'_> {
 
     /// `fault` says what is wrong without the factor.
     fn multiply(&self, value: &mut Operand<'_>, factor: ExprKind, fault: Option<&str>) {
-        let factor = Expr { kind: factor, span: value.expr.span };
+        let factor = Expr::new(factor, value.expr.span);
         if let Some(fault) = fault {
             self.note(format!("{} {fault}", self.names.shown(value.expr)), Rewrite::Factor(factor.to_string()));
         }

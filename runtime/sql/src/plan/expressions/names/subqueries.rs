@@ -80,7 +80,7 @@ impl<'a> Names<'a> {
         let Some((sql_type, meaning)) = found else {
             return self.planner.notes.check_not_far(source, name).and(Ok(None));
         };
-        let written = Expr { kind: ExprKind::Column { source: source.cloned(), name: name.clone() }, span: name.span };
+        let written = Expr::new(ExprKind::Column { source: source.cloned(), name: name.clone() }, name.span);
         let known = self.outer_columns.iter().position(|known| known.to_string() == written.to_string());
         let index = known.unwrap_or(self.outer_columns.len());
         let resolved = format!("{OUTER}{index}: {written}");

@@ -88,7 +88,7 @@ pub(in crate::plan) fn update(
         columns: if target.row.columns.is_some() { Some(columns) } else { None },
         schema: schema.filter(|schema| schema.new.is_none()).map(|schema| schema.sink),
     };
-    Ok(change(name, target, plan, Some(edit)))
+    Ok(change(target, plan, Some(edit)))
 }
 
 pub(in crate::plan) fn delete(
@@ -102,11 +102,12 @@ pub(in crate::plan) fn delete(
         return Ok(plan);
     }
     let plan = select(statement, &target, query.clone(), catalog, settings)?;
-    Ok(change(name, target, plan, None))
+    Ok(change(target, plan, None))
 }
 
-fn change(name: &Name, target: Declaration, query: QueryPlan, edit: Option<RowEdit>) -> Plan {
-    let keys = query.sources.iter().find(|source| source.span == name.span).and_then(|source| source.keys.clone());
+fn change(target: Declaration, query: QueryPlan, edit: Option<RowEdit>) -> Plan {
+    // The changed table is the only one in `FROM`, and the queries in expressions come after it.
+    let keys = query.sources.first().and_then(|source| source.keys.clone());
     let Declaration { name, topic, row, .. } = target;
     Plan::Change(Box::new(ChangePlan { name, topic, row, query, keys, edit }))
 }

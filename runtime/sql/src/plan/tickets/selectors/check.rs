@@ -18,7 +18,7 @@ impl Selection<'_> {
         let strongest = self.strongest();
         let mut late = None;
         if !(strongest.is_equality && strongest.has_ticket_value) {
-            late = self.values.of_ticket.iter().copied().find(|span| !self.tested.contains(span));
+            late = self.values.of_ticket.iter().find(|(index, _)| !self.tested.contains(index)).map(|(_, span)| *span);
         }
         if !strongest.is_equality {
             late = late.or_else(|| result.inputs_first().into_iter().find_map(|rows| self.find_equality(rows)));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Selection, has_part_at};
+use super::Selection;
 use crate::once::JoinResult;
 use crate::plan::expressions::trees;
 use crate::plan::reads::equalities::named_item;
@@ -29,7 +29,7 @@ impl Selection<'_> {
             let other = &rows.inputs[1 - side];
             let is_selected = self.has_own_selector(input)
                 || terms.iter().any(|term| input.has_columns_of(term) && self.values.selects(term))
-                || compared_values(rows, 1 - side).iter().any(|value| has_part_at(value, &self.values.of_ticket));
+                || compared_values(rows, 1 - side).iter().any(|value| self.values.has_ticket_value(value));
             if !is_selected {
                 continue;
             }
@@ -42,8 +42,7 @@ impl Selection<'_> {
     /// The table of a join that gives a stream the rows of its own times, although the text does not ask for them.
     pub(super) fn implied_versions<'r>(&self, rows: &'r Relation) -> Option<&'r Relation> {
         let Operation::Join(join) = &rows.operation else { return None };
-        let is_stated = self.planner.temporal_joins.borrow().contains(&join.span);
-        (join.reads_table == [false, true] && !is_stated).then(|| &rows.inputs[1])
+        (join.reads_table == [false, true] && !join.has_as_of).then(|| &rows.inputs[1])
     }
 
     /// Notes the tables from which some columns of these rows come, and the tables that name the rows of those.

@@ -18,7 +18,7 @@ use crate::plan::reads::equalities::{is_plain_equality, moved_equality};
 use crate::plan::reads::look_ups::deciding_equalities;
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::plan::tickets::memberships::{Members, can_list};
-use crate::syntax::{Expr, ExprKind, Operator};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance};
 use crate::types::Type;
 
 /// One side of a join, in each copy of the tree.
@@ -174,14 +174,17 @@ impl Selection<'_> {
             return Ok(None);
         }
         // The values count as those that have selected the partners.
-        let span = if needed.has_ticket_value { self.values.of_ticket[0] } else { Span::default() };
+        let (span, provenance) = match self.values.of_ticket.first() {
+            Some(&(index, span)) if needed.has_ticket_value => (span, Provenance::Parameter(index as u32)),
+            _ => (Span::default(), Provenance::Plain),
+        };
         let list = self.planner.settings.members.get(lists.len()).map_or("null", |list| list.get());
         let own_type = Names::of_columns(&rows.columns, self.planner).type_of(own)?;
-        let list = Members { list, sql_type: &sql_type, span }.beside(&own_type)?;
+        let list = Members { list, sql_type: &sql_type, span, provenance }.beside(&own_type)?;
         let mut outputs = Outputs::default();
         outputs.push("member".to_owned(), partner.clone())?;
         lists.push(partners.clone().select(Vec::new(), outputs, &names)?);
-        Ok(Some(Expr { kind: ExprKind::In { value: own.clone().into(), list, is_negated: false }, span: own.span }))
+        Ok(Some(Expr::new(ExprKind::In { value: own.clone().into(), list, is_negated: false }, own.span)))
     }
 
     /// Whether the page can only drop some of these rows. With a value of its own in them, it could choose the

@@ -88,6 +88,7 @@ impl Link {
             within_ms: self.clause.within_ms,
             grace_ms: self.clause.grace_ms,
             keeps_left_time: false,
+            has_as_of: self.clause.source.as_of.is_some(),
         };
         let [left, right] = inputs;
         let joined = if join.reads_table[1] && !self.looks_up() {
