@@ -4,7 +4,7 @@
 use levada_model::TimeDoubt;
 
 use crate::faults::excerpt;
-use crate::functions::{Takes, built_in};
+use crate::functions::{Evaluates, FunctionKind, Takes, built_in};
 use crate::syntax::{Expr, ExprKind, Name, Operator, Query, Statement, StatementKind};
 use crate::time_pattern::{PostgresPattern, TimePattern};
 use crate::types::Type;
@@ -117,6 +117,10 @@ fn scale_of_cast(value: &Expr) -> Option<u8> {
 /// The words that follow the text of the expression.
 fn slip(expr: &Expr) -> Option<&'static str> {
     match &expr.kind {
+        _ if conditional_operands(expr).into_iter().flat_map(Expr::parts).any(gives_rows) => Some(
+            "does not guard EXPLODE, which runs for each row, so a row without elements is dropped, and a row with several \
+             is repeated: choose the array instead, with EXPLODE(CASE … END), and write a single value as ARRAY[value]",
+        ),
         ExprKind::Binary { operator, left, right } if is_null(left) || is_null(right) => match operator {
             Operator::Equal => Some("is never true, because nothing equals NULL: write IS NULL"),
             _ if *operator == Operator::NotEqual || operator.is_order() => {
@@ -140,6 +144,22 @@ fn slip(expr: &Expr) -> Option<&'static str> {
         ExprKind::Call { name, arguments, .. } => slip_with_pattern(name, arguments),
         _ => None,
     }
+}
+
+/// The operands that an expression needs only for some rows. It always needs its first one.
+fn conditional_operands(expr: &Expr) -> Vec<&Expr> {
+    let is_conditional = match &expr.kind {
+        ExprKind::Case { .. } | ExprKind::And(_) | ExprKind::Or(_) => true,
+        ExprKind::Call { name, .. } => {
+            built_in(name).is_some_and(|function| function.traits.evaluates != Evaluates::All)
+        }
+        _ => false,
+    };
+    if is_conditional { expr.children().into_iter().skip(1).collect() } else { Vec::new() }
+}
+
+fn gives_rows(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::Call { name, .. } if built_in(name).is_some_and(|function| function.kind() == FunctionKind::Table))
 }
 
 /// The columns of every row that are times have the type `BIGINT`, so no conversion checks a number beside them.

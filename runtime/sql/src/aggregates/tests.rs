@@ -252,6 +252,12 @@ fn a_wrong_aggregation_says_what_to_write() {
 }
 
 #[test]
+fn the_error_of_a_module_is_no_limit_of_sql_whatever_it_says() {
+    let error = levada_extension::ModuleCallError::Failed { reason: "too large: the amount".to_owned() };
+    assert!(!SqlAggregator::is_too_large(&error));
+}
+
+#[test]
 fn a_group_beyond_a_limit_fails_the_call() {
     let numbers: Vec<_> = (0..=1_000).collect();
     let long = format!("\"{}\"", "a".repeat(100_000));

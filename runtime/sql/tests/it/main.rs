@@ -1,5 +1,6 @@
 //! Tests of SQL through the public interface of the crate.
 
+mod decisions;
 mod expressions;
 mod formats;
 mod plans;

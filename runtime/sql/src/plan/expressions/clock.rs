@@ -3,7 +3,7 @@
 //! The planner writes them as `NOW()`. So in a document these names are always columns or fields.
 
 use super::trees;
-use crate::syntax::{Expr, ExprKind, Name, Provenance};
+use crate::syntax::{Expr, Name, Provenance};
 use crate::types::Type;
 
 /// The expression that reads the clock, if the name is one of the two.

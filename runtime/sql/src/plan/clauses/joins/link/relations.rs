@@ -38,7 +38,9 @@ impl Link {
             let table = Name::exact(&names.sources[self.sides[side].sources.first()].alias);
             names.planner.warn(format!(
                 "in the join with {table}, each record gets the table's row of its own time, which compaction can remove: after the \
-                 table, write FOR CURRENT ROWS, or keep these rows with FOR SYSTEM_TIME AS OF and the time of the stream before it"
+                 table, write FOR CURRENT ROWS, or FOR SYSTEM_TIME AS OF and the time of the stream before it. That clause keeps no \
+                 replaced rows: raise min.compaction.lag.ms of the table's topic, or store the join with CREATE STREAM … AS SELECT \
+                 before they are compacted"
             ));
         }
         if self.looks_up() && !self.sides.iter().any(Side::is_stream) {
