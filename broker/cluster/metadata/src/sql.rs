@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{ProcessorName, SharedMap, TopicName};
+use levada_model::{ProcessorName, RecordPart, SharedMap, TopicConfig, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -139,6 +139,15 @@ impl ProcessorSpec {
         row.is_some_and(|row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["kind"] == "table"))
     }
 
+    /// Whether it chooses the partitions of its rows itself, so that the partitioner of its sink has no effect. An
+    /// operator leaves a key that has a schema to the partitioner, because the partition follows from the encoded key.
+    pub fn ignores_partitioner(&self, sink: &TopicConfig) -> bool {
+        let row = self.sql.sink_row.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let encodes_keys =
+            sink.schema_required.has(RecordPart::Key) || row.is_some_and(|row| row["key_schema"].is_object());
+        self.view().is_some() || (self.has_state() && self.stateful().is_none() && !encodes_keys)
+    }
+
     /// The topics of the table in which its stream looks up rows, if it is such a join.
     pub(crate) fn looked_up_topics(&self) -> Vec<TopicName> {
         let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind) else {
@@ -165,6 +174,18 @@ impl Image {
     /// Whether a processor is a materialized view.
     pub fn is_view(&self, name: &ProcessorName) -> bool {
         self.processors.get(name).is_some_and(|processor| processor.spec.view().is_some())
+    }
+
+    /// Whether each record of a topic replaces the row of its key: the topic is compacted, or SQL declares a table on
+    /// it, or a processor reads it as a table.
+    pub fn holds_table(&self, topic: &TopicName) -> bool {
+        // The first test saves parsing most declarations.
+        let texts = self.declarations.values().filter(|text| text.contains(topic.as_str()));
+        let mut declarations = texts.filter_map(|text| serde_json::from_str::<Value>(text).ok());
+        let mut readers = self.processors.values().filter(|processor| processor.spec.source(topic).is_some());
+        self.topics.get(topic).is_some_and(|topic| topic.is_compacted())
+            || declarations.any(|declared| declared["topic"] == topic.as_str() && declared["row"]["kind"] == "table")
+            || readers.any(|reader| reader.spec.reads_as_table(topic))
     }
 
     /// The persistent queries, by name.

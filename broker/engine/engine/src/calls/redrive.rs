@@ -4,8 +4,9 @@
 //! letter is stored twice. No grant on the topic's prefix matches that group, so changing the progress needs the
 //! permission to write to the topic of the dead letters.
 //!
-//! Here: the run, and the letters that become plain records. In files of their own: who gets such a record twice
-//! (`repeats`), the return to a queue alone (`queues`), and the letters of inlets (`inlets`).
+//! Here: the run, and the letters that become plain records. In files of their own: who gets such a record twice,
+//! and which rows it replaces (`repeats`), the return to a queue alone (`queues`), and the letters of inlets
+//! (`inlets`).
 
 mod inlets;
 mod queues;
@@ -357,7 +358,7 @@ impl<'a> Run<'a> {
             return Ok(RedriveOutcome::Refused);
         }
         if self.request.dry_run {
-            self.repeats.add(repeat);
+            self.note_stored(letter, to, repeat);
             return Ok(RedriveOutcome::WouldBeSent);
         }
         self.wait_for_turn().await?;
@@ -376,7 +377,7 @@ impl<'a> Run<'a> {
         let placed = produced.records[0].clone()?;
         // A repeated request reports its repeats again, because the client has not got the first response.
         if !produced.duplicate || self.was_handled(letter) {
-            self.repeats.add(repeat);
+            self.note_stored(letter, to, repeat);
         }
         result.to_partition = Some(placed.partition.0);
         result.to_offset = placed.offset.map(|offset| offset.0);

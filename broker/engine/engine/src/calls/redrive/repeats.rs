@@ -1,4 +1,5 @@
-//! Who gets a record twice when a redrive stores it again: the warnings of the report, and the flaws of stored results.
+//! Who gets a record twice when a redrive stores it again, and in which tables it can replace a newer row: the warnings
+//! of the report, and the flaws of stored results.
 //!
 //! Not here: how the readers of a marked result are warned, and the flaws of later queries (`levada_processors`).
 
@@ -8,7 +9,7 @@ use levada_access_control::TallyKind;
 use levada_engine_errors::{RedriveError, TopicError};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition};
-use levada_model::dead_letter::{reset_epoch, was_never_stored};
+use levada_model::dead_letter::{is_whole_request, reset_epoch, was_never_stored};
 use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
@@ -17,12 +18,16 @@ use crate::engine::Engine;
 use crate::topics::KnownReader;
 use crate::write::produce::{ProduceRequest, has_key};
 
+const REPLACES: &str = "where each replaces any newer value of its key";
+
 /// The repeats of one request.
 #[derive(Default)]
 pub(super) struct Repeats {
     others: BTreeMap<Cause, BTreeSet<KnownReader>>,
     /// Those whose flaws are stored.
     marked: BTreeSet<Repeat>,
+    /// The topics that get records with keys, which repeat nothing.
+    keyed_targets: BTreeSet<TopicName>,
 }
 
 /// A record that its topic gets a second time.
@@ -74,15 +79,16 @@ impl Engine {
     }
 }
 
-impl Repeats {
-    pub(super) fn add(&mut self, repeat: Option<Repeat>) {
+impl Run<'_> {
+    /// Notes for the report that a topic gets the record of a dead letter.
+    pub(super) fn note_stored(&mut self, letter: &Letter, to: &TopicName, repeat: Option<Repeat>) {
         if let Some(Repeat { cause, others }) = repeat {
-            self.others.entry(cause).or_default().extend(others);
+            self.repeats.others.entry(cause).or_default().extend(others);
+        } else if letter.record.key.is_some() || is_whole_request(&letter.record.headers) {
+            self.repeats.keyed_targets.insert(to.clone());
         }
     }
-}
 
-impl Run<'_> {
     /// None if nothing gets or counts the record twice. What cannot be found out counts as a repeat.
     pub(super) async fn find_repeat(
         &mut self,
@@ -160,7 +166,19 @@ impl Run<'_> {
     pub(super) fn describe_repeats(&self) -> (Vec<String>, Vec<String>) {
         let all = self.repeats.others.values().flatten().cloned().collect();
         let warnings = self.repeats.others.iter().map(|(cause, others)| self.warning(cause, others));
-        (self.describe_readers(&all), warnings.collect())
+        let of_tables = self.repeats.keyed_targets.iter().filter_map(|topic| self.table_warning(topic));
+        (self.describe_readers(&all), warnings.chain(of_tables).collect())
+    }
+
+    /// Nothing says whether a key was written after its dead letter, so the warning does not depend on that.
+    fn table_warning(&self, topic: &TopicName) -> Option<String> {
+        let is_table = self.engine.parts.context.metadata.image().holds_table(topic);
+        (is_table && self.engine.allows(self.who, Operation::Describe, Resource::Topic(topic))).then(|| {
+            format!(
+                "the redrive stores records in {topic}, {REPLACES}, or brings back a deleted row; to keep the present rows, \
+                 send the letters to another topic (to, --to), and write only those that are still valid"
+            )
+        })
     }
 
     fn describe_readers(&self, readers: &BTreeSet<KnownReader>) -> Vec<String> {
@@ -174,8 +192,8 @@ impl Run<'_> {
         let image = context.metadata.image();
         let topic = &cause.topic;
         let mut text = format!("the redrive stores records in {topic} a second time");
-        if context.catalog.get(topic).is_some_and(|topic| topic.state().config.cleanup.compact) {
-            text.push_str(", where each replaces any newer value of its key");
+        if image.holds_table(topic) {
+            text = format!("{text}, {REPLACES}");
         } else if cause.has_first_copy {
             text.push_str(", so queries of that topic count them twice");
         }

@@ -4,6 +4,7 @@ use levada_harness::patiently;
 use tokio::time::timeout;
 
 use super::*;
+use crate::modules::put_transform;
 use crate::queues::{post, put, receive};
 use crate::raw::PATIENCE;
 use crate::sql::{lines, path, run};
@@ -165,5 +166,33 @@ async fn the_query_that_lacks_a_record_counts_it_twice_only_if_it_is_also_rebuil
             rebuild(&harness, "total").await;
         }
         assert!(is_marked(&harness, "total").await);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_record_that_can_replace_a_newer_row_has_a_warning() {
+    let harness = Harness::start(|_| {}).await;
+    topic(&harness, "compacted", 1, json!({ "cleanup.policy": "compact" })).await;
+    for name in ["declared", "stream"] {
+        harness.topic(name).await;
+    }
+    lines(
+        run(&harness, "CREATE TABLE states (id STRING PRIMARY KEY, state STRING) WITH (KAFKA_TOPIC='declared')").await,
+    );
+    for (name, warns) in [("compacted", true), ("declared", true), ("stream", false)] {
+        let body = "{\"id\":\"a\",\"state\":\"new\"}\n{\"id\":\"a\",\"state\":\"reject\"}\n{\"id\":\"a\",\"state\":\"sold\"}\n";
+        put_transform(&harness, name, json!({})).await;
+        let settings = format!("/v1/topics/{name}");
+        let validator = json!({ "config": { "validator": format!("module:{name}") } });
+        harness.json(Method::PATCH, &settings, &validator).await.expect(200);
+        let path = format!("{settings}/values?on_error=dead-letter&key_pointer=/id");
+        harness.body(Method::POST, &path, "application/x-ndjson", body).await.expect(200);
+        harness.json(Method::PATCH, &settings, &json!({ "config": { "validator": null } })).await.expect(200);
+        for (dry_run, outcome) in [(true, "would-be-sent"), (false, "sent")] {
+            let report = redrive(&harness, &format!("{name}.dead-letter"), json!({ "dry_run": dry_run })).await;
+            let report = report.expect(200).json();
+            let has_warning = report["warnings"].to_string().contains("replaces any newer value of its key");
+            assert_eq!((outcomes(&report), has_warning), (vec![outcome], warns), "{report}");
+        }
     }
 }
