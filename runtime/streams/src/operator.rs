@@ -18,7 +18,9 @@ use crate::planner::{DeferredFolds, Planner, SinkChanges};
 use crate::sequencer::{Run, Sequencer};
 use crate::state::{Arrival, Phase, Progress};
 use crate::store::{KeyQueue, Store};
-use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
+use crate::types::{
+    Calls, Emit, KeyedRecord, Outcome, ProcessError, Role, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows,
+};
 
 pub use migration::MigrationCursor;
 
@@ -160,6 +162,19 @@ impl Operator {
             self.store.note_used(outcome.as_ref().map_or(0, |outcome| outcome.used * keys_per_record));
         }
         outcome
+    }
+
+    /// Passes a record on which [`process`](Self::process) has failed, in an aggregate or a rank over a table. A new
+    /// row becomes a [failed](Role::Failed) one.
+    ///
+    /// # Errors
+    /// If the aggregator or the state file cannot be used now.
+    pub fn leave_out(&mut self, calls: Calls<'_>, record: &KeyedRecord<'_>) -> Result<Outcome, ProcessError> {
+        if record.role == Role::Row {
+            self.process(calls, &[KeyedRecord { role: Role::Failed, ..*record }])
+        } else {
+            Ok(Outcome { used: 1, ..Outcome::default() })
+        }
     }
 
     /// Repeats a run with fewer steps until it succeeds, or until one step fails.

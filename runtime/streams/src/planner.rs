@@ -119,7 +119,7 @@ impl Planner<'_> {
         let input = Input { index, slot, time, origin, entry_bytes };
         let windows = match self.options.windows {
             Windows::None => {
-                self.add_to_running(input, record.role);
+                self.add_to_running(input, record);
                 Vec::new()
             }
             Windows::Hopping { size_ms, advance_ms } => {
@@ -140,18 +140,41 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn add_to_running(&mut self, input: Input, role: Role<'_>) {
+    fn add_to_running(&mut self, input: Input, &KeyedRecord { role, value, .. }: &KeyedRecord<'_>) {
         let subtracts = matches!(self.kind, OperatorOptions::Subtracting);
+        if subtracts && role == Role::Failed {
+            return self.leave_out(input, value.unwrap_or_default());
+        }
         if subtracts && matches!(role, Role::Removed | Role::Replaced) {
-            return self.subtract(input, role == Role::Removed && self.options.emit == Emit::Changes);
+            if !self.store.take_failed_row(input.slot, value.unwrap_or_default()) {
+                self.subtract(input, role == Role::Removed && self.options.emit == Emit::Changes);
+            }
+            return;
         }
         let part = self.fold(input, Bounds::ENDLESS);
         part.row_count = part.row_count.saturating_add(u32::from(subtracts));
     }
 
+    /// The old row of the same change has left it to the new row to give the value of the group.
+    fn leave_out(&mut self, input: Input, row: &[u8]) {
+        self.store.add_failed_row(input.slot, row);
+        let group = self.store.group(input.slot);
+        if self.options.emit == Emit::Changes
+            && let Some(part) = group.get(Bounds::ENDLESS)
+        {
+            let source = part.handle(&mut self.plan);
+            self.plan.add_row(&group.key, None, part.origin.newest.max(input.time), source);
+            let sink = self.sink.as_mut().expect("an aggregate that subtracts has it");
+            sink.add_row(input.slot, part);
+            if part.row_count == 0 {
+                sink.add_emptied(input.slot);
+            }
+        }
+    }
+
     /// A group that becomes empty loses its accumulator at once. Its part stays while it has a row in the sink.
     fn subtract(&mut self, input: Input, gives_row: bool) {
-        if self.store.group(input.slot).parts.is_empty() {
+        if self.store.group(input.slot).get(Bounds::ENDLESS).is_none() {
             self.outcome.skipped += 1;
             return;
         }

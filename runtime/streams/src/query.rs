@@ -354,6 +354,11 @@ impl Recomputation {
                     outcome.used
                 }
                 Err(ProcessError::Record(_)) if !self.operator.has_backlog() => {
+                    if self.options.windows == Windows::None
+                        && let Err(ProcessError::Unavailable(error)) = self.operator.leave_out(calls, &rest[0])
+                    {
+                        return Err(error);
+                    }
                     rest.partition_point(|record| record.offset == rest[0].offset)
                 }
                 Err(ProcessError::Record(error) | ProcessError::Unavailable(error)) => return Err(error),

@@ -135,7 +135,15 @@ impl Sequencer<'_> {
         let next = self.records[self.run.outcome.used + 1..].iter().map(|record| record.group.into());
         let is_removed = matches!(record.role, Role::Removed | Role::Replaced);
         let change = RowChange { row: record.value?, time: record.time, offset: record.offset, is_removed };
-        Some((self.store.open(record.group, next), change))
+        let slot = self.store.open(record.group, next);
+        if record.role == Role::Failed {
+            self.store.add_failed_row(slot, change.row);
+            return None;
+        }
+        if is_removed && self.store.take_failed_row(slot, change.row) {
+            return None;
+        }
+        Some((slot, change))
     }
 
     /// A row behind stream time is late only if its own group has gone past it. So the clocks of two groups need not

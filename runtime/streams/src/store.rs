@@ -9,6 +9,7 @@ mod compact;
 mod encoding;
 mod end_index;
 mod entries;
+mod failed_rows;
 mod group;
 mod parts;
 mod saved;

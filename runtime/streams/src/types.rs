@@ -204,6 +204,9 @@ pub enum Role<'a> {
     Removed,
     /// The same if the next record of the group is its new row. Only that record gives a value.
     Replaced,
+    /// A new row that an aggregate or a rank over a table has failed to add. The operator will not subtract it. An
+    /// aggregate gives the value of its group, which a [`Replaced`](Self::Replaced) row may have changed.
+    Failed,
     /// A record of the left side of a join.
     Left,
     /// A record of the right side.

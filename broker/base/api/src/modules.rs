@@ -53,6 +53,9 @@ pub struct PutModule {
     pub size_bytes: u64,
     /// The version that is used if a name has no version.
     pub active_version: u32,
+    /// As in a module: the uses that do not get the active version, or that it does not suit. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A page of modules, by name.
@@ -84,6 +87,9 @@ pub struct Module {
     /// The CPU time of all its versions; absent at a broker of an older version.
     #[serde(default)]
     pub time_limits: Option<ModuleTimeLimits>,
+    /// Sentences about the uses that do not get the active version, or that it does not suit. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The limits of a module's CPU time, in milliseconds.

@@ -158,8 +158,9 @@ pub struct Topic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partitioner_fallbacks: Option<PartitionerFallbacks>,
-    /// What retiring partitions mean for Kafka clients, and how many records Kafka producers have placed without the
-    /// partitioner module since the nodes started. Absent if neither applies.
+    /// What retiring partitions mean for Kafka clients, how many records Kafka producers have placed without the
+    /// partitioner module since the nodes started, and why that module does not suit the topic or its writers. Absent
+    /// if nothing of this applies. A list of topics has only the first two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,

@@ -80,6 +80,10 @@ impl Image {
                 self.try_module(name, TrialImage { version, previous, ends_at, rollback: None })
             }
             Command::RollBackModule { name, trial, at, cause } => Ok(self.roll_back(name, trial, *at, cause)),
+            Command::PinStates { module } => {
+                self.pin_states(module);
+                Ok(Applied::Done)
+            }
             Command::LimitModule { name, record_ms, start_ms } => {
                 let mut module = ModuleImage::clone(&*self.module(name)?);
                 module.record_ms = record_ms.or(module.record_ms);
@@ -218,8 +222,8 @@ impl Image {
 
     pub(crate) fn pause_processor(&mut self, name: &ProcessorName, paused: bool) -> Result<Applied, Refusal> {
         let processor = self.processor(name)?;
-        if processor.paused != paused {
-            let changed = ProcessorImage { paused, ..ProcessorImage::clone(&processor) };
+        if processor.paused != paused || processor.paused_by_restore {
+            let changed = ProcessorImage { paused, paused_by_restore: false, ..ProcessorImage::clone(&processor) };
             self.processors.insert(name.clone(), Arc::new(changed));
         }
         if let Some(state) = self.states.get_mut(name).filter(|state| state.is_empty && !paused) {
@@ -385,7 +389,13 @@ impl Image {
                 let there = ProcessorImage::clone(&there);
                 ProcessorImage { version: there.version + 1, spec: spec.clone(), ..there }
             }
-            None => ProcessorImage { owner: owner.without_login(), version: 1, paused: false, spec: spec.clone() },
+            None => ProcessorImage {
+                owner: owner.without_login(),
+                version: 1,
+                paused: false,
+                paused_by_restore: false,
+                spec: spec.clone(),
+            },
         };
         let others = self.processors.iter().map(|(name, image)| (name, &*image.spec));
         if let Some(cycle) = find_cycle(name, spec, others) {

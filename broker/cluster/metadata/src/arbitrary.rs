@@ -118,6 +118,7 @@ impl Draw<'_> {
                             self.pick(&[Rollback::Activation, failure])
                         },
                     },
+                    2 => PinStates { module: self.module() },
                     1 => LimitModule {
                         name: self.module(),
                         record_ms: self.one_in(2).then_some(300),

@@ -114,6 +114,10 @@ pub enum Command {
         at: Timestamp,
         cause: Rollback,
     },
+    /// Makes the aggregates that subtract rows with this module keep their present version until their next generation.
+    PinStates {
+        module: ModuleName,
+    },
     /// Sets the time limits of a module. A limit that is none stays as it is.
     LimitModule {
         name: ModuleName,

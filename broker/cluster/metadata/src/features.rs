@@ -60,6 +60,7 @@ impl Command {
                 (Feature::Inlets, matches!(cause, Rollback::Failure { by: ModuleUse::Inlet(_), .. })),
             ]),
             Self::DeleteModuleVersion { .. } => vec![Feature::DeletedVersions],
+            Self::PinStates { .. } => vec![Feature::PinnedAggregates],
             Self::LimitModule { .. } => vec![Feature::ModuleTimeLimits],
             Self::Declare { declaration, .. } => used(&[
                 (Feature::Sql, true),

@@ -164,8 +164,11 @@ pub struct ProcessorImage {
     pub owner: Principal,
     /// Counts its documents from 1.
     pub version: u64,
-    /// Whether a user has paused it.
+    /// Whether a user or a restore has paused it.
     pub paused: bool,
+    /// Whether a restore has paused it, and no command has paused or resumed it since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused_by_restore: bool,
     /// What it does.
     pub spec: Arc<ProcessorSpec>,
 }

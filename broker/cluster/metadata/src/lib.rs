@@ -19,6 +19,7 @@ mod mirror;
 mod misfit;
 mod nodes;
 mod operator;
+mod pinned;
 mod processor;
 mod project;
 mod rebalance;
@@ -58,6 +59,7 @@ pub use nodes::{NodeRefusal, Registration};
 pub use operator::{
     Clock, EmitSpec, KeyPointers, OperatorKind, OperatorSpec, SinkKey, StatefulSpec, WindowShape, WindowSpec,
 };
+pub use pinned::OutdatedAggregate;
 pub use processor::{
     FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition,
     Then,

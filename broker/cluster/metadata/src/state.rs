@@ -32,6 +32,9 @@ pub struct StateImage {
     /// Whether the restore of a backup has begun this generation, and with which records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
+    /// The version of its module that an aggregate over a table keeps, whichever version its document selects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_version: Option<u32>,
     /// The last document. It stays if the processor is deleted and its state is kept.
     pub spec: Arc<ProcessorSpec>,
 }
@@ -329,6 +332,7 @@ impl Image {
             is_empty,
             is_regrouping: false,
             restored: None,
+            pinned_version: None,
             spec: spec.clone(),
         };
         self.states.insert(name.clone(), Arc::new(state));

@@ -97,7 +97,8 @@ pub fn module_uses(image: &Image) -> impl Iterator<Item = (ModuleRef, ModuleUse)
         let modules: BTreeSet<_> = webhook.modules().map(|(module, _)| module.clone()).collect();
         modules.into_iter().map(|module| (module, ModuleUse::Webhook(queue.clone())))
     });
-    of_topics.chain(of_processors).chain(of_webhooks).chain(interpreter_uses(image)).chain(of_inlets)
+    let pinned = image.pinned_versions().map(|(processor, module)| (module, ModuleUse::Processor(processor.clone())));
+    of_topics.chain(of_processors).chain(pinned).chain(of_webhooks).chain(interpreter_uses(image)).chain(of_inlets)
 }
 
 /// The versions of the interpreter in which scripts run, also scripts that are not active.

@@ -102,7 +102,7 @@ pub use levada_schema_registry::{
     Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes,
     keep_stored, value_versions, wanted_by,
 };
-pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule, TrialInfo};
+pub use module_changes::{ModuleInfo, ModuleVersionInfo, ModuleWarning, PutModule, TrialInfo};
 pub use registry::FoundVersion;
 pub use topics::{AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated};
 pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};

@@ -9,6 +9,7 @@ mod followers;
 pub(crate) mod module_topic;
 mod trials;
 mod uploads;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use followers::{Follower, check_follower, followers, processor_with_state, used_
 use module_topic::{ModuleTopic, Upload};
 pub use trials::TrialInfo;
 pub(crate) use uploads::ModuleCode;
+pub use warnings::ModuleWarning;
 
 /// A module of the registry.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,6 +57,8 @@ pub struct ModuleInfo {
     pub time_limits: ModuleTimeLimits,
     /// The largest ones that this node allows.
     pub time_limits_max: ModuleTimeLimits,
+    /// As far as the caller may describe their uses. Only the result of an activation has those about partitioners.
+    pub warnings: Vec<ModuleWarning>,
 }
 
 /// One version of a module.
@@ -133,9 +137,8 @@ impl ModuleChanges {
         }
         let active = Some(version);
         let version = self.context.modules.resolve(&module)?.1;
-        let change = Change { who, name: name.clone(), version, number, active, wasm: None, upload: None, trial_ms };
-        let module = self.change(change).await?;
-        Ok(self.info(&self.available_votes().await, &name, &module))
+        let change = Change { who, name, version, number, active, wasm: None, upload: None, trial_ms };
+        self.change(change).await
     }
 
     /// Sets the time limits that are given.
@@ -237,19 +240,26 @@ impl ModuleChanges {
             trial_ms: None,
         };
         let module = self.change(change).await?;
-        let number = module.number_of(digest).unwrap_or(number);
-        let module = self.info(&self.available_votes().await, &name, &module);
+        let number =
+            module.versions.iter().find(|stored| stored.digest == digest).map_or(number, |stored| stored.version);
         Ok(PutModule { module, version: number, created: known.is_none() })
     }
 
     /// Makes a change. Returns when all nodes that answer use it.
-    async fn change(&self, mut change: Change) -> Result<Arc<ModuleImage>, ModuleError> {
+    async fn change(&self, mut change: Change) -> Result<ModuleInfo, ModuleError> {
         loop {
+            let before = self.context.metadata.image();
             match self.try_change(&mut change).await {
                 Ok(None) => {}
                 Ok(Some(image)) => {
                     self.announce().await;
-                    return image.modules.get(&change.name).cloned().ok_or(ModuleError::NotFound(change.name));
+                    let name = &change.name;
+                    let module = image.modules.get(name).ok_or_else(|| ModuleError::NotFound(name.clone()))?;
+                    let mut warnings = warnings::of_aggregates(&image, &before, name);
+                    if let Some(active) = &change.active {
+                        warnings.extend(warnings::of_partitioners(&image, name, active.describe()));
+                    }
+                    return Ok(ModuleInfo { warnings, ..self.info(&self.available_votes().await, name, module) });
                 }
                 Err(error) => {
                     if change.upload.is_some() && !matches!(error, ModuleError::Cluster(_)) {
@@ -300,6 +310,7 @@ impl ModuleChanges {
                 Command::PutModule { name: name.clone(), owner: who.without_login(), version, activate }
             }
         };
+        let command = if active.is_some() { before.with_pinned_states(name, command) } else { command };
         let changed = self.propose(who, command, |image| {
             let has_bytes = match upload {
                 Some(upload) => upload.is_valid(image),
@@ -395,15 +406,17 @@ impl ModuleChanges {
             config_schema: version.config_schema.clone(),
             created_at: version.created_at,
         });
+        let image = self.context.metadata.image();
         ModuleInfo {
             name: name.clone(),
             owner: self.context.access.owner(&module.owner),
             active_version: module.active,
             versions: versions.collect(),
-            used_by: used_by(&self.context.metadata.image(), votes, name),
+            used_by: used_by(&image, votes, name),
             trial: module.trial.as_ref().map(|trial| TrialInfo::new(trial, self.context.directory.now())),
             time_limits: self.context.modules.time_limits(module),
             time_limits_max: self.context.modules.time_limits_max(),
+            warnings: warnings::of_aggregates(&image, &image, name),
         }
     }
 

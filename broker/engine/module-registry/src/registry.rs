@@ -525,14 +525,15 @@ pub fn host_error(refusal: ModuleLoadError) -> ModuleError {
     }
 }
 
-/// The versions that are active, repeat the calls of a trial, or are named by a processor or by a topic that is not in
-/// `followed`.
+/// The versions that are active, repeat the calls of a trial, are pinned by a state, or are named by a processor or by
+/// a topic that is not in `followed`.
 fn used(image: &Image, followed: &Topics, now: Timestamp) -> BTreeMap<ModuleDigest, Arc<ModuleVersionImage>> {
     let active = image.modules.values().filter_map(|module| module.version(module.active));
     let previous = image.modules.values().filter_map(|module| module.version(module.running_trial(now)?.previous));
     let topics = image.topics.changes(followed).filter_map(|(_, _, topic)| topic);
     let of_topics = topics.flat_map(|topic| topic_modules(&topic.config)).map(|(_, module)| module);
     let named = of_topics.chain(image.processors.values().flat_map(|processor| processor.spec.modules().cloned()));
+    let named = named.chain(image.pinned_versions().map(|(_, module)| module));
     let named = named.filter_map(|module| image.modules.get(&module.name)?.version(module.version?));
     active.chain(previous).chain(named).map(|version| (version.digest, version.clone())).collect()
 }

@@ -164,6 +164,7 @@ pub(crate) async fn run(
                 Some(trial_ms) => client.try_module(&name, number, trial_ms).await?,
                 None => client.activate_module(&name, number).await?,
             };
+            note_warnings(&module.warnings);
             printer.result(&module, format!("version {number} of {name} is active{}", trial_line(&module)))?;
         }
         ModuleCommand::Alter(Alter { name, limits }) => {
@@ -205,13 +206,15 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
         let module = tried.with_context(|| format!("version {} is uploaded, but not active", put.version))?;
         put.active_version = module.active_version;
         trial = trial_line(&module);
+        put.warnings = module.warnings;
     } else if push.trial.is_some() {
         note(format!(
             "no trial begins: version {} of {} is its first one, or was active before",
             put.version, put.name
         ));
     }
-    let PutModule { name, version, active_version, .. } = &put;
+    let PutModule { name, version, active_version, warnings, .. } = &put;
+    note_warnings(warnings);
     let uploaded = if is_new { "uploaded" } else { "already uploaded:" };
     let active = if active_version == version { " (active)".to_owned() } else { String::new() };
     printer.result(&put, format!("{uploaded} version {version} of {name}{active}{trial}"))?;
@@ -228,7 +231,16 @@ async fn note_users(name: &str, client: &Client, printer: &Printer) {
     if let (Format::Text, Ok(module)) = (printer.format(), client.module(name).await)
         && !module.used_by.is_empty()
     {
-        note(format!("{name} is used by: {}; each gets the new version, unless it pins one", users_text(&module)));
+        note(format!(
+            "{name} is used by: {}; each gets the new version, unless it pins one or aggregates a table",
+            users_text(&module)
+        ));
+    }
+}
+
+fn note_warnings(warnings: &[String]) {
+    for warning in warnings {
+        note(format!("warning: {warning}"));
     }
 }
 
@@ -308,6 +320,7 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
     if let Some(interpreter) = active.and_then(|version| version.interpreter.as_ref()) {
         text.push_str(&format!("\nthe active version is a script, with the interpreter {interpreter}"));
     }
+    text.extend(module.warnings.iter().map(|warning| format!("\nwarning: {warning}")));
     if let Some(stats) = stats {
         text.push_str(&format!(
             "\nversion {}: {} calls, {} records, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {} traps, \

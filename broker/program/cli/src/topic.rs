@@ -129,6 +129,9 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
                 }
                 created => {
                     let topic = created?;
+                    if let Some(warning) = &topic.warning {
+                        note(format!("warning: {warning}"));
+                    }
                     printer.result(
                         &topic,
                         format!("created topic {name} with {}", partitions_text(topic.partition_count)),

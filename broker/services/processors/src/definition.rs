@@ -86,8 +86,9 @@ impl Definition {
         let image = metadata.processors.get(name)?.clone();
         let state = metadata.states.get(name).cloned();
         let aggregator = image.spec.aggregator().and_then(|(named, _)| {
-            let module = metadata.modules.get(&named.name)?;
-            Some(module.version(named.version.unwrap_or(module.active))?.digest)
+            let pinned = state.as_ref().and_then(|state| state.pinned_version);
+            let number = pinned.or_else(|| metadata.selected_version(named))?;
+            Some(metadata.modules.get(&named.name)?.version(number)?.digest)
         });
         let rebuild = metadata.rebuild_of_shadow(name).cloned();
         let sources: Vec<_> =

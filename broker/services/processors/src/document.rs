@@ -261,6 +261,7 @@ mod tests {
             is_empty: false,
             is_regrouping: false,
             restored: None,
+            pinned_version: None,
             spec: old.into(),
         };
         state.conflict(&new)

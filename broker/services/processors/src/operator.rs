@@ -22,7 +22,7 @@ use crate::kinds::aggregate::window_options;
 use crate::kinds::join::stream_table_of;
 use crate::kinds::kind_of;
 use crate::kinds::plan::ResultForm;
-use crate::kinds::properties::{OperatorInput, OperatorProperties, StreamTime};
+use crate::kinds::properties::{OperatorInput, OperatorProperties, Routing, StreamTime};
 use crate::parts::InvalidDocument;
 use crate::steps::counts::Counts;
 use crate::steps::findings::WarningRule;
@@ -92,6 +92,12 @@ impl OperatorPlan {
         digest: Option<ModuleDigest>,
     ) -> Result<LoadedAggregator, String> {
         self.aggregator.load(engine, digest, &self.user).await
+    }
+
+    /// Whether it is an aggregate or a rank over a table, which gets the old row of each change.
+    pub(crate) fn subtracts(&self) -> bool {
+        self.options == OperatorOptions::Subtracting
+            || (self.options == OperatorOptions::Rank && self.properties.routing == Routing::Regrouped)
     }
 
     /// Whether its stream time is that of the wall clock, when all stored records are read.
@@ -265,6 +271,7 @@ fn role(output: &Output) -> Role<'_> {
         RowRole::Row => Role::Row,
         RowRole::Removed => Role::Removed,
         RowRole::Replaced => Role::Replaced,
+        RowRole::Failed => Role::Failed,
         RowRole::Left => Role::Left,
         RowRole::Right => Role::Right,
         RowRole::Copy => Role::Copy,

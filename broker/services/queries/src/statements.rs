@@ -11,6 +11,7 @@ mod lists;
 mod materialized;
 mod mirrored_joins;
 mod persistent;
+mod placement;
 mod project;
 mod rebuilds;
 mod result_warnings;
@@ -186,12 +187,17 @@ impl Attempt<'_> {
     async fn apply(&self, mut change: StatementChange, done: SqlDone) -> Attempted {
         change.used_names.extend(self.used_names.iter().cloned());
         let done = SqlDone { change: self.kind_of(&change), ..done };
-        let warnings = self.add_result_updates(&mut change).await;
-        let query = change.stages.last().map(|(name, _)| name.clone());
+        let mut warnings = self.add_result_updates(&mut change).await;
+        let stages: Vec<_> = change.stages.iter().map(|(name, _)| name.clone()).collect();
         match self.service.processors.apply_statement(self.who, self.image.clone(), change).await {
-            Ok(is_applied) => Ok(is_applied.then_some(Answer::Warned(done, warnings))),
-            Err(error) => Err(match query {
-                Some(query) => persistent::in_clauses(error, &query, self.span),
+            Ok(is_applied) => {
+                let after = self.service.engine.image();
+                let outdated = stages.iter().filter_map(|stage| after.outdated_aggregate(stage, &self.image));
+                warnings.extend(outdated.map(|aggregate| Warning::advice(aggregate.to_string())));
+                Ok(is_applied.then_some(Answer::Warned(done, warnings)))
+            }
+            Err(error) => Err(match stages.last() {
+                Some(query) => persistent::in_clauses(error, query, self.span),
                 None => error.into(),
             }),
         }

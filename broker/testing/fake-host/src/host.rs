@@ -138,7 +138,7 @@ impl HostHandle {
             digest: ModuleDigest::of(wasm),
             size_bytes: wasm.len() as u64,
             worlds,
-            fields: Fields::KEY | Fields::VALUE,
+            fields: if document["only_key"] == true { Fields::KEY } else { Fields::KEY | Fields::VALUE },
             config_schema: document.get("schema").map(Value::to_string),
             state_version: state_version(&document),
         };

@@ -26,7 +26,8 @@ pub(crate) struct Part {
     /// Only in an SQL aggregate: whether its last row had a value.
     pub(crate) is_in_sink: bool,
     /// In an aggregate that subtracts: the rows that the accumulator contains. For a timer: how many before it were due
-    /// when they were set. For a waiting record: its [`item_index`](crate::KeyedRecord::item_index).
+    /// when they were set. For a waiting record: its [`item_index`](crate::KeyedRecord::item_index). For a failed row:
+    /// how many equal rows have failed.
     pub(crate) row_count: u32,
     pub(crate) origin: Origin,
     /// None without records.

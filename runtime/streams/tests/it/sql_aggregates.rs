@@ -101,6 +101,21 @@ fn an_old_row_that_was_never_added_changes_nothing() {
     assert_eq!(task.lines(&Having(99), &with_roles("-:k=c")), ["k 0..0 null@0"]);
 }
 
+#[test]
+fn a_row_that_failed_is_not_subtracted_also_after_a_restart() {
+    let mut task = Task::with(OperatorOptions::Subtracting, true);
+    assert_eq!(task.lines(&Having(99), &with_roles("+:k=a +:k=b")), ["k 0..0 a@0", "k 0..0 ab@0"]);
+    // The first change has removed `b`, and its new row has failed. Two keys have that row.
+    assert_eq!(task.lines(&Having(99), &with_roles("~:k=b !:k=a !:k=a")), ["k 0..0 a@0"; 2]);
+    task.commit(b"");
+    task.restart().expect("a state");
+    assert_eq!(task.lines(&Having(99), &with_roles("-:k=a ~:k=a +:k=c")), ["k 0..0 ac@0"]);
+    assert_eq!(task.lines(&Having(99), &with_roles("-:k=a ~:k=c !:k=d")), ["k 0..0 c@0", "k 0..0 null@0"]);
+    assert!(task.lines(&Having(99), &with_roles("-:k=d")).is_empty());
+    task.commit(b"");
+    assert_eq!(task.operator.part_count(), 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: quick_or_full(24, 96), rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

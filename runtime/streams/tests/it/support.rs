@@ -338,8 +338,8 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
 }
 
 /// Reads records in the form `ROLE:KEY=VALUE@TIME`. Without `=VALUE` it is a tombstone. `KEY>FOREIGN_KEY` is a
-/// referrer. The roles are `L`, `R`, `l` and `r` (without a key), `C` (copy), `+` (row), `-` (removed) and `~`
-/// (replaced).
+/// referrer. The roles are `L`, `R`, `l` and `r` (without a key), `C` (copy), `+` (row), `-` (removed), `~`
+/// (replaced) and `!` (failed).
 pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
     let records = (0..).zip(text.split_whitespace()).map(|(offset, record)| {
         let (rest, time) = record[2..].split_once('@').unwrap_or((&record[2..], "0"));
@@ -354,6 +354,7 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
             ("+:", _) => (key, Role::Row),
             ("-:", _) => (key, Role::Removed),
             ("~:", _) => (key, Role::Replaced),
+            ("!:", _) => (key, Role::Failed),
             _ => panic!("{record} has no role"),
         };
         let offset = Offset(offset);

@@ -5,6 +5,7 @@
   import Problem from '../../components/Problem.svelte';
   import State from '../../components/State.svelte';
   import Tabs from '../../components/Tabs.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { href } from '../../links';
   import { jsonError } from '../../records/json';
   import { Action, Resource } from '../../state/resource.svelte';
@@ -143,6 +144,7 @@
   {/snippet}
 </PageTitle>
 {#if module.trial}<Trial trial={module.trial} />{/if}
+<Warnings causes={module.warnings ?? []} />
 <Tabs label="Module" tabs={{ run: worlds.length > 0 ? 'Dry run' : 'Use', activity: 'Calls and log' }} />
 
 <Columns>

@@ -56,6 +56,9 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub restore_warning: Option<String>,
+    /// Whether a restore has paused it, and no user has paused or resumed it since; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused_by_restore: bool,
     /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name:
     /// few or old ones, and those of earlier processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

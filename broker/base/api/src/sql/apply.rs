@@ -189,6 +189,8 @@ pub enum ChangeAction {
     Rebuild,
     /// It is deleted.
     Delete,
+    /// It stays as it is, and runs again after a restore. Only `levada apply` plans this action.
+    Resume,
 }
 
 impl Assumed {

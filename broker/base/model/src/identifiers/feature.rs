@@ -160,6 +160,10 @@ features! {
     AssignorVersions = 17, "groups that follow the active version of their assignor";
     Mirrors = 17, "mirrors";
     SqlPostgres = 17, "these operators, casts and functions of PostgreSQL";
+
+    PinnedAggregates = 18, "aggregates over tables that keep the version of their module";
+    FailedRows = 18, "the rows that an aggregate over a table has failed to add";
+    RestorePauses = 18, "the difference between a restore's pause and a user's pause";
     WarningCodes = 18, "the codes of stored warnings";
     AcceptedWarnings = 18, "ACCEPT WARNINGS";
     RowStarts = 18, "tables that get all their rows again after a change of their definition";

@@ -127,6 +127,8 @@ struct ProcessorRow<S> {
     owner: String,
     version: u64,
     paused: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    paused_by_restore: bool,
     spec: S,
 }
 
@@ -313,13 +315,14 @@ pub(crate) fn decode_module_version(key: &[u8], value: &[u8]) -> Result<(ModuleN
 
 /// A processor: owner, version, whether it is paused, what it does.
 pub(crate) fn encode_processor(processor: &ProcessorImage) -> Vec<u8> {
-    let ProcessorImage { owner, version, paused, spec } = processor;
-    encode(FORMAT, ProcessorRow { owner: owner.as_str().to_owned(), version: *version, paused: *paused, spec: &**spec })
+    let &ProcessorImage { ref owner, version, paused, paused_by_restore, ref spec } = processor;
+    encode(FORMAT, ProcessorRow { owner: owner.as_str().to_owned(), version, paused, paused_by_restore, spec: &**spec })
 }
 
 pub(crate) fn decode_processor(value: &[u8]) -> Result<ProcessorImage, String> {
-    let ProcessorRow { owner, version, paused, spec } = decode::<ProcessorRow<ProcessorSpec>>(FORMAT, value)?;
-    Ok(ProcessorImage { owner: Principal::named(&owner), version, paused, spec: Arc::new(spec) })
+    let ProcessorRow { owner, version, paused, paused_by_restore, spec } =
+        decode::<ProcessorRow<ProcessorSpec>>(FORMAT, value)?;
+    Ok(ProcessorImage { owner: Principal::named(&owner), version, paused, paused_by_restore, spec: Arc::new(spec) })
 }
 
 /// A row that has only ever had one format.

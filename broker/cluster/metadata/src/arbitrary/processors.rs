@@ -63,6 +63,9 @@ impl Draw<'_> {
                 ttl_ms: self.maybe(|_| 1),
                 outputs: vec![("more".to_owned(), sink.clone())],
             });
+        } else if self.one_in(2) {
+            let text = r#"{"subtract":true}"#.to_owned();
+            kind = OperatorKind::Sql { text, module: Some((module.clone(), "{}".to_owned())) };
         }
         Arc::new(ProcessorSpec {
             sources: vec![source],

@@ -116,6 +116,7 @@ impl Naive {
             | Command::ActivateModule { .. }
             | Command::TryModule { .. }
             | Command::RollBackModule { .. }
+            | Command::PinStates { .. }
             | Command::LimitModule { .. }
             | Command::DeleteModuleVersion { .. }
             | Command::DeleteModule { .. } => self.change_modules(command),

@@ -90,6 +90,7 @@ fn only_the_fixed_parts_of_sql_conflict_with_a_state() {
         is_empty: false,
         is_regrouping: false,
         restored: None,
+        pinned_version: None,
         spec: old,
     };
     for (aggregate, fixed, conflict) in [

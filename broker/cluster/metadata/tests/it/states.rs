@@ -90,6 +90,7 @@ fn a_conflict_names_the_field_on_which_the_state_depends() {
             is_empty: false,
             is_regrouping: false,
             restored: None,
+            pinned_version: None,
             spec: spec(pointer, old),
         };
         assert_eq!(state.conflict(&spec(pointer, new.clone())).as_deref(), conflict, "{pointer} = {new}");

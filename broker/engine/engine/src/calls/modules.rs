@@ -6,12 +6,12 @@ use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::{HostUsage, Script};
 use levada_metadata::{ModuleUse, Rollback};
-use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
+use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, TopicConfig, TopicName, limits};
 use levada_reads::RecordFilter;
 use levada_threads::{boxed, run_to_completion};
 
 use crate::engine::Engine;
-use crate::module_changes::{ModuleCode, ModuleInfo, PutModule};
+use crate::module_changes::{ModuleCode, ModuleInfo, ModuleWarning, PutModule};
 
 impl Engine {
     /// Adds a version of a module: checked, compiled, stored, and active if it is the first or `activate` is set. The
@@ -156,6 +156,31 @@ impl Engine {
         Ok(if version.interpreter.is_some() { bytes.slice(Script::HEAD_BYTES..) } else { bytes })
     }
 
+    /// Sentences that say why the partitioner module of a topic does not suit the topic, or its writers. The caller has
+    /// checked the permission to describe the topic.
+    #[boxed]
+    pub async fn partitioner_warnings(&self, name: &TopicName) -> Vec<String> {
+        let image = self.parts.context.metadata.image();
+        let Some(topic) = image.topics.get(name).filter(|topic| topic.active_count() > 1) else { return Vec::new() };
+        let Ok(config) = TopicConfig::new(&topic.config) else { return Vec::new() };
+        let Some(partitioner) = &config.partitioner else { return Vec::new() };
+        let mut warnings = Vec::new();
+        // A module that cannot be loaded places no record.
+        if let Ok(version) = self.parts.context.modules.version(&partitioner.module).await
+            && let Some(warning) = ModuleWarning::of_partitioner(name, topic, version.describe())
+        {
+            warnings.push(warning.to_string());
+        }
+        if image.writers_of(name).any(|writer| image.processors[writer].spec.ignores_partitioner(&config)) {
+            warnings.push(
+                "A query or a processor writes this topic without the partitioner module: it places its rows by the hash \
+                 of their keys."
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+
     /// What all modules together use now; none if this broker runs none.
     pub fn module_usage(&self) -> Option<HostUsage> {
         self.parts.context.modules.usage()
@@ -211,6 +236,7 @@ impl Engine {
     /// Removes the uses that `who` may not see. The error that ended a trial is shown like a line of the module's log.
     fn as_seen_by(&self, who: &Principal, mut module: ModuleInfo) -> ModuleInfo {
         module.used_by.retain(|user| self.sees_use(who, user));
+        module.warnings.retain(|warning| self.sees_use(who, &warning.user()));
         if let Some(trial) = &mut module.trial
             && let Some(Rollback::Failure { by, topics, message }) = trial.rollback.take()
             && self.allows(who, Operation::Read, Resource::Module(&module.name))

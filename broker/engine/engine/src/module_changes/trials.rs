@@ -114,6 +114,7 @@ impl ModuleChanges {
             Rollback::Activation => String::new(),
         };
         let command = Command::RollBackModule { name: name.clone(), trial: trial.clone(), at, cause };
+        let command = self.context.metadata.image().with_pinned_states(name, command);
         if self.propose(&Principal::broker(), command, |image| image.can_roll_back(name, trial)).await?.is_some() {
             self.context.counters.module_rollbacks.add(1);
             // Without the error, which may quote a record.

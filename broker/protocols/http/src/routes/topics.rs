@@ -265,6 +265,8 @@ async fn described(
     let name = description.name.clone();
     let mut topic = topic(backend, &backup_service.store_health(), description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
+    let warnings = topic.warning.take().into_iter().chain(engine.partitioner_warnings(&name).await);
+    topic.warning = warnings.reduce(|all, warning| format!("{all} {warning}"));
     let warnings = processors.topic_warnings(who, &name, Freshness::Recent).await;
     topic.omissions = warnings.iter().map(ToString::to_string).collect();
     topic.warning_details = warnings.iter().map(WarningDetail::from).collect();

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
-    BadObject, Command, FinishedBackup, Image, Misfit, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout,
-    TierRow, TopicImage,
+    BadObject, Command, FinishedBackup, Image, Misfit, ProcessorImage, ProcessorSpec, Refusal, ResetImage,
+    SourcePosition, StateLayout, TierRow, TopicImage,
 };
-use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicId};
+use levada_model::{
+    ClusterId, Feature, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicId,
+};
 use levada_replication::FIRST_NODE;
 use levada_threads::random_id;
 
@@ -173,6 +175,11 @@ fn stop_processors(
             report.reset_processors.push(name.clone());
         } else {
             report.paused_processors.push(name.clone());
+        }
+        // A pause from before the backup stays that of its user.
+        if (!processor.paused || processor.paused_by_restore) && before.nodes.has(Feature::RestorePauses) {
+            let paused = ProcessorImage { paused_by_restore: true, ..ProcessorImage::clone(&image.processors[name]) };
+            image.processors.insert(name.clone(), Arc::new(paused));
         }
     }
     Ok(())

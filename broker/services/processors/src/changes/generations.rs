@@ -69,9 +69,13 @@ impl Processors {
             layout,
             processors_max: self.limit_in_command(known),
         };
-        match starts {
-            Some(starts) => self.positions_command(known, name, &starts, Some(put)).await,
-            None => Ok(put),
+        let earlier = known.states.get(name).and_then(|state| state.spec.subtracting_module());
+        match (starts, earlier) {
+            (Some(starts), _) => self.positions_command(known, name, &starts, Some(put)).await,
+            (None, Some(module)) if earlier != spec.subtracting_module() => {
+                Ok(known.with_pinned_states(&module.name, put))
+            }
+            (None, _) => Ok(put),
         }
     }
 

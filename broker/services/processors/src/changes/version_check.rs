@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_engine::ModuleError;
 use levada_extension::ModuleCallError;
 use levada_metadata::{ModuleVersionImage, ProcessorSpec};
-use levada_model::ProcessorName;
+use levada_model::{Feature, ProcessorName};
 use levada_streams::{Calls, Operator, ProcessError, supports_merge};
 
 use super::commands::complete;
@@ -29,17 +29,18 @@ impl Processors {
         self.check_takeover(name, version, spec.stateful().map(|stateful| stateful.config.clone())).await
     }
 
-    /// Migrates all accumulators of all tasks and back again, and stores nothing.
+    /// Migrates all accumulators of all tasks and back again, and stores nothing. An aggregate over a table needs no
+    /// test, because it keeps its version.
     async fn check_takeover(
         &self,
         name: &ProcessorName,
         version: Arc<ModuleVersionImage>,
         new_config: Option<String>,
     ) -> Result<(), ProcessorError> {
-        if self
-            .definition(name)
-            .is_ok_and(|definition| definition.aggregator.is_some_and(|digest| digest != version.digest))
-        {
+        let Ok(definition) = self.definition(name) else { return Ok(()) };
+        let keeps_version = definition.image.spec.subtracting_module().is_some()
+            && self.engine.image().nodes.has(Feature::PinnedAggregates);
+        if !keeps_version && definition.aggregator.is_some_and(|digest| digest != version.digest) {
             let purpose = match new_config {
                 Some(config) => Purpose::TakeoverWithConfig(version, config),
                 None => Purpose::Takeover(version),

@@ -223,7 +223,7 @@ impl Processors {
             self.imagine(who, &mut after, &put)?;
             let version = known.processors.get(name).map_or(1, |old| old.version + 1);
             shadows.push(NewShadow {
-                processor: ProcessorImage { owner, version, paused: false, spec },
+                processor: ProcessorImage { owner, version, paused: false, paused_by_restore: false, spec },
                 reset: ResetImage { epoch: self.next_reset_epoch(known, name).await?, positions },
                 layout,
             });
@@ -301,7 +301,13 @@ fn look_up_updates(known: &Image, rebuild: &Rebuild, specs: &[Arc<ProcessorSpec>
         after.processors.remove(name);
     }
     for (stage, spec) in rebuild.stages.iter().zip(specs) {
-        let processor = ProcessorImage { owner: rebuild.owner.clone(), version: 1, paused: false, spec: spec.clone() };
+        let processor = ProcessorImage {
+            owner: rebuild.owner.clone(),
+            version: 1,
+            paused: false,
+            paused_by_restore: false,
+            spec: spec.clone(),
+        };
         after.processors.insert(stage.name.clone(), Arc::new(processor));
     }
     let still_doubtful =

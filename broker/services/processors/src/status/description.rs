@@ -161,8 +161,10 @@ impl Processors {
         let of_election = if is_new_election { unclean_warning(&image, definition) } else { None };
         let of_wait = waiting.or(warning).map(|reason| Warning::new(WarningCode::ProcessorWaiting, reason));
         let of_restore = image.restore_warning(&definition.name).map(|text| Warning::new(WarningCode::Restored, text));
-        let warnings = [of_wait.or(of_election), of_restore, updates_warning(&image, spec), cycle.map(Warning::advice)];
-        let warnings = warnings.into_iter().flatten().chain(self.record_warnings(definition, accepted, &reported));
+        let outdated = image.outdated_aggregate(&definition.name, &image).map(|aggregate| aggregate.to_string());
+        let warnings = [of_wait.or(of_election), of_restore, updates_warning(&image, spec)].into_iter().flatten();
+        let warnings = warnings.chain(cycle.into_iter().chain(outdated).map(Warning::advice));
+        let warnings = warnings.chain(self.record_warnings(definition, accepted, &reported));
         let warnings = warnings.map(|warning| warning_in_words_of(spec, warning)).collect();
         if let ProcessorState::Failed { reason, .. } = &mut state {
             *reason = in_words_of(spec, reason);

@@ -120,6 +120,8 @@ pub(crate) enum RowRole {
     RightWithoutKey = 7,
     /// The key of its record is the foreign key.
     Referrer = 8,
+    /// Only an operator task gives an output this role, so no regrouped record has it.
+    Failed,
 }
 
 /// Returns where the input of an output is stored.

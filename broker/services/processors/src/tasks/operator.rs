@@ -26,7 +26,6 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use super::mixed_sources::MixingWatch;
-use super::task::batches::FailedPart;
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
@@ -282,8 +281,7 @@ impl OperatorTask {
                 Turn::Done
             }
             FoldOutcome::RecordFailed(rejection) => {
-                let failed = FailedPart { first: batch.offset_of(first), middle: None, rejection };
-                task.isolate(processors, &mut batch, failed).await?
+                self.reject_output(task, processors, moment, &mut batch, first, rejection).await?
             }
             FoldOutcome::Retry(waiting) => Turn::Retry(0, waiting),
         };

@@ -35,7 +35,13 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
         sql: crate::SqlSpec::default(),
         document: "{}".to_owned(),
     };
-    Arc::new(ProcessorImage { owner: Principal::anonymous(), version: 1, paused: false, spec: Arc::new(spec) })
+    Arc::new(ProcessorImage {
+        owner: Principal::anonymous(),
+        version: 1,
+        paused: false,
+        paused_by_restore: false,
+        spec: Arc::new(spec),
+    })
 }
 
 /// The state of a processor after its start.

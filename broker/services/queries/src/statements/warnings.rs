@@ -29,7 +29,9 @@ impl Attempt<'_> {
                         self.deleting_topic(plan),
                         self.lost_column_warning(declaration),
                     ];
-                    about_sink.into_iter().flatten().chain(self.check_sources(query).await).collect()
+                    let of_placement = self.placement_warnings(query, &declaration.topic, plan.topic.partitions).await;
+                    let of_sources = self.check_sources(query).await;
+                    about_sink.into_iter().flatten().chain(of_placement).chain(of_sources).collect()
                 }
                 (None, Some(warning)) => vec![warning],
                 (None, None) => {
@@ -42,7 +44,9 @@ impl Attempt<'_> {
                 }
             },
             Plan::CreateFunction { declaration, .. } => declaration.parameter_warnings(),
-            Plan::InsertQuery { query, .. } => self.check_sources(query).await,
+            Plan::InsertQuery { query, topic, .. } => {
+                [self.placement_warnings(query, topic, 1).await, self.check_sources(query).await].concat()
+            }
             Plan::Change(change) => self.overwritten(&change.name).into_iter().collect(),
             Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),
             Plan::Describe { declaration, .. } => {

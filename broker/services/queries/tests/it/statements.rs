@@ -5,6 +5,7 @@ mod declarations;
 mod effects;
 pub(crate) mod permissions;
 pub(crate) mod persistent;
+mod placement;
 mod samples;
 mod spellings;
 mod views;

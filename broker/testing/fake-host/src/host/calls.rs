@@ -153,9 +153,9 @@ impl Partitioner for Configured {
     }
 }
 
-/// Counts records. It traps on the value `trap`, on a value `at TOPIC PARTITION OFFSET` in another place, and on the
-/// result for the key `bad`. Its document may have `state_version`, `no_merge`, `no_remove` and `migrate_fails`. A
-/// migration adds 100 to a count for each version, so that tests see it.
+/// Counts records. It traps on the values `trap` and `"trap"`, on a value `at TOPIC PARTITION OFFSET` in another place,
+/// and on the result for the key `bad`. Its document may have `state_version`, `no_merge`, `no_remove` and
+/// `migrate_fails`. A migration adds 100 to a count for each version, so that tests see it.
 pub(super) struct Counting(pub(super) Arc<dyn Aggregator>, pub(super) Arc<Value>);
 
 impl Aggregator for Counting {
@@ -168,7 +168,9 @@ impl Aggregator for Counting {
             let record = record?;
             let place = format!("{} {} {}", record.topic, record.partition, record.offset);
             let named = record.value.and_then(|value| value.strip_prefix(b"at "));
-            if record.value == Some(b"trap") || named.is_some_and(|named| named != place.as_bytes()) {
+            if matches!(record.value, Some(b"trap" | b"\"trap\""))
+                || named.is_some_and(|named| named != place.as_bytes())
+            {
                 return Err(stopped(StopCause::Trap, "it trapped"));
             }
         }

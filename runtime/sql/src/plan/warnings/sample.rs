@@ -56,6 +56,11 @@ impl Sample {
         }
     }
 
+    /// Whether any of these records has a key.
+    pub fn has_keys(&self) -> bool {
+        self.records.iter().any(|record| record.key.is_some())
+    }
+
     /// The warnings for a query that reads these records.
     pub fn check_query(&self, source: &QuerySource) -> Vec<String> {
         let mut warnings = self.unknown_fields(&source.name, &source.fields, &source.paths, true);

@@ -18,13 +18,14 @@ pub(super) struct NaiveProcessor {
     spec: Arc<ProcessorSpec>,
 }
 
-/// The state of a processor that counts, or has a stateful module.
+/// The state of a processor that counts, subtracts with a module, or has a stateful module.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NaiveState {
     generation: u64,
     basis: String,
     has_run: bool,
     is_regrouping: bool,
+    pinned_version: Option<u32>,
     layout: StateLayout,
 }
 
@@ -80,10 +81,12 @@ impl Naive {
                 _ => false,
             },
             &Command::DeleteModuleVersion { ref name, version, at } => {
+                let is_pinned = self.pinned_versions(name.as_str()).contains(&version);
                 let Some((active, versions)) = self.modules.get_mut(name.as_str()) else { return false };
                 let setting = Value::from(format!("module:{name}@{version}"));
                 let trial = self.trials.get(name.as_str());
                 if *active == version
+                    || is_pinned
                     || !has_version(versions, version)
                     || self.topics.values().any(|topic| topic.config.get("partitioner") == Some(&setting))
                     || trial.is_some_and(|trial| {
@@ -95,6 +98,15 @@ impl Naive {
                 versions[version as usize - 1] = None;
                 if trial.is_some_and(|trial| trial.previous == version || trial.version == version) {
                     self.trials.remove(name.as_str());
+                }
+                true
+            }
+            Command::PinStates { module } => {
+                let active = self.modules.get(module.as_str()).map(|(active, _)| *active);
+                for state in self.states.values_mut() {
+                    if state.has_run && state.basis.ends_with(&format!("less {module}")) {
+                        state.pinned_version = state.pinned_version.or(active);
+                    }
                 }
                 true
             }
@@ -111,6 +123,7 @@ impl Naive {
                 let is_used = is_used || of_webhooks.any(|(module, _)| module.name == *name);
                 let mut decoders = self.inlets.values().flat_map(|inlet| &inlet.decoder);
                 let is_used = is_used || decoders.any(|(module, _)| module.name == *name);
+                let is_used = is_used || !self.pinned_versions(name.as_str()).is_empty();
                 !is_used && self.modules.remove(name.as_str()).is_some()
             }
             other => unreachable!("{other:?} is not about modules"),
@@ -213,6 +226,11 @@ impl Naive {
         assert_eq!(epochs.collect::<BTreeMap<_, _>>(), self.reset_epochs);
     }
 
+    fn pinned_versions(&self, module: &str) -> Vec<u32> {
+        let states = self.states.values().filter(|state| state.basis.ends_with(&format!("less {module}")));
+        states.filter_map(|state| state.pinned_version).collect()
+    }
+
     fn pause(&mut self, name: &str, paused: bool) -> bool {
         let Some(processor) = self.processors.get_mut(name) else { return false };
         processor.paused = paused;
@@ -235,7 +253,14 @@ impl Naive {
 
     fn begin_state(&mut self, name: &str, basis: String, layout: &StateLayout) {
         let generation = self.remove_state(name).map_or(0, |old| old.generation) + 1;
-        let state = NaiveState { generation, basis, has_run: false, is_regrouping: false, layout: layout.clone() };
+        let state = NaiveState {
+            generation,
+            basis,
+            has_run: false,
+            is_regrouping: false,
+            pinned_version: None,
+            layout: layout.clone(),
+        };
         self.states.insert(name.to_owned(), state);
     }
 
@@ -255,6 +280,7 @@ impl Naive {
                 basis,
                 has_run: !state.is_empty,
                 is_regrouping: state.is_regrouping,
+                pinned_version: state.pinned_version,
                 layout,
             };
             (name.to_string(), naive)
@@ -282,6 +308,7 @@ fn basis_of(spec: &ProcessorSpec) -> Option<String> {
     let source = &spec.sources[0];
     match spec.stateful() {
         Some(_) => Some(format!("{} as {} for {}", source.topic, source.name(), module_of(spec))),
+        None if spec.aggregator().is_some() => Some(format!("{} less {}", source.topic, module_of(spec))),
         None => spec.has_state().then(|| source.topic.to_string()),
     }
 }

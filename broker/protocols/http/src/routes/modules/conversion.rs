@@ -16,6 +16,7 @@ pub(super) fn module(info: ModuleInfo) -> Module {
         versions: info.versions.into_iter().map(version).collect(),
         used_by: info.used_by.into_iter().map(module_use).collect(),
         trial: info.trial.map(trial),
+        warnings: info.warnings.iter().map(ToString::to_string).collect(),
         time_limits: Some(ModuleTimeLimits {
             record_ms: info.time_limits.record_ms,
             start_ms: info.time_limits.start_ms,

@@ -60,6 +60,7 @@ pub(super) async fn put(
         config_schema: config_schema(version.config_schema),
         size_bytes: version.size_bytes,
         active_version: put.module.active_version,
+        warnings: put.module.warnings.iter().map(ToString::to_string).collect(),
     };
     Ok((if put.created { StatusCode::CREATED } else { StatusCode::OK }, Json(response)))
 }

@@ -32,6 +32,8 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
             (ProcessorState::Failed, Some(failure))
         }
     };
+    let image = service.engine().image();
+    let paused_by_restore = image.processors.get(&info.name).is_some_and(|processor| processor.paused_by_restore);
     Processor {
         name: info.name.into(),
         owner: info.owner.as_str().to_owned(),
@@ -48,6 +50,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         failure,
         warning,
         restore_warning,
+        paused_by_restore,
         rebuild: info.rebuild,
         omissions,
         warning_details,

@@ -47,6 +47,34 @@ async fn a_partitioner_selects_the_partition_of_records_without_one() {
 }
 
 #[tokio::test]
+async fn a_compacted_topic_warns_of_a_partitioner_that_reads_more_than_the_key() {
+    let harness = Harness::start(|_| {}).await;
+    put(&harness, "p", module(&["partitioner"], json!({ "only_key": true }))).await.expect(201);
+    put(&harness, "by-value", module(&["partitioner"], json!({}))).await.expect(201);
+    let words = "its partitioner reads more than the key";
+    for (name, partitions, policy, partitioner, warns) in [
+        ("split", 6, "compact", "module:by-value", true),
+        ("single", 1, "compact", "module:by-value", false),
+        ("stream", 6, "delete", "module:by-value", false),
+        ("keyed", 6, "compact", "module:p", false),
+    ] {
+        let config = json!({ "cleanup.policy": policy, "partitioner": partitioner });
+        let topic = json!({ "name": name, "partitions": partitions, "config": config });
+        let created = harness.json(Method::POST, "/v1/topics", &topic).await.expect(201).json();
+        assert_eq!(created["warning"].to_string().contains(words), warns, "{created}");
+    }
+    let activated =
+        put(&harness, "p?activate=true", module(&["partitioner"], json!({ "to": 1 }))).await.expect(201).json();
+    assert!(activated["warnings"][0].to_string().contains("The topic keyed is compacted"), "{activated}");
+    for (name, change) in
+        [("single", json!({ "partitions": 2 })), ("stream", json!({ "config": { "cleanup.policy": "compact" } }))]
+    {
+        let changed = harness.json(Method::PATCH, &format!("/v1/topics/{name}"), &change).await.expect(200).json();
+        assert!(changed["warning"].to_string().contains(words), "{changed}");
+    }
+}
+
+#[tokio::test]
 async fn a_setting_with_an_unsuitable_module_is_rejected_with_a_pointer() {
     let harness = Harness::start(|_| {}).await;
     put_transform(&harness, "m", json!({})).await;

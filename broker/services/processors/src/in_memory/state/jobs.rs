@@ -158,7 +158,10 @@ impl State {
                     let reason = format!("closed windows cannot give their rows: {error}");
                     return Err(ProcessorError::Document(vec![("/aggregate".to_owned(), reason)]).into());
                 }
-                return Ok(Outcome { used: 1, ..Outcome::default() });
+                if !self.operator_plan.subtracts() {
+                    return Ok(Outcome { used: 1, ..Outcome::default() });
+                }
+                operator.leave_out(calls, &records[0]).map_err(ProcessorError::busy)?
             }
         };
         operator.commit_in_memory();

@@ -1,19 +1,55 @@
-//! The attempts for what fails in an operator and is no record of the current batch: a window, a timer, or a record
-//! that has waited to be sorted. Not here: the dead letters of windows and timers (`output`).
+//! The attempts for what fails in an operator: a record of the current batch, a window, a timer, or a record that has
+//! waited to be sorted. Not here: the dead letters of windows and timers (`output`).
 
+use std::sync::Arc;
+
+use levada_extension::Moment;
 use levada_metadata::Then;
+use levada_model::Feature;
 use levada_streams::{Outcome, WaitingRecord};
 
 use super::OperatorTask;
+use super::fold::FoldOutcome;
 use super::output::describe_failed;
 use crate::operator::emitted::location_of;
 use crate::registry::processors::Processors;
-use crate::steps::outcome::Rejection;
+use crate::steps::outcome::{Output, Rejection, RowRole};
 use crate::task_error::Halt;
-use crate::tasks::task::Task;
+use crate::tasks::task::batches::FailedPart;
+use crate::tasks::task::source::Batch;
+use crate::tasks::task::{Task, Turn};
 use crate::types::ProcessorWaiting;
 
 impl OperatorTask {
+    /// Retries the output of a batch on which the operator has failed, or applies the document's rule to it. If the
+    /// task continues without a new row of a table, the operator notes that row first, in the same transaction.
+    pub(super) async fn reject_output(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        moment: Moment,
+        batch: &mut Batch,
+        index: usize,
+        rejection: Rejection,
+    ) -> Result<Turn, Halt> {
+        let first = batch.offset_of(index);
+        if self.operator_plan.subtracts()
+            && batch.outputs[index].role == RowRole::Row
+            && task.gives_up_on(batch.source, first)
+            && processors.engine.image().nodes.has(Feature::FailedRows)
+        {
+            let failed = Arc::new(vec![Output { role: RowRole::Failed, ..batch.outputs[index].clone() }]);
+            // Boxed, so that the future of each turn has no second copy of a fold.
+            match Box::pin(self.fold(task, processors, moment, failed, 0..1)).await? {
+                FoldOutcome::Outputs(0) => return Ok(Turn::Done),
+                FoldOutcome::Outputs(_) => {}
+                FoldOutcome::Retry(waiting) => return Ok(Turn::Retry(0, waiting)),
+                FoldOutcome::RecordFailed(rejection) => return Err(Halt::failed(rejection.reason)),
+            }
+        }
+        task.isolate(processors, batch, FailedPart { first, middle: None, rejection }).await
+    }
+
     /// Reverts the last call of the operator if its failure gets another attempt, and returns for what the task then
     /// waits.
     ///

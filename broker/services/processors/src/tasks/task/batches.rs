@@ -130,6 +130,12 @@ impl Task {
         Ok(Turn::Done)
     }
 
+    /// Whether the next call of [`isolate`](Self::isolate) for this record alone continues without the record.
+    pub(crate) fn gives_up_on(&self, source: usize, offset: Offset) -> bool {
+        let on_error = &self.plan.spec.on_error;
+        on_error.then != Then::Pause && self.sources[source].bisection.failed_attempts(offset) + 1 >= on_error.attempts
+    }
+
     /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs
     /// before it must be stored.
     pub(crate) async fn settle(

@@ -30,9 +30,14 @@ impl Bisection {
     /// A record failed alone. Returns the number of attempts. It stays alone until the position has passed it.
     pub(super) fn failed_alone(&mut self, at: Offset) -> u32 {
         self.push(at.advance(1));
-        let before = self.record.filter(|(offset, _)| *offset == at).map_or(0, |(_, count)| count);
-        self.record = Some((at, before + 1));
-        before + 1
+        let attempts = self.failed_attempts(at) + 1;
+        self.record = Some((at, attempts));
+        attempts
+    }
+
+    /// How often a record has failed alone.
+    pub(super) fn failed_attempts(&self, at: Offset) -> u32 {
+        self.record.filter(|(offset, _)| *offset == at).map_or(0, |(_, count)| count)
     }
 
     /// Everything before this position is done.

@@ -6,17 +6,26 @@ use std::time::Duration;
 
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{me, pass, simulate};
-use levada_model::ModuleName;
+use levada_model::{FEATURE_LEVEL, Feature, ModuleName};
 use serde_json::{Value, json};
 
+use super::rebuilds::until_ended;
 use super::{column, crash, current, info, results, stored, total};
-use crate::support::{Cluster, Node, rows_of, warnings_of};
+use crate::support::{Cluster, Node, rows_of, sql_request, warnings_of};
 
 /// A node with the function `shout` and the aggregate `tally`, which counts.
 async fn start() -> (Cluster, HostHandle) {
+    start_at(FEATURE_LEVEL).await
+}
+
+async fn start_at(feature_level: u32) -> (Cluster, HostHandle) {
     let host = HostHandle::simulated();
     let shared = host.clone();
-    let cluster = Cluster::start_with(1, move |_, options| options.modules = Some(Arc::new(shared.clone()))).await;
+    let cluster = Cluster::start_with(1, move |_, options| {
+        options.modules = Some(Arc::new(shared.clone()));
+        options.cluster.feature_level = feature_level;
+    });
+    let cluster = cluster.await;
     let node = cluster.node(1);
     upload(&node, "upper", "transform", json!({ "upper": true })).await;
     upload(&node, "counter", "aggregator", json!({})).await;
@@ -29,8 +38,10 @@ async fn start() -> (Cluster, HostHandle) {
     (cluster, host)
 }
 
-async fn upload(node: &Node, name: &str, world: &str, more: Value) {
-    node.put_module(&me(), &ModuleName::new(name).unwrap(), module(&[world], more), true).await.unwrap();
+/// Returns the warnings of the activation.
+async fn upload(node: &Node, name: &str, world: &str, more: Value) -> Vec<String> {
+    let put = node.put_module(&me(), &ModuleName::new(name).unwrap(), module(&[world], more), true).await.unwrap();
+    put.module.warnings.iter().map(ToString::to_string).collect()
 }
 
 async fn write(node: &Node, topic: &str, values: &[&str]) {
@@ -93,9 +104,101 @@ fn a_function_after_a_join_loses_and_repeats_no_row_while_the_host_is_busy() {
 }
 
 #[test]
-fn an_aggregate_of_a_module_subtracts_survives_a_kill_and_migrates() {
+fn an_aggregate_over_a_table_keeps_the_version_that_added_its_rows_until_it_is_rebuilt() {
     simulate(1, async {
         let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        let name = ModuleName::new("counter").unwrap();
+        node.sql(
+            "CREATE TABLE out AS SELECT v, tally(k) AS n FROM t GROUP BY v;
+             CREATE TABLE of_stream AS SELECT k, tally(v) AS n FROM s GROUP BY k;
+             INSERT INTO t VALUES ('1', 'a'), ('2', 'a'); INSERT INTO s VALUES ('k', 'a');
+             SELECT * FROM out; SELECT * FROM of_stream",
+        )
+        .await;
+
+        // Its migration adds 100.
+        let warnings = upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
+        let expected =
+            "out keeps version 1 of counter, because only that version can subtract its old rows: run REBUILD out";
+        assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        let node = crash(&cluster).await;
+        node.sql("INSERT INTO t VALUES ('1', 'b'); INSERT INTO s VALUES ('k', 'b')").await;
+        assert_eq!(current(&results(&node, "out").await)["a"]["n"], 1);
+        assert_eq!(current(&results(&node, "of_stream").await)["k"]["n"], 102);
+        for result in ["out", "of_stream"] {
+            assert_eq!(warnings_of(&node.sql(&format!("SELECT * FROM {result}")).await), [""; 0]);
+        }
+        let refused = node.delete_module_version(&me(), &name, 1).await.unwrap_err();
+        assert!(refused.to_string().contains("out"), "{refused}");
+        assert_eq!(upload(&node, "counter", "aggregator", json!({ "state_version": 3 })).await, warnings);
+        node.delete_module_version(&me(), &name, 2).await.unwrap();
+
+        node.sql("REBUILD out").await;
+        until_ended(&node).await;
+        assert_eq!(node.module(&me(), &name).await.unwrap().warnings, []);
+        node.delete_module_version(&me(), &name, 1).await.unwrap();
+        node.sql("INSERT INTO t VALUES ('3', 'a')").await;
+        assert_eq!(current(&results(&node, "out").await)["a"]["n"], 2);
+    });
+}
+
+#[test]
+fn an_aggregate_over_a_table_keeps_its_version_when_its_function_names_another() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        let name = ModuleName::new("counter").unwrap();
+        let query = "CREATE OR REPLACE TABLE out AS SELECT v, tally(k) AS n FROM t GROUP BY v";
+        node.sql(&format!("{query}; INSERT INTO t VALUES ('1', 'a'), ('2', 'a'); SELECT * FROM out")).await;
+        node.put_module(&me(), &name, module(&["aggregator"], json!({ "state_version": 2 })), false).await.unwrap();
+        node.sql("CREATE OR REPLACE AGGREGATE FUNCTION tally(STRING) RETURNS BIGINT AS MODULE 'counter@2'").await;
+        let warnings = warnings_of(&node.sql(query).await).concat();
+        assert!(warnings.contains("out keeps version 1 of counter"), "{warnings}");
+        node.sql("INSERT INTO t VALUES ('1', 'b')").await;
+        assert_eq!(current(&results(&node, "out").await)["a"]["n"], 1);
+    });
+}
+
+#[test]
+fn a_row_that_an_aggregate_failed_to_add_is_never_subtracted() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let mut node = cluster.node(1);
+        let query = "SELECT g, tally(v) AS n, COUNT(*) AS c FROM u GROUP BY g";
+        node.sql(&format!("CREATE TABLE u (k STRING PRIMARY KEY, g STRING, v STRING); CREATE TABLE out AS {query}"))
+            .await;
+        let insert = "INSERT INTO u VALUES";
+        let steps = [
+            (format!("{insert} ('1', 'g', 'a'), ('2', 'g', 'trap'), ('3', 'g', 'trap')"), Some(1)),
+            (format!("{insert} ('2', 'g', 'b')"), Some(2)),
+            ("DELETE FROM u WHERE k = '3'".to_owned(), Some(2)),
+            (format!("{insert} ('1', 'g', 'trap')"), Some(1)),
+            (format!("{insert} ('1', 'other', 'c')"), Some(1)),
+            (format!("{insert} ('2', 'g', 'trap')"), None),
+            (format!("{insert} ('4', 'g', 'd'), ('2', 'g', 'e')"), Some(2)),
+        ];
+        for (statement, count) in &steps {
+            node.sql(statement).await;
+            let expected = count.map(|count| json!({ "g": "g", "n": count, "c": count }));
+            assert_eq!(current(&results(&node, "out").await).remove("g"), expected, "{statement}");
+            node = crash(&cluster).await;
+        }
+
+        node.sql("DELETE FROM u WHERE k > '0'").await;
+        let mut pushed = node.subscribe(&me(), sql_request(&format!("{query} EMIT CHANGES"))).await;
+        for (statement, _) in &steps {
+            node.sql(statement).await;
+        }
+        let rows = rows_of(&pushed.lines_within(5_000).await);
+        assert_eq!(rows.last(), Some(&json!({ "g": "g", "n": 2, "c": 2 })), "{rows:?}");
+    });
+}
+
+#[test]
+fn beside_an_older_node_an_aggregate_over_a_table_migrates_with_a_warning() {
+    simulate(1, async {
+        let (cluster, _) = start_at(Feature::PinnedAggregates.level() - 1).await;
         let node = cluster.node(1);
         node.sql(
             "CREATE TABLE out AS SELECT shout(v) AS g, tally(k) AS n, COUNT(*) AS c FROM t GROUP BY shout(v);
@@ -108,7 +211,8 @@ fn an_aggregate_of_a_module_subtracts_survives_a_kill_and_migrates() {
         assert_eq!(current(&results(&node, "out").await)["A"], json!({ "g": "A", "n": 2, "c": 2 }));
 
         // Its migration adds 100.
-        upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
+        let warnings = upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
+        assert!(warnings.concat().starts_with("out may become wrong"), "{warnings:?}");
         node.sql("INSERT INTO t VALUES ('4', 'b')").await;
         assert_eq!(current(&results(&node, "out").await)["B"], json!({ "g": "B", "n": 102, "c": 2 }));
         let broken = module(&["aggregator"], json!({ "state_version": 3, "migrate_fails": true }));
@@ -166,7 +270,7 @@ fn a_condition_keeps_its_other_rows_from_a_function() {
 }
 
 #[test]
-fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_in_each_later_version() {
+fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_keeps_the_version_that_has_it() {
     simulate(1, async {
         let (cluster, _) = start().await;
         let node = cluster.node(1);
@@ -183,8 +287,11 @@ fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_in_each_later_versi
         node.activate_module(&me(), &name, 1).await.unwrap();
         node.sql(&format!("CREATE TABLE out AS {query}")).await;
         assert_eq!(current(&results(&node, "out").await)["b"], json!({ "v": "b", "n": 1, "m": 1 }));
-        let refused = node.activate_module(&me(), &name, 2).await.unwrap_err();
-        assert!(refused.to_string().contains("add the function remove"), "{refused}");
+        node.activate_module(&me(), &name, 2).await.unwrap();
+        let refused = format!("{:?}", node.error("REBUILD out").await);
+        assert!(refused.contains("add the function remove"), "{refused}");
+        node.sql("INSERT INTO t VALUES ('1', 'c')").await;
+        assert_eq!(current(&results(&node, "out").await).into_keys().collect::<Vec<_>>(), ["c"]);
     });
 }
 

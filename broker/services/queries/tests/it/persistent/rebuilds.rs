@@ -56,7 +56,7 @@ async fn apply(node: &Node, sql: &str) {
     node.queries.apply(&me(), apply_request(sql)).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
 }
 
-async fn until_ended(node: &Node) {
+pub(super) async fn until_ended(node: &Node) {
     let engine = node.processors.engine();
     let ended = engine.wait_for_image(|image| image.running_rebuilds().next().is_none());
     assert!(tokio::time::timeout(Duration::from_secs(120), ended).await.is_ok(), "{:?}", engine.image().rebuilds);
