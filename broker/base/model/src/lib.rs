@@ -44,8 +44,8 @@ pub use records::schema::{
 pub use records::transaction::TransactionOutcome;
 pub use records::warning::{Consequence, CountUnit, Warning, WarningCode, WarningKey, WarningKind, WarningSubject};
 pub use settings::config::{
-    CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
-    TimestampType, TopicConfig, TopicModule,
+    CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, LossRule, OffsetReset, QueueConfig, SettingLoss,
+    TableConfig, TierConfig, TimestampType, TopicConfig, TopicModule,
 };
 pub use settings::kafka_settings::KafkaSetting;
 pub use settings::table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};

@@ -8,6 +8,7 @@ mod export;
 mod folder;
 mod grants;
 mod inlets;
+mod losses;
 mod manifest;
 mod members;
 mod mirrors;

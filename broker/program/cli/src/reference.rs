@@ -58,6 +58,16 @@ fn the_page_of_topic_settings_is_up_to_date() {
     );
     page.table(["setting", "default", "values", "effect"], ConfigKey::all().iter().map(setting_row));
 
+    page.heading("Changes that lose data");
+    page.paragraph(
+        "After these changes, the broker deletes records, rows or values. So `levada apply` makes them only with `--accept-loss`. \
+         No other change of a setting deletes any.",
+    );
+    page.table(
+        ["setting", "a change loses data if"],
+        ConfigKey::all().iter().filter_map(|key| Some([code(key.name), key.loss?.condition.to_owned()])),
+    );
+
     page.heading("Settings that only Kafka has");
     page.paragraph(
         "Tools copy these from topic to topic, so the broker stores and returns them as texts. They have no effect. A setting \

@@ -116,9 +116,8 @@ pub(crate) fn note_dropped_columns(before: &Topic, after: &Topic) {
 
 /// The names of the columns that a topic's table has and a schema lacks, if there are any.
 fn dropped_columns(topic: &Topic, new: &TableSchema) -> Option<String> {
-    let present = columns_of(topic);
-    let dropped = present.columns().iter().filter(|column| new.column(&column.name).is_none());
-    dropped.map(|column| format!("{:?}", column.name)).reduce(|all, name| format!("{all}, {name}"))
+    let dropped = columns_of(topic).columns_missing_in(new);
+    dropped.iter().map(|name| format!("{name:?}")).reduce(|all, name| format!("{all}, {name}"))
 }
 
 /// The columns of a topic's table. It has none while it is off.

@@ -83,6 +83,11 @@ impl Client {
         self.send_for_json(self.request(Method::POST, &["subjects", subject, "versions"])?.json(schema)).await
     }
 
+    /// The version of a subject that has a schema; none if the subject lacks it, or does not exist.
+    pub async fn find_schema(&self, subject: &str, schema: &SchemaBody) -> Result<Option<SubjectSchema>, ClientError> {
+        self.send_unless_missing(self.request(Method::POST, &["subjects", subject])?.json(schema)).await
+    }
+
     /// Tries a schema on stored records, queries and tables. It stores nothing.
     pub async fn dry_run_schema(&self, subject: &str, schema: &DryRunSchema) -> Result<SchemaDryRun, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "subjects", subject, "dry-run"])?.json(schema)).await

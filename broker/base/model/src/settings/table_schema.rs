@@ -136,6 +136,12 @@ impl TableSchema {
         &self.columns
     }
 
+    /// The names of its columns that another schema lacks.
+    pub fn columns_missing_in(&self, other: &Self) -> Vec<String> {
+        let missing = self.columns.iter().filter(|column| other.column(&column.name).is_none());
+        missing.map(|column| column.name.clone()).collect()
+    }
+
     /// The same with text for dates. Nodes below feature level 15 cannot read a table that has a column of dates.
     #[must_use]
     pub fn without_dates(&self) -> Self {

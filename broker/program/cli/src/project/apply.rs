@@ -145,13 +145,15 @@ impl ApplyCommand {
         modules::prune(context, &sql, &mut plan);
         mirrors::plan(context, &sql, &mut plan).await?;
         schemas::plan(context, schemas, &sql, &mut plan).await?;
-        topics::plan(context, &sql, &mut plan)?;
+        topics::plan(context, &sql, &mut plan).await?;
         statements.plan(&assume.processors, &sql, &mut plan);
-        processors::plan(context, assume.processors, &sql, &mut plan).await?;
+        let stored = context.client.processors().await?;
+        processors::plan(context, assume.processors, &stored, &sql, &mut plan);
         queues::plan(context, &sql, &mut plan).await?;
         inlets::plan(context, &sql, &mut plan).await?;
         grants::plan(context, &sql, &mut plan).await?;
         members::check_owners(context, &sql, &mut plan)?;
+        processors::plan_resumption(context.client, &stored, &mut plan);
         Statements::new(context, files).store_members(&mut plan);
         Ok(plan)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_api::{ChangeAction, Processor, ProcessorDocument, ProcessorState, SqlPlan};
+use levada_api::{ChangeAction, PlannedChange, Processor, ProcessorDocument, ProcessorState, SqlPlan};
 use levada_client::Client;
 use levada_model::DefinitionKind;
 use levada_sql::Position;
@@ -28,12 +28,14 @@ pub(super) fn read(manifest: &Manifest) -> anyhow::Result<Documents> {
     manifest.entries("processors").iter().map(|entry| Ok((entry.name.to_owned(), document(entry)?))).collect()
 }
 
-pub(super) async fn plan<'a>(
+/// `stored` has the processors of the broker.
+pub(super) fn plan<'a>(
     context: &Context<'a>,
     documents: Documents,
+    stored: &[Processor],
     sql: &SqlPlan,
     plan: &mut Plan<'a>,
-) -> anyhow::Result<()> {
+) {
     let client = context.client;
     for entry in context.manifest.entries("processors") {
         let Some(change) = sql.changes.iter().find(|change| change.kind == "processor" && change.name == entry.name)
@@ -50,13 +52,45 @@ pub(super) async fn plan<'a>(
             client.put_processor(entry.name, document).await.map(drop).map_err(|error| entry.rejection(error))
         });
     }
-    for processor in client.processors().await? {
-        report_failure(&processor, plan);
-        let Processor { name, query: None, .. } = processor else { continue };
-        let fate = context.fate_of(sql, "processors", &name);
-        plan.add_surplus(fate, "processor", &name.clone(), async move { client.delete_processor(&name, false).await });
+    for processor in stored {
+        report_failure(processor, plan);
+        if processor.query.is_none() {
+            let name = processor.name.clone();
+            let fate = context.fate_of(sql, "processors", &name);
+            plan.add_surplus(
+                fate,
+                "processor",
+                &processor.name,
+                async move { client.delete_processor(&name, false).await },
+            );
+        }
     }
-    Ok(())
+}
+
+/// Resumes the queries and processors of the files that a restore has paused, unless the restore has a warning for
+/// them. That comes first, so that the other changes find them running. The pause of a user stays.
+pub(super) fn plan_resumption<'a>(client: &'a Client, stored: &[Processor], plan: &mut Plan<'a>) {
+    let paused = stored.iter().filter(|processor| processor.state == ProcessorState::Paused);
+    for processor in paused.filter(|processor| *query_name(processor) == processor.name) {
+        let Some(change) = change_of(processor, plan) else { continue };
+        // A rebuild ends each pause.
+        if !matches!(change.action, ChangeAction::Keep | ChangeAction::Replace) || !change.unresolved.is_empty() {
+            continue;
+        }
+        let name = processor.name.clone();
+        let remedy = format!("use `levada processor resume {name}`");
+        if !processor.paused_by_restore {
+            change.notes.push(format!("it is paused, and stays so: {remedy}"));
+        } else if let Some(warning) = &processor.restore_warning {
+            change.unresolved.push(format!("it stays paused, because {warning}; to continue anyway, {remedy}"));
+        } else {
+            if change.action == ChangeAction::Keep {
+                change.action = ChangeAction::Resume;
+            }
+            change.notes.push("a restore has paused it, and it continues where it was".to_owned());
+            plan.add_first(async move { Ok(client.resume_processor(&name).await.map(drop)?) });
+        }
+    }
 }
 
 /// A document stays JSON, which keeps its digits and its nulls.
@@ -75,11 +109,8 @@ fn report_failure(processor: &Processor, plan: &mut Plan<'_>) {
     if !matches!(processor.state, ProcessorState::Failed) {
         return;
     }
-    let name = processor.query.as_ref().and_then(|query| query.stages.last()).unwrap_or(&processor.name);
-    let change = plan.changes.iter_mut().find(|change| {
-        change.name == *name
-            && ["stream", "table", "materialized view", "query", "processor"].contains(&change.kind.as_str())
-    });
+    let name = query_name(processor);
+    let change = change_of(processor, plan);
     if let Some(change) = change.filter(|change| change.action == ChangeAction::Keep && change.unresolved.is_empty()) {
         let reason = processor.failure.as_ref().map(|failure| format!(": {}", failure.reason)).unwrap_or_default();
         let remedy = if change.kind == "materialized view" {
@@ -89,6 +120,19 @@ fn report_failure(processor: &Processor, plan: &mut Plan<'_>) {
         };
         change.unresolved.push(format!("it has failed{reason}; {remedy}"));
     }
+}
+
+/// The name of its query, or else its own.
+fn query_name(processor: &Processor) -> &String {
+    processor.query.as_ref().and_then(|query| query.stages.last()).unwrap_or(&processor.name)
+}
+
+/// What the plan has about a processor, or about its query.
+fn change_of<'p>(processor: &Processor, plan: &'p mut Plan<'_>) -> Option<&'p mut PlannedChange> {
+    plan.changes.iter_mut().find(|change| {
+        change.name == *query_name(processor)
+            && ["stream", "table", "materialized view", "query", "processor"].contains(&change.kind.as_str())
+    })
 }
 
 fn document(entry: &Entry<'_>) -> anyhow::Result<Box<RawValue>> {

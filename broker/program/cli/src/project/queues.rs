@@ -95,8 +95,13 @@ fn plan_queue<'a>(
     }
     let config = QueueConfig::for_topic(&entry.at("/topic", TopicName::new(&put.topic))?, put.config.clone());
     let config = config.map_err(|error| setting_error(&entry, &error))?.effective();
-    let old = old.filter(|old| old.topic.is_some()).map(|old| json!(old.config));
-    plan.add(PlannedChange::between("queue", entry.name, old.as_ref(), &json!(config)), async move {
+    let stored = old.filter(|old| old.topic.is_some()).map(|old| json!(old.config));
+    let mut change = PlannedChange::between("queue", entry.name, stored.as_ref(), &json!(config));
+    // After a restore, a queue delivers finished records again. So only a user resumes it.
+    if old.is_some_and(|old| old.paused) {
+        change.notes.push(format!("it is paused, and stays so: use `levada queue resume {}`", entry.name));
+    }
+    plan.add(change, async move {
         client.put_queue(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
     });
     Ok(())

@@ -75,11 +75,15 @@ pub(super) async fn plan<'a>(
         let subject = &versions[0].subject;
         let change = sql.changes.iter().find(|change| change.kind == "schema" && change.name == *subject).cloned();
         let mut change = change.unwrap_or_else(|| PlannedChange::new(ChangeAction::Keep, "schema", subject));
+        let is_registered = change.action == ChangeAction::Keep;
         let level = versions.last().and_then(|latest| latest.compatibility);
         let old = json!({ "compatibility": own_level(client, subject).await? });
         let of_level = PlannedChange::between("schema", subject, Some(&old), &json!({ "compatibility": level }));
         if change.action != ChangeAction::Create && of_level.action != ChangeAction::Keep {
             change = of_level;
+        }
+        if is_registered && let Some(file) = versions.last() {
+            change.unresolved.extend(find_later_versions(client, file).await?);
         }
         plan.add(change, register(client, versions.to_vec()));
     }
@@ -137,6 +141,23 @@ fn add_versions(
         entry.at("/file", schema_type.ok_or("its type is not clear: add schema_type with AVRO, PROTOBUF or JSON"))?;
     all.push(AssumedSchema { subject: entry.name.to_owned(), schema: text, schema_type, references, compatibility });
     Ok(())
+}
+
+/// Registering a schema that its subject has changes nothing, so the file of an earlier version does not become the
+/// latest one. A producer may have registered the later versions, so only a user deletes them.
+async fn find_later_versions(client: &Client, file: &AssumedSchema) -> Result<Option<String>, ClientError> {
+    let subject = &file.subject;
+    let body = schema_body(file.schema.clone(), file.schema_type, file.references.clone());
+    let Some(SubjectSchema { version, .. }) = client.find_schema(subject, &body).await? else { return Ok(None) };
+    let later = client.subject_versions(subject, false).await?.split_off(&(version + 1));
+    let Some(latest) = later.last() else { return Ok(None) };
+    let deletions: Vec<_> =
+        later.iter().map(|number| format!("`levada schema delete {subject} --version {number}`")).collect();
+    Ok(Some(format!(
+        "its file is version {version}, but version {latest} stays the latest: put that version into the file, or go back with \
+         {}, after which their records still decode",
+        deletions.join(" and ")
+    )))
 }
 
 async fn register(client: &Client, versions: Vec<AssumedSchema>) -> anyhow::Result<()> {

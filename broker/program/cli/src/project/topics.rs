@@ -11,18 +11,17 @@ use levada_metadata::MirrorImage;
 use levada_model::{CleanupPolicy, ConfigError, DefinitionKind, ProjectMember, TierConfig, TopicConfig};
 use serde_json::{Value, json};
 
+use super::losses;
 use super::manifest::{Entry, Manifest};
 use super::new_folder::NewFolder;
 use super::plan::{Context, Plan};
-use crate::output::plain;
+use crate::output::{note, plain};
 
 const POLICY: &str = "cleanup.policy";
 const REPLICAS: &str = "replication.factor";
 const RETENTION: &str = TopicConfig::RETENTION;
 /// The broker can add these settings, so a file that lacks one does not reset it.
 const ADDED_BY_BROKER: [&str; 3] = [TierConfig::ENABLE, REPLICAS, "iceberg.schema"];
-/// A lower value of one of these deletes records. A negative value is no limit.
-const RETENTIONS: [&str; 3] = [RETENTION, "retention.bytes", "iceberg.retention.ms"];
 
 type Settings = BTreeMap<String, Value>;
 
@@ -35,7 +34,7 @@ pub(super) async fn default_retention(client: &Client) -> anyhow::Result<Value> 
     Ok(retention.context("the broker lists no default for retention.ms")?.default_value)
 }
 
-pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
+pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {
     let client = context.client;
     for entry in context.manifest.entries("topics") {
         let AssumedTopic { partitions, config } = parse(&entry)?;
@@ -44,7 +43,11 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
             let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
             let alter = AlterTopic { config, ..AlterTopic::default() };
             plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
-                client.alter_topic(entry.name, &alter, None).await.map(drop).map_err(|error| entry.rejection(error))
+                client
+                    .alter_topic(entry.name, &alter, None)
+                    .await
+                    .map(note_warning)
+                    .map_err(|error| entry.rejection(error))
             });
             continue;
         }
@@ -54,27 +57,25 @@ pub(super) fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<
                 client
                     .create_topic(entry.name, partitions, config)
                     .await
-                    .map(drop)
+                    .map(note_warning)
                     .map_err(|error| entry.rejection(error))
             });
             continue;
         };
         let (change, alter) =
-            compare(context, sql, old, partitions, config).map_err(|error| setting_error(&entry, &error))?;
+            compare(context, sql, old, partitions, config).await.map_err(|error| setting_error(&entry, &error))?;
         plan.add(change, async move {
-            client.alter_topic(entry.name, &alter, None).await.map(drop).map_err(|error| entry.rejection(error))
+            client.alter_topic(entry.name, &alter, None).await.map(note_warning).map_err(|error| entry.rejection(error))
         });
     }
     for old in context.topics.iter().filter(|topic| !topic.internal && !context.manifest.has("topics", &topic.name)) {
         if let Some(config) = settings_without_entry(context, sql, old) {
-            let (change, alter) = compare(context, sql, old, None, config)?;
+            let (change, alter) = compare(context, sql, old, None, config).await?;
             plan.add(change, async move { Ok(client.alter_topic(&old.name, &alter, None).await.map(drop)?) });
         } else if old.mirror.is_none() && !context.is_used(sql, &old.name) {
             let fate = context.fate_of(sql, "topics", &old.name);
-            if let Some(change) = plan.add_surplus(fate, "topic", &old.name, client.delete_topic(&old.name))
-                && has_records(old)
-            {
-                change.losses.push("its records are deleted".to_owned());
+            if let Some(change) = plan.add_surplus(fate, "topic", &old.name, client.delete_topic(&old.name)) {
+                change.losses = losses::of_deletion(old);
             }
         }
     }
@@ -159,7 +160,7 @@ fn settings_without_entry(context: &Context<'_>, sql: &SqlPlan, old: &Topic) -> 
     (settings != old.config).then_some(settings)
 }
 
-fn compare(
+async fn compare(
     context: &Context<'_>,
     sql: &SqlPlan,
     old: &Topic,
@@ -183,19 +184,16 @@ fn compare(
             change.notes.push(format!("it keeps {RETENTION} {retention}, although a new topic would get {inherited}"));
         }
     }
-    let cleanup = TopicConfig::check_change(Some(&old.config), &config)?.cleanup;
-    let old_cleanup = TopicConfig::new(&old.config)?.cleanup;
+    let mut new_config = TopicConfig::check_change(Some(&old.config), &config)?;
+    let mut old_config = TopicConfig::new(&old.config)?;
     let mut alter =
         AlterTopic { partitions: partitions.filter(|count| *count != old.partition_count), ..AlterTopic::default() };
     if let Some(count) = alter.partitions {
-        let moves_keys = old_cleanup.compact && has_records(old);
-        let list = if count < old.partition_count || moves_keys { &mut change.losses } else { &mut change.notes };
-        let effect = if moves_keys {
-            ": keys move to other partitions, so a consumer's copy can keep an old row or lose one"
-        } else {
-            ""
-        };
-        list.push(format!("partitions change from {} to {count}{effect}", old.partition_count));
+        let line = format!("partitions change from {} to {count}", old.partition_count);
+        match losses::of_partitions(old, count, old_config.cleanup.compact) {
+            Some(loss) => change.losses.push(format!("{line}: {loss}")),
+            None => change.notes.push(line),
+        }
     }
     let mut effective = TopicConfig::effective(&config);
     if !config.contains_key(RETENTION) {
@@ -205,16 +203,18 @@ fn compare(
     effective.retain(|name, _| old.config.get(name) != config.get(name));
     let before = json!(old.effective_config);
     let after = json!(old.effective_config.clone().into_iter().chain(effective).collect::<Settings>());
+    // The default of the broker may not be the built-in one.
+    old_config.retention_ms = before[RETENTION].as_i64().filter(|ms| *ms >= 0);
+    new_config.retention_ms = after[RETENTION].as_i64().filter(|ms| *ms >= 0);
     for name in PlannedChange::different_members(&before, &after) {
-        let loses = match name {
-            POLICY => (cleanup.delete && !old_cleanup.delete) || (cleanup.compact && !old_cleanup.compact),
-            TierConfig::ENABLE => after[name] == false,
-            // Without `delete` in its policy, a topic ignores its retention.
-            RETENTION if !cleanup.delete => false,
-            _ => RETENTIONS.contains(&name) && is_shorter(&after[name], &before[name]),
-        };
-        let list = if loses { &mut change.losses } else { &mut change.notes };
-        list.push(format!("{name} changes from {} to {}", plain(&before[name]), plain(&after[name])));
+        let line = format!("{name} changes from {} to {}", plain(&before[name]), plain(&after[name]));
+        match old_config.loss_by(name, &new_config) {
+            Some(loss) => {
+                let cause = if config.contains_key(name) { "" } else { ", because the files do not set it" };
+                change.losses.push(format!("{line}{cause}: {}", losses::of_setting(context.client, old, loss).await));
+            }
+            None => change.notes.push(line),
+        }
         alter.config.insert(name.to_owned(), config.get(name).cloned());
     }
     if alter.partitions.is_some() || !alter.config.is_empty() {
@@ -223,8 +223,10 @@ fn compare(
     Ok((change, alter))
 }
 
-fn has_records(topic: &Topic) -> bool {
-    topic.partitions.iter().any(|part| part.high_watermark > part.log_start_offset || part.unavailable.is_some())
+fn note_warning(topic: Topic) {
+    if let Some(warning) = topic.warning {
+        note(format!("warning about the topic {}: {warning}", topic.name));
+    }
 }
 
 fn is_shorter(retention: &Value, other: &Value) -> bool {

@@ -4,6 +4,7 @@
 //! needs no rebuild then runs as an ordinary statement. The others become one rebuild, and what only follows that waits
 //! for the next request.
 
+mod aggregates;
 mod assumed;
 mod comparison;
 mod definitions;
@@ -11,6 +12,7 @@ mod dependants;
 mod edited_queries;
 mod imagined;
 mod members;
+mod new_topics;
 mod phases;
 mod processors;
 mod pruning;

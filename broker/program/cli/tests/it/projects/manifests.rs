@@ -1,7 +1,10 @@
 //! Changes of `project.toml`.
 
-use super::{PIPELINE, Project, SECRET, assert_has};
-use crate::program::{Server, slowly};
+use tempfile::TempDir;
+
+use super::{PIPELINE, Project, SALES, SECRET, assert_has};
+use crate::program::{Server, levada, slowly};
+use crate::tables::table_rows;
 
 /// The queue's topic stays empty, so its webhook sends nothing.
 pub(super) const MANIFEST: &str = r#"
@@ -98,7 +101,7 @@ fn a_project_with_a_name_reports_and_prunes_each_kind_that_has_left_its_files() 
     );
     project.levada("queue delete again --yes").ok();
     project.levada("queue create again --topic sales").ok();
-    project.sql(super::SALES);
+    project.sql(SALES);
 
     project.write("project.toml", "name = 'shop'");
     assert_has(&project.levada("apply .").ok(), "replace topic sums\n  max.message.bytes changes from 500000");
@@ -168,6 +171,92 @@ fn a_topic_without_a_retention_in_the_file_has_that_of_the_broker() {
 }
 
 #[test]
+fn the_loss_of_an_iceberg_table_or_of_a_column_needs_a_confirmation_although_the_topic_is_empty() {
+    let project = Project::new(&[]);
+    let table = r#"[topics.trips.config]
+        iceberg.enable = true
+        iceberg.commit.ms = 1
+        "iceberg.schema" = { properties = { km = { type = "integer" }, to = { type = "string" } } }
+    "#;
+    project.write("project.toml", table);
+    project.apply("");
+    project.server.pipe(&["produce", "trips"], "{\"km\":1}\n{\"km\":2}\n{\"km\":3}\n").ok();
+    table_rows(|| project.levada("topic describe trips --output json").json(), 3, &[]);
+    project.edit("project.toml", "iceberg.enable", "retention.ms = 86_400_000\niceberg.enable");
+    assert_has(&project.apply("--accept-loss trips"), "retention deletes up to 0 of its 3 records now");
+    project.levada("topic truncate trips --before 0:3").ok();
+    for (manifest, flags, loss) in [
+        (table.replace("iceberg.enable = true", ""), "", "its Iceberg table with 3 rows is dropped"),
+        (
+            table.replace(r#"km = { type = "integer" }, "#, ""),
+            "",
+            "the 3 rows of its Iceberg table lose their values of km",
+        ),
+        (format!("{table}iceberg.retention.ms = 1_000"), "", "its Iceberg table has 3 rows, and loses the older ones"),
+        (String::new(), "--prune trips", "its Iceberg table with 3 rows is dropped"),
+    ] {
+        project.write("project.toml", manifest);
+        let printed = project.levada(&format!("apply . {flags}"));
+        assert_has(&format!("{}{}", printed.out, printed.err), loss);
+        assert_has(&printed.failed(1), "add --accept-loss trips");
+    }
+    project.write("project.toml", table.replace("to =", r#"from = { type = "string" }, to ="#));
+    assert_has(&project.apply(""), "iceberg.schema changes");
+}
+
+#[test]
+fn the_first_plan_warns_of_the_retention_that_the_source_of_a_view_will_have() {
+    let view = "CREATE MATERIALIZED VIEW counts AS SELECT shop, COUNT(*) AS n FROM paid GROUP BY shop";
+    for (retention, warns) in [("-1", false), ("9_000_000_000", true)] {
+        let project = Project::new(&[]);
+        project.write("a.sql", format!("{PIPELINE}{view}"));
+        project.write("project.toml", format!("[topics.sales]\nconfig.retention.ms = {retention}"));
+        let printed = project.levada("apply .");
+        assert_eq!(format!("{}{}", printed.out, printed.err).contains("when retention removes"), warns, "{printed:?}");
+        printed.ok();
+    }
+}
+
+#[test]
+fn a_schema_file_that_is_an_earlier_version_is_unresolved() {
+    let project = Project::new(&[]);
+    project.write("project.toml", "[schemas.number]\nfile = 'n.avsc'");
+    for schema in [r#""int""#, r#""long""#] {
+        project.write("n.avsc", schema);
+        project.apply("");
+    }
+    project.write("n.avsc", r#""int""#);
+    let plan = project.levada("apply .").ok();
+    assert_has(&plan, "unresolved: its file is version 1, but version 2 stays the latest");
+    assert_has(&plan, "`levada schema delete number --version 2`");
+    assert_eq!(project.levada("apply . --check").code, Some(1));
+    project.levada("schema delete number --version 2").ok();
+    assert_has(&project.apply(""), "0 changes");
+}
+
+#[test]
+fn the_queries_that_a_restore_has_paused_are_resumed_but_not_those_that_a_user_has_paused() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let url = format!("--store-url=file://{}/bucket", dir.path().display());
+    let mut project = Project::at(Server::on(&dir.path().join("old"), &[&url]));
+    project.write("a.sql", format!("{PIPELINE}CREATE STREAM idle AS SELECT shop FROM sales"));
+    project.apply("");
+    project.sql(&format!("{SALES}; SELECT * FROM sums; PAUSE idle"));
+    project.levada("store backup").ok();
+    let restored = dir.path().join("restored");
+    levada(&["store", "restore", &url, "--accept-loss", &format!("--data-dir={}", restored.display())]).ok();
+
+    project.server = Server::on(&restored, &[&url]);
+    assert_eq!(project.levada("apply . --check").code, Some(1));
+    let plan = project.apply("");
+    for line in ["resume stream paid", "resume table sums", "keep stream idle\n  it is paused, and stays so"] {
+        assert_has(&plan, line);
+    }
+    project.sql(SALES);
+    assert_eq!(project.sums(), ["a,20", "b,60"]);
+}
+
+#[test]
 fn a_bad_entry_has_its_place_and_changes_nothing() {
     let project = Project::new(&[ALLOW]);
     project.write("a.sql", PIPELINE);
@@ -210,7 +299,7 @@ pub(crate) fn new_code_rebuilds_its_queries_and_a_rolled_back_version_stays_inac
     project.assert_fails("", "./check.js:2:");
     project.edit("check.js", ";", "true");
     project.apply("");
-    project.sql(super::SALES);
+    project.sql(SALES);
     assert_eq!(project.server.select("* FROM scaled ORDER BY 1"), ["a,22", "b,62"]);
     project.edit("a.sql", "n + 1", "n + 2");
     project.apply("");

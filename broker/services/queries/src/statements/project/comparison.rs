@@ -81,6 +81,9 @@ impl<'a> Comparison<'a> {
             let mut steps = Vec::new();
             for (definition, needs) in self.real.in_order(&definitions)? {
                 definition.check_values()?;
+                self.imagine_new_topics(&mut image, &mut steps, &definition)
+                    .await
+                    .map_err(|cause| definition.failure(cause))?;
                 let step = self.step(&mut image, definition.clone(), needs).await;
                 let mut step = step.map_err(|cause| definition.failure(cause))?;
                 self.follow_view(&mut step, &steps, &image);
@@ -129,6 +132,7 @@ impl<'a> Comparison<'a> {
             && self.exists(sink)
             && !step.is_materialized()
             && !step.renames_column
+            && !self.needs_other_aggregator(step)
             && !query.reads.iter().any(|name| self.converted.contains(name.as_str()))
             && image.flaws_of(sink).all(|flaw| flaw.is_mixture() || flaw.is_of_sources())
             && stages.iter().all(|(name, spec)| {
@@ -300,6 +304,9 @@ impl<'a> Comparison<'a> {
             return Some(format!("the materialized view {view} is replaced"));
         }
         step.definition.file?;
+        if let Some(outdated) = self.outdated_aggregate(step) {
+            return Some(format!("it still has version {} of its module {}", outdated.version, outdated.module));
+        }
         self.real.image.flaws_of(sink).find(|flaw| !flaw.is_of_sources()).map(ToString::to_string)
     }
 

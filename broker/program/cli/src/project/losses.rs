@@ -1,0 +1,103 @@
+//! Says in numbers what a topic loses. Not here: which changes of settings lose data (`levada_model::LossRule`).
+//!
+//! The numbers of records come from offsets. So they are too high if compaction has removed records, or if the topic
+//! has the markers of transactions.
+
+use levada_api::{Partition, Topic};
+use levada_client::Client;
+use levada_model::{Clock as _, SettingLoss, SystemClock};
+
+use crate::output::counted;
+
+pub(super) async fn of_setting(client: &Client, topic: &Topic, loss: SettingLoss) -> String {
+    let records = counted(record_count(&topic.partitions), "record");
+    let rows = counted(table_rows(topic), "row");
+    match loss {
+        SettingLoss::OldRecords { retention_ms, retention_bytes } => {
+            let mut excess = Vec::new();
+            if let Some(retention_ms) = retention_ms {
+                excess.push(format!("up to {} of its {records}", count_older(client, topic, retention_ms).await));
+            }
+            if let Some(limit) = retention_bytes {
+                let sizes = topic.partitions.iter().map(size_bytes);
+                let beyond: u64 = sizes.clone().map(|size| size.saturating_sub(limit)).sum();
+                excess.push(format!("about {beyond} of its {}", counted(sizes.sum(), "byte")));
+            }
+            format!("retention deletes {} now, and more later", excess.join(" and "))
+        }
+        SettingLoss::ReplacedRecords => format!("of its {records}, compaction keeps only the newest one of each key"),
+        SettingLoss::Tombstones => {
+            format!("the tombstones among its {records} expire sooner, so a reader that is behind can miss a deletion")
+        }
+        SettingLoss::ColdRecords => {
+            let cold: u64 = topic.partitions.iter().map(cold_count).sum();
+            format!("it loses the {cold} of its {records} that only object storage has")
+        }
+        SettingLoss::Table => format!("its Iceberg table with {rows} is dropped, and the topic has {records}"),
+        SettingLoss::OldTableRows => format!("its Iceberg table has {rows}, and loses the older ones"),
+        SettingLoss::TableColumns(columns) => {
+            format!("the {rows} of its Iceberg table lose their values of {}", columns.join(", "))
+        }
+    }
+}
+
+/// None if the new number of partitions loses nothing.
+pub(super) fn of_partitions(topic: &Topic, count: u32, is_compacted: bool) -> Option<String> {
+    if is_compacted && has_records(topic) {
+        let records = counted(record_count(&topic.partitions), "record");
+        return Some(format!(
+            "the keys of its {records} move to other partitions, so a consumer's copy can keep an old row or lose one"
+        ));
+    }
+    (count < topic.partition_count).then(|| {
+        let surplus = topic.partitions.get(count as usize..).unwrap_or_default();
+        format!(
+            "the surplus partitions have {}, and are deleted when they are empty",
+            counted(record_count(surplus), "record")
+        )
+    })
+}
+
+/// An Iceberg table can have rows long after retention has emptied its topic.
+pub(super) fn of_deletion(topic: &Topic) -> Vec<String> {
+    let mut losses = Vec::new();
+    if has_records(topic) {
+        losses.push(format!("it is deleted with {}", counted(record_count(&topic.partitions), "record")));
+    }
+    if let rows @ 1.. = table_rows(topic) {
+        losses.push(format!("its Iceberg table with {} is dropped", counted(rows, "row")));
+    }
+    losses
+}
+
+/// All records count if the broker cannot search the topic.
+async fn count_older(client: &Client, topic: &Topic, age_ms: i64) -> u64 {
+    let since = SystemClock.now().0.saturating_sub(age_ms).max(0);
+    let firsts = client.offsets_at(&topic.name, since).await.unwrap_or_default();
+    let older = topic.partitions.iter().map(|partition| {
+        let first = firsts.iter().find(|first| first.partition == partition.partition);
+        let end = first.map_or(partition.high_watermark, |first| first.offset.min(partition.high_watermark));
+        end.saturating_sub(partition.log_start_offset)
+    });
+    older.sum()
+}
+
+fn has_records(topic: &Topic) -> bool {
+    record_count(&topic.partitions) > 0 || topic.partitions.iter().any(|partition| partition.unavailable.is_some())
+}
+
+fn record_count(partitions: &[Partition]) -> u64 {
+    partitions.iter().map(|partition| partition.high_watermark.saturating_sub(partition.log_start_offset)).sum()
+}
+
+fn cold_count(partition: &Partition) -> u64 {
+    partition.tier.as_ref().map_or(0, |tier| tier.local_start_offset.saturating_sub(partition.log_start_offset))
+}
+
+fn size_bytes(partition: &Partition) -> u64 {
+    partition.tier.as_ref().map_or(partition.size_bytes, |tier| tier.bytes + tier.pending_bytes)
+}
+
+fn table_rows(topic: &Topic) -> u64 {
+    topic.table.as_ref().map_or(0, |table| table.rows)
+}
