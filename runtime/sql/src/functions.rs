@@ -142,7 +142,8 @@ pub struct FunctionInfo {
     /// The value of the example, as JSON.
     pub result: &'static str,
     pub(crate) arguments: RangeInclusive<usize>,
-    /// The feature that has added it. No new function has [`Feature::Sql`], because a declared function may have its name.
+    /// The feature that has added it. No new function has [`Feature::Sql`], because a declared function may have
+    /// its name.
     since: Feature,
     pub(crate) traits: Traits,
     code: Code,

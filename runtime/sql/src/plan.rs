@@ -8,6 +8,7 @@
 mod catalog;
 mod clauses;
 mod definitions;
+mod documents;
 mod expressions;
 mod planner;
 mod reads;
@@ -21,12 +22,12 @@ pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, FunctionScript, NamedSchema, NamedSchemas, SchemaFacts,
     Selected, TopicFacts,
 };
-pub use definitions::documents::{depends_on_order, reads_clock};
 pub use definitions::lineage::term_at_source;
 pub use definitions::mirrored::{DatabaseType, MirroredColumn};
 pub use definitions::review::{Review, review};
 pub use definitions::texts::with_values;
 pub use definitions::used_columns::{copied_path, lost_columns, normalize_columns};
+pub use documents::{depends_on_order, reads_clock};
 pub use expressions::meanings::ColumnMeanings;
 pub use reads::bounds::EarliestTime;
 pub use reads::clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};

@@ -159,7 +159,8 @@ fn conditional_operands(expr: &Expr) -> Vec<&Expr> {
 }
 
 fn gives_rows(expr: &Expr) -> bool {
-    matches!(&expr.kind, ExprKind::Call { name, .. } if built_in(name).is_some_and(|function| function.kind() == FunctionKind::Table))
+    let ExprKind::Call { name, .. } = &expr.kind else { return false };
+    built_in(name).is_some_and(|function| function.kind() == FunctionKind::Table)
 }
 
 /// The columns of every row that are times have the type `BIGINT`, so no conversion checks a number beside them.

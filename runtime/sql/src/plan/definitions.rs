@@ -1,7 +1,6 @@
 //! Stored definitions: their texts, the declarations of mirrors, and what a stored query uses or has computed wrongly.
 //! Not here: the statements that store a definition (`statements`).
 
-pub(super) mod documents;
 pub(super) mod lineage;
 pub(super) mod mirrored;
 pub(super) mod review;

@@ -83,6 +83,7 @@ fn a_bounded_query_keeps_the_order_of_a_join_for_each_aggregate_that_depends_on_
         let text = format!("SELECT {call} FROM orders o JOIN payments p WITHIN 1 HOUR ON o.id = p.order_id");
         if let Ok(query) = try_query(&text, &[], None)
             && any_document(&query, depends_on_order)
+            // The catalog has a module of this name.
             && function.name != "MEDIAN"
         {
             assert!(any_document(&query, |document| document.join.is_some()), "{call}");
@@ -128,6 +129,15 @@ fn a_ticket_knows_the_values_of_its_page_after_each_rewrite() {
         let steps = conditions(&try_query(&text, &[value, json!("ana")], Some(&[0])).expect(&text));
         assert_eq!(steps[..2], ["customer = 'ana'", "total > 5"], "{text}");
     }
+}
+
+#[test]
+fn rows_that_a_page_compares_with_any_select_no_other_source_of_a_ticket() {
+    let text =
+        "WITH w AS (SELECT * FROM customers c WHERE ? > ANY (SELECT country FROM cities WHERE cities.name = c.city))
+                SELECT a.id FROM w a JOIN w b ON b.city = a.city WHERE ? IN (a.city, a.name)";
+    let error = try_query(text, &[json!("x"), json!("ana")], Some(&[0])).expect_err("it reads all customers");
+    assert!(error.detail.contains("the rows of all customers"), "{error}");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use super::documents::expressions;
 use crate::plan::catalog::{Catalog, Column, Declaration};
+use crate::plan::documents::expressions;
 use crate::plan::expressions::meanings::{ColumnMeanings, Rewrite};
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::statements::views::Expansion;

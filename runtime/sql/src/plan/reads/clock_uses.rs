@@ -15,7 +15,7 @@ use crate::binder::bind;
 use crate::expression::Bound;
 use crate::faults::Faults;
 use crate::once::JoinResult;
-use crate::plan::definitions::documents::texts_of_aggregate;
+use crate::plan::documents::texts_of_aggregate;
 use crate::plan::expressions::trees;
 use crate::plan::relations::relation::{Operation, Relation, Scan};
 use crate::rows::{RoutingColumn, time_ms};

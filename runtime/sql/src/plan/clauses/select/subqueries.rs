@@ -186,9 +186,11 @@ impl Select<'_> {
             Operator::Less | Operator::LessOrEqual => &["MAX"],
             _ => &["MIN", "MAX"],
         };
-        let tests = extremes
-            .iter()
-            .map(|function| trees::binary(operator, tested.clone(), Expr::call(function, vec![value.clone()], span)));
+        let tests = extremes.iter().map(|function| {
+            // For the checks of a ticket, a `?` before `ANY` meets the inner rows.
+            let extreme = Expr::call(function, vec![value.clone()], span).with(tested.provenance.inherited());
+            trees::binary(operator, tested.clone(), extreme)
+        });
         let rows = Expr::call("COUNT", Vec::new(), span);
         let has_null = trees::binary(Operator::Less, Expr::call("COUNT", vec![value.clone()], span), rows.clone());
         let unknown = Expr::call("NULLIF", vec![has_null, Expr::new(ExprKind::Boolean(true), span)], span);

@@ -34,7 +34,7 @@ pub(super) fn expressions(document: &ProcessorDocument) -> Result<Vec<Expr>, Sql
 }
 
 /// The fields of an aggregate that have expressions.
-pub(in crate::plan) fn texts_of_aggregate(sql: &SqlAggregate) -> Vec<&String> {
+pub(super) fn texts_of_aggregate(sql: &SqlAggregate) -> Vec<&String> {
     let SqlAggregate { input: _, calls, module, further_calls, subtract: _, having, columns } = sql;
     let of_module = module.iter().flat_map(texts_of_call).chain(further_calls.iter().map(|call| &call.arguments));
     of_module.chain([calls]).chain(having).chain(columns).collect()
