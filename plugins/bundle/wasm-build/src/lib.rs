@@ -2,13 +2,15 @@
 //! and gets no settings of the outer build. All profiles of the outer build, and clippy, share the directory, so
 //! modules are built once. If Rust's target for WebAssembly is missing, rustup adds it.
 //!
-//! The build scripts of `plugins/bundle` and `runtime/fixtures` use this crate. Not here: the list of modules.
+//! The build scripts of `plugins/bundle` and `runtime/fixtures` use this crate, and so does the test that builds a
+//! project of `plugins/templates`. Not here: the list of modules.
 
 #![expect(clippy::print_stdout, reason = "a build script prints its instructions for cargo")]
 
 use std::env;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
 
@@ -53,14 +55,23 @@ pub fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf
 /// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build
 /// script runs again when the toolchain gets a target.
 pub fn ensure_target() -> bool {
-    if has_target() || (add_target() && has_target()) {
+    if add_target_if_missing(TARGET) {
         return true;
     }
-    // The libraries are in rustlib/TARGET/lib.
-    if let Some(targets) = target_libraries().ancestors().nth(2) {
-        println!("cargo::rerun-if-changed={}", targets.display());
+    if let Some(rustlib) = rustlib_of(&target_libraries(TARGET)) {
+        println!("cargo::rerun-if-changed={}", rustlib.display());
     }
     false
+}
+
+/// Lets rustup add a target of Rust if the toolchain lacks it, and returns whether the toolchain has the target now.
+/// Blocks while another process adds a target with this function.
+pub fn add_target_if_missing(target: &str) -> bool {
+    let libraries = target_libraries(target);
+    // Cargo runs build scripts at the same time, and rustup has no lock of its own. If the directory cannot be locked,
+    // one attempt without the lock is still better than none.
+    let _lock = rustlib_of(&libraries).map(lock_directory);
+    has_files(&libraries) || (add_target(target) && has_files(&libraries))
 }
 
 /// The directory for the output of the build script. It is read at run time, because the target directory may move
@@ -82,19 +93,33 @@ fn flags(root: &Path) -> OsString {
     flags
 }
 
-fn add_target() -> bool {
-    command("rustup".into()).args(["target", "add", TARGET]).status().is_ok_and(|status| status.success())
+fn add_target(target: &str) -> bool {
+    command("rustup".into()).args(["target", "add", target]).status().is_ok_and(|status| status.success())
 }
 
-fn has_target() -> bool {
-    fs::read_dir(target_libraries()).is_ok_and(|mut entries| entries.next().is_some())
+fn has_files(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-fn target_libraries() -> PathBuf {
-    let mut rustc = command(cargo_variable("RUSTC"));
-    let output = rustc.args(["--print", "target-libdir", "--target", TARGET]).output();
+/// The directory `rustlib/TARGET/lib` of the toolchain, whether it exists or not.
+fn target_libraries(target: &str) -> PathBuf {
+    // Cargo sets the variable for build scripts, but not for tests.
+    let mut rustc = command(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    let output = rustc.args(["--print", "target-libdir", "--target", target]).output();
     let folder = output.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
     PathBuf::from(folder.trim())
+}
+
+/// The directory that has all targets of the toolchain.
+fn rustlib_of(target_libraries: &Path) -> Option<&Path> {
+    target_libraries.ancestors().nth(2)
+}
+
+/// Waits for an exclusive lock, which lasts until the file is dropped.
+fn lock_directory(directory: &Path) -> io::Result<File> {
+    let file = File::open(directory)?;
+    file.lock()?;
+    Ok(file)
 }
 
 /// Creates a command without the variables that configure the outer build: flags, profiles, wrappers (such as clippy),
