@@ -33,6 +33,7 @@ TABLE_STEPS = [
 ROW_FRAMES = ["ROWS UNBOUNDED PRECEDING", "ROWS 2 PRECEDING", "ROWS BETWEEN 3 PRECEDING AND 1 PRECEDING"]
 TIME_FRAMES = ["", "RANGE BETWEEN INTERVAL '20' SECOND PRECEDING AND CURRENT ROW", "RANGE CURRENT ROW", "GROUPS 1 PRECEDING"]
 WINDOWS = ["TUMBLING (SIZE 30 SECONDS", "HOPPING (SIZE 40 SECONDS, ADVANCE BY 20 SECONDS", "SESSION (10 SECONDS"]
+SLIDING = "SLIDING (SIZE 20 SECONDS"
 
 
 class Continuous(Builder):
@@ -298,6 +299,11 @@ def rows_with_windows(window: str, source: str, alias: str, clock: str, groups: 
         starts = f"SELECT *, unnest([0, -20000]) + {time} // 20000 * 20000 AS WINDOWSTART FROM {source}"
         return f"SELECT *, WINDOWSTART + 40000 AS WINDOWEND FROM ({starts})"
     partition = ", ".join(groups or ["NULL"])
+    if window == SLIDING:
+        # A window ends at each record of the group, and another one begins right after it.
+        times = f"SELECT *, list({time}) OVER (PARTITION BY {partition}) AS times FROM {source}"
+        starts = f"SELECT *, unnest(list_distinct([t - 20000 FOR t IN times] || [t + 1 FOR t IN times])) AS WINDOWSTART FROM ({times})"
+        return f"SELECT *, WINDOWSTART + 20000 AS WINDOWEND FROM ({starts}) {alias} WHERE {time} BETWEEN WINDOWSTART AND WINDOWEND"
     gaps = f"SELECT *, {time} - LAG({time}) OVER (PARTITION BY {partition} ORDER BY {time}) > 10000 AS begins FROM {source}"
     sessions = f"SELECT *, COUNT(*) FILTER (begins) OVER (PARTITION BY {partition} ORDER BY {time}) AS session FROM ({gaps}) {alias}"
     session = f"OVER (PARTITION BY {partition}, session)"
