@@ -43,9 +43,8 @@ fn the_options_of_the_allocator_reach_jemalloc() {
 
 #[tokio::test]
 async fn the_version_the_cluster_and_the_metrics_show_the_same_commit_and_level() {
+    // A build without git has no commit. `.ci/run` checks that a build with git has one.
     let built = option_env!("BUILD_COMMIT");
-    let is_clone = fs::exists(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.git")).expect("it is readable");
-    assert!(built.is_some() || !is_clone, "the build of a clone knows its commit");
     let commit = built.unwrap_or("unknown");
     let version = env!("CARGO_PKG_VERSION");
     let printed = levada(&["--version"]).ok();

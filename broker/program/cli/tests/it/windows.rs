@@ -4,6 +4,7 @@ mod commands;
 mod feeds;
 mod inputs;
 mod kills;
+mod model;
 mod orders;
 mod reported_cases;
 

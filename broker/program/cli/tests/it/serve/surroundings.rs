@@ -11,12 +11,28 @@ use levada_harness::{Wait, patiently};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::program::{PATIENCE, ReservedPort, Running, Server, http_client, program, terminal, write_file};
+use crate::program::{PATIENCE, ReservedPort, Running, Server, http_client, program, run, terminal, write_file};
 
 /// The program, started by a shell after a command.
 fn after(prelude: &str, program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{prelude} && exec \"$0\" \"$@\"")]).arg(program);
+    command
+}
+
+/// The program, started by a launcher that resets SIGHUP, which the tests themselves may ignore. No POSIX tool can do
+/// that, so the launcher is compiled into `dir`.
+fn with_default_sighup(dir: &Path) -> Command {
+    const SOURCE: &str = "#include <signal.h>
+        #include <unistd.h>
+        int main(int count, char **words) {
+            signal(SIGHUP, SIG_DFL);
+            return execv(words[1], words + 1);
+        }";
+    let launcher = dir.join("default-sighup");
+    run(Command::new("cc").args(["-xc", "-", "-o"]).arg(&launcher), SOURCE.as_bytes()).ok();
+    let mut command = Command::new(launcher);
+    command.arg(program().get_program());
     command
 }
 
@@ -139,10 +155,8 @@ fn json_on_a_terminal_has_no_control_characters() {
 #[test]
 fn sighup_shuts_the_broker_down_unless_it_was_started_to_ignore_it() {
     let dir = TempDir::new().expect("a temporary directory");
-    // GNU `env` resets the signal, which the tests themselves may ignore.
-    let mut plain = Command::new("env");
-    plain.arg("--default-signal=HUP").arg(program().get_program());
-    stops_cleanly(Server::by(&mut plain, dir.path(), 0, &[]), Signal::HUP);
+    let tools = TempDir::new().expect("a temporary directory");
+    stops_cleanly(Server::by(&mut with_default_sighup(tools.path()), dir.path(), 0, &[]), Signal::HUP);
 
     let server = Server::by(&mut after("trap '' HUP", program().get_program()), dir.path(), 0, &[]);
     server.running.signal(Signal::HUP);

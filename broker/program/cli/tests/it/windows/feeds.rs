@@ -1,65 +1,52 @@
-//! Real feeds: each window in the sink equals the one that `tests/data/windows.py` computes.
+//! Real feeds: each window in the sink equals the one that `model` computes.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 
 use levada_soak::quick_or_full;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::model::{Expected, compute_windows};
 use super::{HOUR_MS, dropped_late, feed_records};
 use crate::module_proofs::broker::Broker;
-use crate::program::run;
 
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A broker that has a feed in one partition, in order of arrival.
 struct Feed {
     broker: Broker,
-    path: String,
+    lines: String,
     key_field: &'static str,
-}
-
-#[derive(Deserialize)]
-struct Expected {
-    late: u64,
-    windows: Vec<(String, i64, i64, f64)>,
 }
 
 impl Feed {
     async fn load(file: &str, key_field: &'static str) -> Self {
         let broker = Broker::new(&[]);
-        let path = format!("{CRATE}/{file}");
+        let lines = std::fs::read_to_string(format!("{CRATE}/{file}")).expect("the feed");
         broker.topic("in", 1, json!({})).await;
-        broker.store("in", &feed_records(&std::fs::read_to_string(&path).expect("the feed"))).await;
-        Self { broker, path, key_field }
+        broker.store("in", &feed_records(&lines)).await;
+        Self { broker, lines, key_field }
     }
 
-    /// Runs a processor and the script, and compares all windows. Returns the number of late records.
+    /// Runs a processor and the model, and compares all windows. Returns the number of late records.
     async fn compare(&self, name: &str, mut document: Value) -> u64 {
         document["timestamp"] = json!({ "json": "/time" });
         document["group_by"] = json!({ "json": format!("/{}", self.key_field) });
         self.broker.aggregate(name, 1, document.clone()).await;
 
-        let mut script = Command::new("python3");
-        script.arg(format!("{CRATE}/tests/data/windows.py"));
-        script.args([&self.path, self.key_field, &document["window"].to_string()]);
-        script.args(document["aggregate"]["avg"]["json"].as_str().map(|pointer| &pointer[1..]));
-        let Expected { late, mut windows } = serde_json::from_str(&run(&mut script, b"").ok()).expect("JSON");
+        let Expected { late, mut windows } = compute_windows(&self.lines, &document);
 
         let processor = self.broker.wait_for_no_lag(name).await;
         if document["emit"] == "final" {
             let grace_ms = document["window"]["hopping"]["grace_ms"].as_i64().expect("hopping windows");
-            windows.retain(|(_, _, end, _)| Some(end + grace_ms) <= processor.tasks[0].stream_time);
+            windows.retain(|(_, _, end), _| Some(end + grace_ms) <= processor.tasks[0].stream_time);
             assert_eq!(processor.tasks[0].records_out, windows.len() as u64, "{name}: one row for each window");
         }
         assert!(windows.len() > 100, "{name}: {windows:?}");
         let mut found = self.broker.last_values(name).await;
-        for (key, start, end, value) in windows {
-            let window = (key, start, end);
+        for (window, value) in windows {
             assert_eq!(found.remove(&window).and_then(|result| result.as_f64()), Some(value), "{name}: {window:?}");
         }
-        assert_eq!(found, BTreeMap::new(), "{name}: the script does not have these windows");
+        assert_eq!(found, BTreeMap::new(), "{name}: the model does not have these windows");
         assert_eq!(dropped_late(&processor), late, "{name}");
         late
     }

@@ -97,7 +97,7 @@ fn share_the_compiled_interpreter(nodes: &mut Nodes) {
     for node in [1, 3] {
         nodes.stop(node);
         let mut copy = Command::new("cp");
-        run(copy.arg("-a").arg(nodes.path("2/compiled-modules")).arg(nodes.path(node)), b"").ok();
+        run(copy.arg("-Rp").arg(nodes.path("2/compiled-modules")).arg(nodes.path(node)), b"").ok();
         nodes.start(node);
         nodes.wait_until_in_sync();
     }
