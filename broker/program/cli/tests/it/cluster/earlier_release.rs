@@ -6,6 +6,7 @@
 mod inlets_scripts_and_rebuilds;
 mod large_groups;
 mod logins_sql_and_store;
+mod mirrors_views_and_warnings;
 mod schemas_queues_and_state;
 mod views_tickets_and_rules;
 
