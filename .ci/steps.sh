@@ -13,6 +13,7 @@ missing() {
 }
 
 channel=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
+# For the scripts that build modules. The README's commands add their targets themselves, which .ci/first-use checks.
 targets=(wasm32-unknown-unknown wasm32-wasip1 wasm32-wasip2)
 if command -v rustup >/dev/null; then
   # Machines that forbid rustup to install by itself still get what rust-toolchain.toml asks for, or one clear line.
@@ -90,10 +91,10 @@ failures=$folder/failures.log
 times=$folder/times.log
 : >"$times"
 
-# Runs cargo test, and notes its errors and the output of the tests that fail.
+# Runs cargo test with only the README's tools, and notes its errors and the output of the tests that fail.
 cargo_test() {
   local status=0
-  step cargo test --config "target.'cfg(all())'.runner = '.ci/timed'" "$@" | tee "$folder/tests.log" || status=$?
+  step .ci/readme-tools cargo test --config "target.'cfg(all())'.runner = '.ci/timed'" "$@" | tee "$folder/tests.log" || status=$?
   if [ "$status" -ne 0 ]; then
     sed -n -e '/^failures:$/,/^test result:/p' -e '/^error: /p' "$folder/tests.log" >>"$failures"
   fi
