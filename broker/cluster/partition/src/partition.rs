@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use levada_log::{
-    EvictionCause, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState,
+    EvictionCause, LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, Removal,
     StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, Timestamp, TimestampType, TopicConfig, TopicId};
@@ -225,6 +225,11 @@ impl Partition {
     /// one.
     pub fn dropped_end(&self) -> Offset {
         self.reader.dropped_end()
+    }
+
+    /// What compaction has removed from its log.
+    pub fn removal(&self) -> Removal {
+        self.reader.removal()
     }
 
     /// The epoch that new batches get.

@@ -13,7 +13,7 @@ use levada_coordinator::SavedGroup;
 use levada_extension::TopicPartition;
 use levada_log::{
     AbortedTransaction, Append, AppendError, BatchBuf, CoordinatorEpoch, Damage, LogIdentity, LogSnapshot, Marker,
-    PartitionLog, ReadChunk, SequenceCheck, Storage, StorageError, TransactionEnd,
+    PartitionLog, ReadChunk, Removal, SequenceCheck, Storage, StorageError, TransactionEnd,
 };
 use levada_membership::ReplicatedMetadata;
 use levada_metadata::{Image, TopicImage};
@@ -45,6 +45,7 @@ pub struct NewLog {
     now: Timestamp,
     /// The aborted transactions whose markers have not been appended.
     aborted: Vec<AbortedTransaction>,
+    removal: Removal,
 }
 
 /// Why a [`NewDirectory`] was not written.
@@ -169,7 +170,12 @@ impl NewLog {
         let (mut log, _) = logs.open_log(&path, LogIdentity { topic: topic.id, partition }, options, false)?;
         log.begin_from(&LogSnapshot::empty(base))?;
         let leader_epoch = topic.partitions[partition.0 as usize].leader_epoch;
-        Ok(Self { log, leader_epoch, now: logs.now(), aborted: Vec::new() })
+        Ok(Self { log, leader_epoch, now: logs.now(), aborted: Vec::new(), removal: Removal::default() })
+    }
+
+    /// Notes that compaction had removed these records from the log that was backed up.
+    pub fn note_removal(&mut self, removal: Removal) {
+        self.removal = self.removal.union(removal);
     }
 
     /// Appends batches as a leader has stored them. Retention counts their age from `appended_at`.
@@ -203,6 +209,7 @@ impl NewLog {
     pub fn close(mut self, start: Offset) -> Result<(), NewDirectoryError> {
         self.end_transactions(self.leader_epoch, Offset(u64::MAX))?;
         self.log.sync()?;
+        self.log.inherit_removed(Offset(0), self.removal)?;
         self.log.raise_high_watermark(self.log.marks().log_end);
         self.log.truncate_front(start)?;
         Ok(self.log.close()?)

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use levada_engine_errors::{ClusterError, QueryError};
-use levada_log::{AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck};
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
+use levada_log::{
+    AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, Removal, SequenceCheck,
+};
+use levada_metadata::Image;
+use levada_model::{Feature, LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
 use levada_partition::{
     Acks, AppendResults, Conflicts, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
@@ -51,6 +54,9 @@ pub(crate) struct Marks {
     /// Nodes below feature level 8 do not report it.
     #[serde(default)]
     pub(crate) dropped_end: Offset,
+    /// Nodes report it from feature level 18 on.
+    #[serde(default, skip_serializing_if = "Removal::is_empty")]
+    pub(crate) removal: Removal,
     pub(crate) size_bytes: u64,
     pub(crate) unavailable: Option<PartitionUnavailable>,
 }
@@ -279,9 +285,16 @@ impl Marks {
             last_stable: replica.last_stable_offset(),
             high_watermark: replica.high_watermark(),
             dropped_end: replica.dropped_end(),
+            removal: replica.removal(),
             size_bytes: replica.size_bytes(),
             unavailable: replica.check_available().err(),
         }
+    }
+
+    /// Those for another node.
+    pub(crate) fn to_report(replica: &Partition, image: &Image) -> Self {
+        let marks = Self::of(replica);
+        if image.nodes.has(Feature::Removals) { marks } else { Self { removal: Removal::default(), ..marks } }
     }
 
     pub(crate) fn empty_at(start: Offset) -> Self {
@@ -295,6 +308,7 @@ impl Marks {
             last_stable: self.last_stable.max(to.last_stable),
             high_watermark: self.high_watermark.max(to.high_watermark),
             dropped_end: self.dropped_end.max(to.dropped_end),
+            removal: self.removal.union(to.removal),
             ..to
         };
     }

@@ -155,7 +155,7 @@ impl PartitionHandle {
             Query::Marks => Ok(Answer::Nothing),
             Query::Log(query) => self.query_log(replica.clone(), query).await,
         };
-        Ok((Reply { marks: Marks::of(&replica), answer }, read_parts))
+        Ok((Reply { marks: Marks::to_report(&replica, &self.routes.metadata.image()), answer }, read_parts))
     }
 
     /// Stores the appends of another node in their order.

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_engine::{EngineHandle, UploadTarget};
+use levada_log::Removal;
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
-use levada_model::{BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
+use levada_model::{BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName};
 use levada_object_store::{Store, names};
 use levada_threads::boxed;
 
@@ -78,7 +79,7 @@ pub(crate) async fn back_up(
     let groups = engine.saved_groups().await?;
     let time = engine.latest_time();
     engine.catch_up().await?;
-    let mut positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups, cut: None };
+    let mut positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups, cut: None, removals: None };
     let (cut, unreached) = upload(engine, &mut positions, wait).await;
     let added = add_backup(engine, who, &store).await;
     if let (Err(_), Some(cut)) = (&added, &cut) {
@@ -87,6 +88,9 @@ pub(crate) async fn back_up(
     let (id, mut image) = added?;
     if let Some(cut) = cut {
         cut.finish(engine, Arc::make_mut(&mut image), &mut positions).await;
+    }
+    if image.nodes.has(Feature::Removals) {
+        positions.removals = Some(read_removals(engine, &image).await);
     }
     Arc::make_mut(&mut image).abandon_rebuilds();
     put_modules(engine, &store, &image, &health.known()).await?;
@@ -188,6 +192,24 @@ async fn read_saved_ranges(engine: &EngineHandle) -> Vec<SavedRange> {
     let mut saved_ranges = join_all(reads).await;
     saved_ranges.sort_unstable_by_key(|range| (range.topic, range.partition));
     saved_ranges
+}
+
+/// What compaction has removed from the partitions that a restore downloads.
+async fn read_removals(engine: &EngineHandle, image: &Image) -> Vec<(TopicId, PartitionIndex, Removal)> {
+    let mut reads = Vec::new();
+    for topic in image.topics.values().filter(|topic| topic.is_compacted() && image.has_tier(topic.id)) {
+        reads.extend(topic.rows().map(|(partition, _)| async move {
+            let handle = engine.topic_by_id(topic.id).and_then(|open| open.state().partition(partition).cloned());
+            let removal = match handle {
+                Some(handle) if handle.try_refresh().await.is_ok() => handle.removal(),
+                _ => Removal::unknown(engine.latest_time()),
+            };
+            (topic.id, partition, removal)
+        }));
+    }
+    let mut removals = join_all(reads).await;
+    removals.retain(|(.., removal)| !removal.is_empty());
+    removals
 }
 
 /// None for an empty partition, whose row may never reach the end of its range.

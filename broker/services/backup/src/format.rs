@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_coordinator::SavedGroup;
 use levada_engine::EngineHandle;
+use levada_log::Removal;
 use levada_metadata::{FinishedBackup, Image, TierRow};
 use levada_model::{
     BackupId, Offset, PartitionIndex, ProcessorName, Timestamp, TopicId, cancellation_point, in_background,
@@ -49,6 +50,9 @@ pub(crate) struct Positions {
     /// None without processors, and below the feature level for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cut: Option<Cut>,
+    /// The partitions from which compaction had removed records after the uploads. None below the feature level for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) removals: Option<Vec<(TopicId, PartitionIndex, Removal)>>,
 }
 
 /// The processors and partitions whose positions and saved ranges are of one moment.
@@ -155,6 +159,13 @@ impl Positions {
     pub(crate) fn saved_range(&self, topic: TopicId, partition: PartitionIndex) -> Option<SavedRange> {
         let found = self.saved_ranges.binary_search_by_key(&(topic, partition), |range| (range.topic, range.partition));
         found.ok().map(|index| self.saved_ranges[index])
+    }
+
+    /// What compaction had removed from a partition. The objects may still have some of these records.
+    pub(crate) fn removal(&self, topic: TopicId, partition: PartitionIndex, now: Timestamp) -> Removal {
+        let Some(removals) = &self.removals else { return Removal::unknown(now) };
+        let found = removals.iter().find(|(id, index, _)| (*id, *index) == (topic, partition));
+        found.map(|(.., removal)| *removal).unwrap_or_default()
     }
 
     pub(crate) fn set_saved_range(&mut self, range: SavedRange) {
@@ -273,7 +284,8 @@ mod tests {
     const ID: BackupId = BackupId { generation: 1, number: 2, random: 3 };
 
     fn encoded() -> Vec<u8> {
-        let positions = Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups: Vec::new(), cut: None };
+        let positions =
+            Positions { saved_ranges: Vec::new(), behind: Vec::new(), groups: Vec::new(), cut: None, removals: None };
         Backup { id: ID, time: Timestamp(7), positions, image: Image::new(ClusterId(Uuid::nil())) }
             .encode()
             .expect("small")

@@ -184,7 +184,8 @@ impl Writer<'_> {
         }
         let plan = self.plan.clone();
         let directory = self.directory.clone();
-        run_blocking(move || directory.store_groups(&plan.image, &plan.groups, &|at| plan.end_of(at))).await?;
+        run_blocking(move || directory.store_groups(&plan.image, &plan.positions.groups, &|at| plan.end_of(at)))
+            .await?;
 
         let claim = claim(self.store, self.plan.report.backup).await?;
         if let Err(error) = self.write_metadata(claim.generation).await {
@@ -226,6 +227,7 @@ impl Writer<'_> {
     async fn download_log(&self, download: &Download) -> Result<(), RestoreError> {
         let Download { topic, partition, row, start } = download.clone();
         let tier = self.store.tier(topic.id, partition);
+        let removal = self.plan.positions.removal(topic.id, partition, self.now);
         let mut objects = self.list_objects(&tier, download).await?;
         // A manifest lists truncated objects until the next upload.
         objects.retain(|object| object.end > start);
@@ -240,6 +242,9 @@ impl Writer<'_> {
         let mut left = row.bytes;
         for object in objects {
             let chunk = self.unless_skipped(tier.download(&object).await)?;
+            if let Some(chunk) = &chunk {
+                log.note_removal(removal.within(&chunk.batches));
+            }
             let appended = run_blocking(move || match chunk {
                 Some(chunk) => log.append(chunk, object.last_append).map(|()| log),
                 None => log.append_lost(object.end, object.last_epoch).map(|()| log),

@@ -20,7 +20,7 @@ pub use partition::{
     AbortedBatches, AbortedTransaction, Append, AppendError, AppendNumbers, Appended, Compacted, CompactionError,
     CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Damage, FileRange, JOURNAL_BYTES_MAX,
     JOURNAL_FILE, Journal, JournalContents, JournalEntry, JournalHost, LogIdentity, LogOptions, LogReader, LogSnapshot,
-    Marks, OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery, Retained,
+    Marks, OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery, Removal, Retained,
     RetentionLimits, SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Syncs, Uncompacted,
     UncompactedReason, WriteBack, segment_files,
 };

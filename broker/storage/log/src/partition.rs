@@ -32,8 +32,8 @@ mod walk;
 mod writer;
 
 pub use compaction::{
-    Compacted, CompactionError, CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Uncompacted,
-    UncompactedReason,
+    Compacted, CompactionError, CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Removal,
+    Uncompacted, UncompactedReason,
 };
 pub use error::{AppendError, OpenError, ReadError};
 pub use extents::{RetentionLimits, SegmentExtent};

@@ -166,6 +166,7 @@ features! {
     RestorePauses = 18, "the difference between a restore's pause and a user's pause";
     WarningCodes = 18, "the codes of stored warnings";
     AcceptedWarnings = 18, "ACCEPT WARNINGS";
+    Removals = 18, "which records compaction has removed";
     RowStarts = 18, "tables that get all their rows again after a change of their definition";
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use levada_log::Removal;
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use levada_replication::Divergence;
 use parking_lot::Mutex;
@@ -59,6 +60,9 @@ pub struct LeaderMarks {
     pub local_start: Option<Offset>,
     /// The end of the tombstones and markers that compaction has removed. A copy lacks them too.
     pub dropped_end: Offset,
+    /// What compaction has removed from the leader's log, if the batches have holes. It needs `Feature::Removals`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal: Option<Removal>,
 }
 
 impl LeaderMarks {

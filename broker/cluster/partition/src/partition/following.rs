@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use levada_log::{AppendError, Batch, LogSnapshot, PartitionLog, ReadError, StorageError};
+use levada_log::{AppendError, Batch, LogSnapshot, PartitionLog, ReadError, Removal, StorageError};
 use levada_model::{LeaderEpoch, Offset};
 use levada_replication::{Cut, Divergence, Follower, FollowerLog, PartitionImage};
 use thiserror::Error;
@@ -59,7 +59,9 @@ impl ReceivedReply {
     /// compaction.
     pub(super) fn plain_bytes(&self) -> Option<usize> {
         let FetchReply::Batches(leader) = &self.reply else { return None };
-        let is_plain = leader.first_local() <= self.position.log_start && leader.dropped_end <= self.position.from;
+        let is_plain = leader.first_local() <= self.position.log_start
+            && leader.dropped_end <= self.position.from
+            && leader.removal.is_none();
         Some(self.bytes.len()).filter(|bytes| is_plain && *bytes > 0)
     }
 }
@@ -200,10 +202,13 @@ impl Partition {
         let from = log.marks().log_end;
         let end = last.header().next_offset();
         self.open_log_files(log, size_bytes, end.0.saturating_sub(from.0), first.header().leader_epoch)?;
-        if leader.dropped_end > from {
-            log.inherit_dropped(leader.dropped_end.min(end))?;
-        }
         let now = self.directory.time_range().latest;
+        let dropped_end = if leader.dropped_end > from { leader.dropped_end.min(end) } else { Offset(0) };
+        let removal = leader.removal.unwrap_or(Removal { tombstones_end: leader.dropped_end, ..Removal::unknown(now) });
+        let removal = removal.within(&batches);
+        if dropped_end > from || !removal.is_empty() {
+            log.inherit_removed(dropped_end, removal)?;
+        }
         let staged = &mut copied.staged;
         let appended = batches.into_iter().try_for_each(|batch| {
             let aborted = aborted_by(log, batch.control(), batch.header());

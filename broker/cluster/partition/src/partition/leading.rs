@@ -66,7 +66,10 @@ impl Partition {
                 let high_watermark = self.high_watermark();
                 let log_start = self.log_start();
                 let local_start = Some(self.local_start()).filter(|start| *start > log_start && self.tier().is_tiered);
-                let marks = LeaderMarks { high_watermark, log_start, local_start, dropped_end: self.dropped_end() };
+                let dropped_end = self.dropped_end();
+                let has_holes = batches.iter().any(|batch| batch.header().has_holes());
+                let removal = has_holes.then(|| self.removal());
+                let marks = LeaderMarks { high_watermark, log_start, local_start, dropped_end, removal };
                 (FetchReply::Batches(marks), Batch::join(&batches))
             }
             FetchVerdict::Diverged(divergence) => (FetchReply::Diverged(divergence), Bytes::new()),

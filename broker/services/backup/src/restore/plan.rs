@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
     BadObject, Command, FinishedBackup, Image, Misfit, ProcessorImage, ProcessorSpec, Refusal, ResetImage,
@@ -19,14 +18,14 @@ use levada_threads::random_id;
 use super::report::{BehindPartition, OpenTrial, RestoreReport, UnfitProcessor};
 use super::trim::Trim;
 use crate::fit::Fit;
-use crate::format::Backup;
+use crate::format::{Backup, Positions};
 
 /// All that a restore writes.
 pub(super) struct Plan {
     pub(super) backup: FinishedBackup,
     /// Without nodes, and without the store's row.
     pub(super) image: Image,
-    pub(super) groups: Vec<SavedGroup>,
+    pub(super) positions: Positions,
     /// With their sizes.
     pub(super) modules: Vec<(ModuleDigest, u64)>,
     pub(super) downloads: Vec<Download>,
@@ -66,10 +65,10 @@ impl Plan {
         image.deletions.clear();
         let mut trims = Trim::list(fit);
         trims.retain(|trim| image.has_tier(trim.topic));
-        let groups = backup.positions.groups.clone();
+        let positions = backup.positions.clone();
         let downloads = Vec::new();
         let backup = FinishedBackup { id: backup.id, time: backup.time, size_bytes };
-        let mut plan = Self { backup, image, groups, modules, downloads, trims, report, offsets };
+        let mut plan = Self { backup, image, positions, modules, downloads, trims, report, offsets };
         plan.list_downloads();
         Ok(plan)
     }

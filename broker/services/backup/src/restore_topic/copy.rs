@@ -145,9 +145,11 @@ impl<'a> TopicCopy<'a> {
         copied: &mut CopiedPartition,
     ) -> Result<(), RestoreTopicError> {
         let mut log = logs.create_log(copied.index, objects[0].base).await?;
+        let removal = self.source.backup.positions.removal(self.source.topic.id, copied.index, self.now);
         for object in objects {
             let _memory = self.reserve_memory(object).await;
             let mut chunk = self.read(from, object, copied).await?;
+            log.note_removal(removal.within(&chunk.batches));
             let appended_at = object.last_append;
             let appended = run_blocking(move || {
                 let aborted = std::mem::take(&mut chunk.aborted);

@@ -167,6 +167,11 @@ impl BatchHeader {
         self.attributes & LOST_BIT != 0
     }
 
+    /// Whether compaction has removed records or markers at some of its offsets.
+    pub fn has_holes(&self) -> bool {
+        self.record_count <= self.last_offset_delta && !self.is_lost()
+    }
+
     /// Whether every reader gets it as it is: it has a record for each offset, and belongs to no transaction.
     pub(crate) fn is_plain(&self) -> bool {
         self.record_count == self.last_offset_delta + 1 && !self.is_transactional() && !self.is_control()

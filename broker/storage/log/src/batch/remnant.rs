@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
-use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, limits, varint};
+use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType, limits, varint};
 
 use super::compression::Codec;
 use super::records::{Parts, Walk};
@@ -23,6 +23,7 @@ pub(crate) struct UnpackedBatch<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredRecord<'a> {
     pub(crate) offset: Offset,
+    pub(crate) timestamp: Timestamp,
     pub(crate) key: Option<&'a [u8]>,
     /// Whether it has no value.
     pub(crate) is_tombstone: bool,
@@ -44,6 +45,10 @@ impl<'a> UnpackedBatch<'a> {
         self.each_part(|parts, bytes| {
             each(StoredRecord {
                 offset: self.header.base_offset.advance(parts.offset_delta.into()),
+                timestamp: match self.header.timestamp_type() {
+                    TimestampType::CreateTime => parts.timestamp,
+                    TimestampType::LogAppendTime => self.header.max_timestamp,
+                },
                 key: parts.key.map(|range| &bytes[range]),
                 is_tombstone: parts.value.is_none(),
             });

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 
-use super::epochs::{EPOCHS_MAX, EpochStart, Epochs};
+use super::compaction::Removal;
+use super::epochs::{EpochStart, Epochs};
 use super::identity::LogIdentity;
 use crate::{File, OpenError, Storage, StorageError, crc32c};
 
@@ -30,8 +31,12 @@ const COMPACTION_AT: usize = CRC_AT - 16;
 /// Zeros here were left by an older program: the log's partition is not known.
 const IDENTITY_AT: usize = COMPACTION_AT - LogIdentity::BYTES - 4;
 /// Three offsets, each plus one. Zeros here were left by an older program: they are not known. Where that wrote more
-/// epochs than [`EPOCHS_MAX`], these are here.
+/// epochs than [`EPOCHS_BEFORE_OFFSETS`], these are here.
 const OFFSETS_AT: usize = IDENTITY_AT - 3 * 8;
+const EPOCHS_BEFORE_OFFSETS: usize = 30;
+/// A [`Removal`], whose end is stored plus one. An older program ignores it, and leaves zeros here or more epochs.
+const REMOVAL_AT: usize = OFFSETS_AT - 3 * 8;
+const EPOCHS_BEFORE_REMOVAL: usize = 28;
 const NO_BATCH: u32 = 0;
 const NO_HORIZON: i64 = 0;
 const CLEAN: u16 = 1;
@@ -83,6 +88,8 @@ pub(super) struct Checkpoint {
     pub(super) high_watermark: Option<Offset>,
     /// The offset after the last tombstone or marker that a compaction removed because its time was over.
     pub(super) dropped_end: Option<Offset>,
+    /// What compaction has removed.
+    pub(super) removal: Option<Removal>,
     /// The first offset that is known to be lost.
     pub(super) damaged_from: Option<Offset>,
 }
@@ -276,6 +283,15 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
         bytes.put_i32(start.epoch.0);
         bytes.put_u64(start.offset.0);
     }
+    if let Some(removal) = checkpoint.removal
+        && epochs.len() <= EPOCHS_BEFORE_REMOVAL
+    {
+        assert!(bytes.len() <= REMOVAL_AT, "the epochs end before the removal");
+        bytes.resize(REMOVAL_AT, 0);
+        bytes.put_u64(removal.end.0 + 1);
+        bytes.put_u64(removal.tombstones_end.0);
+        bytes.put_i64(removal.replaced_until.0);
+    }
     assert!(bytes.len() <= OFFSETS_AT, "a checkpoint fits its slot");
     bytes.resize(OFFSETS_AT, 0);
     for offset in [checkpoint.high_watermark, checkpoint.dropped_end, checkpoint.damaged_from] {
@@ -297,6 +313,7 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     }
     let (body, mut compaction) = body.split_at(COMPACTION_AT);
     let (mut body, mut identity) = body.split_at(IDENTITY_AT);
+    let removal_bytes = &body[REMOVAL_AT..];
     let mut offset_bytes = &body[OFFSETS_AT..];
     if body.get_u32() != MAGIC {
         return Ok(None);
@@ -331,6 +348,7 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
         high_watermark: take_offset(&mut offset_bytes, count),
         dropped_end: take_offset(&mut offset_bytes, count),
         damaged_from: take_offset(&mut offset_bytes, count),
+        removal: if count <= EPOCHS_BEFORE_REMOVAL { decode_removal(removal_bytes) } else { None },
         recovery_point,
         log_start,
         clean: flags & CLEAN != 0,
@@ -353,12 +371,18 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
 /// here.
 fn take_offset(offset_bytes: &mut &[u8], epoch_count: usize) -> Option<Offset> {
     let offset = offset_bytes.get_u64().checked_sub(1)?;
-    if epoch_count <= EPOCHS_MAX { Some(Offset(offset)) } else { None }
+    if epoch_count <= EPOCHS_BEFORE_OFFSETS { Some(Offset(offset)) } else { None }
+}
+
+fn decode_removal(mut bytes: &[u8]) -> Option<Removal> {
+    let end = Offset(bytes.get_u64().checked_sub(1)?);
+    Some(Removal { end, tombstones_end: Offset(bytes.get_u64()), replaced_until: Timestamp(bytes.get_i64()) })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partition::epochs::EPOCHS_MAX;
 
     const EPOCHS_AT: usize = 72;
 
@@ -382,6 +406,7 @@ mod tests {
             first_crc: Some(9),
             high_watermark: Some(Offset(0)),
             dropped_end: Some(Offset(40)),
+            removal: Some(Removal { end: Offset(50), tombstones_end: Offset(30), replaced_until: Timestamp(4) }),
             damaged_from: None,
         }
     }
@@ -394,8 +419,12 @@ mod tests {
 
     #[test]
     fn a_checkpoint_is_read_back_with_as_many_epochs_as_it_can_have() {
-        for epochs in [0, 1, 30] {
+        for epochs in [0, 1, i32::try_from(EPOCHS_MAX).expect("a few")] {
             assert_eq!(read(encode(&checkpoint(epochs), 1)), checkpoint(epochs));
+        }
+        // An older program kept more.
+        for epochs in [29, 30] {
+            assert_eq!(read(encode(&checkpoint(epochs), 1)), Checkpoint { removal: None, ..checkpoint(epochs) });
         }
     }
 
@@ -404,14 +433,16 @@ mod tests {
         let [of_20, of_32] = [20, 32].map(|epochs| Checkpoint {
             high_watermark: None,
             dropped_end: None,
+            removal: None,
             damaged_from: None,
             ..checkpoint(epochs)
         });
         let mut slot = encode(&checkpoint(20), 1);
-        slot[OFFSETS_AT..IDENTITY_AT].fill(0);
+        slot[REMOVAL_AT..IDENTITY_AT].fill(0);
         assert_eq!(read(slot), of_20);
         // Up to 32 epochs, the last of which lie where the three offsets are now.
         let mut slot = encode(&checkpoint(0), 1);
+        slot[REMOVAL_AT..IDENTITY_AT].fill(0);
         let mut epochs = 32_u32.to_be_bytes().to_vec();
         for epoch in 0..32_u32 {
             epochs.put_u32(epoch);

@@ -9,6 +9,7 @@
 mod map;
 mod output;
 mod plan;
+mod removal;
 mod rewrite;
 mod swap;
 
@@ -29,6 +30,7 @@ use crate::StorageError;
 
 pub(super) use output::Written;
 pub(super) use plan::{Cleanable, Progress};
+pub use removal::Removal;
 pub(super) use swap::{commit, finish, finish_all, may_replace};
 
 /// Bytes that a search for records without a key reads at once.
@@ -244,12 +246,6 @@ impl LogReader {
     /// keep a record that a removed tombstone has deleted, or a transaction whose marker was removed.
     pub fn dropped_end(&self) -> Offset {
         self.state().compaction().dropped_end
-    }
-
-    /// Whether a pass may have removed records after the log start, also before compaction was turned off.
-    pub fn has_compacted(&self) -> bool {
-        let progress = self.state().compaction();
-        progress.first_dirty.max(progress.dropped_end) > self.log_start()
     }
 
     /// The first record from `from` on and below `below` that has no key; none if all have one. Reads all that lies

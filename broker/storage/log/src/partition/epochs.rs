@@ -10,7 +10,7 @@ use super::types::Damage;
 use crate::batch::{Batch, cover};
 
 /// Most epochs that are kept; what lies before the oldest one is read from the log.
-pub(super) const EPOCHS_MAX: usize = 30;
+pub(super) const EPOCHS_MAX: usize = 28;
 
 /// The first offset that was written under an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -74,6 +74,7 @@ pub(super) fn open(
             progress.latest_horizon = checkpoint.latest_horizon;
             // An older program did not note it, and removed nothing beyond what is compacted.
             progress.dropped_end = checkpoint.dropped_end.unwrap_or(checkpoint.first_dirty);
+            progress.removal = checkpoint.removal;
         });
     }
     if listing.segments.is_empty() && listing.swaps.is_empty() && checkpoint.is_none() {
@@ -374,6 +375,7 @@ impl Opening<'_> {
             first_crc,
             high_watermark: Some(found.high_watermark),
             dropped_end: Some(self.state.compaction().dropped_end),
+            removal: self.state.compaction().removal,
             damaged_from,
         };
         if is_new || is_damage_new || self.checkpoint.is_none() || found.checkpoint.is_start_unsure() {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::replicas::RESPONSE_WAIT;
 
-/// Asks whether a node has compacted any of its replicas of a topic.
+/// Asks whether a node has a replica of a topic from which compaction has removed records.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct HasCompacted(TopicId);
 
@@ -25,7 +25,7 @@ impl PeerCall for HasCompacted {
 impl HasCompacted {
     pub(crate) fn answer(&self, context: &Context) -> bool {
         let Some(topic) = context.catalog.topics().by_id(self.0).cloned() else { return false };
-        topic.state_full().replicas().any(|replica| replica.reader().has_compacted())
+        topic.state_full().replicas().any(|replica| replica.removal().end > replica.log_start())
     }
 }
 
@@ -34,9 +34,7 @@ pub(crate) async fn may_be_compacted(context: &Context, topic: &Topic) -> Result
     let image = topic.state_full().image.clone();
     let nodes = context.metadata.image().nodes.clone();
     let call = HasCompacted(topic.id());
-    // A log from a backup does not know its earlier passes. A restore begins with an unclean election.
-    let may_be_restored = image.rows().any(|(_, row)| row.unclean.is_some());
-    if call.answer(context) || (image.is_compacted() && may_be_restored) {
+    if call.answer(context) {
         return Ok(true);
     }
     if !nodes.has(Feature::SourceStarts) {
@@ -44,6 +42,11 @@ pub(crate) async fn may_be_compacted(context: &Context, topic: &Topic) -> Result
     }
     let replicas = image.rows().flat_map(|(_, row)| row.replicas.iter().copied());
     let others: BTreeSet<NodeId> = replicas.filter(|node| *node != context.node() && nodes.is_live(*node)).collect();
+    // An older node does not know the earlier passes of a restored log. A restore begins with an unclean election.
+    let may_be_restored = image.is_compacted() && image.rows().any(|(_, row)| row.unclean.is_some());
+    if may_be_restored && !others.is_empty() && !nodes.has(Feature::Removals) {
+        return Ok(true);
+    }
     let deadline = Instant::now() + RESPONSE_WAIT;
     let calls: Vec<_> = others.iter().map(|node| context.peers.call(*node, &call, deadline)).collect();
     for (node, response) in others.iter().zip(join_all(calls).await) {

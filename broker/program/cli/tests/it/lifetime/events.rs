@@ -291,7 +291,6 @@ fn letters_end(site: &Site, topic: &str) -> u64 {
 /// The steps are those of the manual.
 fn back_up_and_restore(shop: &mut Shop) {
     shop.site.back_up_and_restore();
-    shop.model.restore();
     // A restore forgets all ids, as its guide says.
     shop.repeatable.clear();
     shop.resume_processors();

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::project::{CUSTOMERS, LAST_VISITS, LEVELS, ORDERS, PRICED, Project, RETURNS, SEEN, VISITS, source_of_view};
+use super::project::{
+    CUSTOMERS, LAST_VISITS, LEVELS, ORDERS, PRICED, PRICES, Project, RETURNS, SEEN, VISITS, source_of_view,
+};
 
 /// How many rows a list of the newest sales has.
 pub(super) const NEWEST_COUNT: usize = 5;
@@ -34,7 +36,8 @@ pub(super) struct Model {
     /// What the database has of each item.
     stock: Rows,
     last_id: usize,
-    may_be_compacted: bool,
+    /// The topics from which compaction has removed records.
+    compacted: BTreeSet<&'static str>,
 }
 
 /// A stream, or a result that is computed from one.
@@ -83,7 +86,7 @@ impl Model {
             customers: BTreeMap::new(),
             stock: Rows::new(),
             last_id: 0,
-            may_be_compacted: false,
+            compacted: BTreeSet::new(),
         }
     }
 
@@ -138,17 +141,19 @@ impl Model {
 impl Model {
     /// Each compacted topic keeps the last record of each key, and no tombstone.
     pub(super) fn compact(&mut self) {
-        self.may_be_compacted = true;
         let returns = &mut self.relation(RETURNS).kept;
+        let return_count = returns.len();
         let last: BTreeMap<_, _> = returns.iter().map(|sale| (sale.item, sale.id)).collect();
         returns.retain(|sale| last[sale.item] == sale.id);
+        if returns.len() < return_count {
+            self.compacted.insert(RETURNS);
+        }
+        let price_count = self.prices.len();
         let last: BTreeMap<_, _> = self.prices.drain(..).map(|change| (change.item, change)).collect();
         self.prices = last.into_values().filter(|change| change.price.is_some()).collect();
-    }
-
-    /// A restored log does not know whether it was compacted, as the reference of rebuilds says.
-    pub(super) fn restore(&mut self) {
-        self.may_be_compacted = true;
+        if self.prices.len() < price_count {
+            self.compacted.insert(PRICES);
+        }
     }
 
     /// The default retention has passed. A stored stream has the retention of its source, so those of [`ORDERS`] lose
@@ -306,8 +311,9 @@ impl Model {
     /// Why the rebuild of a result may need the confirmation of a loss.
     pub(super) fn loss(&self, name: &str) -> Option<&'static str> {
         let source = self.source(name)?;
-        let reads_compacted_history = self.may_be_compacted && (name == PRICED || source == RETURNS);
-        self.relations[name].loss.or(reads_compacted_history.then_some("the history that it reads may be compacted"))
+        let reads_compacted_history =
+            self.compacted.contains(source) || (name == PRICED && self.compacted.contains(PRICES));
+        self.relations[name].loss.or(reads_compacted_history.then_some("the history that it reads is compacted"))
     }
 
     /// The results whose rows `project` changes: those with another text, and their dependants.

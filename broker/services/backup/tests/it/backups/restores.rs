@@ -258,6 +258,33 @@ fn a_key_whose_tombstone_expired_during_an_outage_is_absent_after_a_restore() {
 }
 
 #[test]
+fn a_restored_topic_knows_what_compaction_had_removed() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        for (topic, second_key) in [("whole", "b"), ("compacted", "a")] {
+            create(&node, topic, 1, &compacted()).await;
+            produce(&node, topic, vec![record("a", "1"), record(second_key, "2")]).await;
+            node.compact_topic(&me(), &name(topic), LONG, false).await.expect("it is compacted");
+        }
+        site.back_up().await;
+        let removal_of = |node: &Node, topic: &str| {
+            let topic = node.handle().topic(&name(topic)).expect("it exists");
+            topic.state().partitions().next().expect("it has one").removal()
+        };
+        let before = removal_of(&node, "compacted");
+        assert_eq!(before.end, Offset(1));
+        super::topics::restore_as(&node, "compacted", "copy").await;
+        assert_eq!(removal_of(&node, "copy"), before);
+
+        let (restored, _) = site.restore().await;
+        let node = restored.node(1);
+        assert_eq!(removal_of(&node, "compacted"), before);
+        let whole = node.handle().topic(&name("whole")).expect("it exists");
+        assert!(!node.handle().may_be_compacted(&whole).await.expect("it is known"));
+    });
+}
+
+#[test]
 fn truncated_records_do_not_come_back() {
     on_site(1, async |site| {
         let node = site.node(1);

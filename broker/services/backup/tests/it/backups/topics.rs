@@ -34,7 +34,7 @@ async fn try_restore(node: &Node, request: RestoreTopic) -> Result<RestoredTopic
     node.backup_service.restore_topic(&operator(), request).await
 }
 
-async fn restore_as(node: &Node, source: &str, new_name: &str) -> RestoredTopic {
+pub(super) async fn restore_as(node: &Node, source: &str, new_name: &str) -> RestoredTopic {
     try_restore(node, wanted(source, new_name)).await.expect("it is restored")
 }
 

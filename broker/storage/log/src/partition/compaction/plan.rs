@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_model::{Offset, Timestamp};
 
-use super::{CompactionOptions, CompactionState, Uncompacted, UncompactedReason};
+use super::{CompactionOptions, CompactionState, Removal, Uncompacted, UncompactedReason};
 use crate::StorageError;
 use crate::partition::segment::Segment;
 use crate::partition::state::State;
@@ -35,6 +35,8 @@ pub(in crate::partition) struct Progress {
     pub(in crate::partition) is_unfinished: bool,
     /// The offset after the last tombstone or marker that was removed because its time was over.
     pub(in crate::partition) dropped_end: Offset,
+    /// None only while a log is opened whose checkpoint does not have it.
+    pub(in crate::partition) removal: Option<Removal>,
 }
 
 impl Cleanable {

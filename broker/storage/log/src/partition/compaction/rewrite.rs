@@ -12,7 +12,7 @@ use levada_model::{Offset, ProducerId, Timestamp};
 
 use super::map::OffsetMap;
 use super::output::{Output, Written};
-use super::{CompactionError, CompactionPlan};
+use super::{CompactionError, CompactionPlan, Removal};
 use crate::batch::{UnpackedBatch, emptied};
 use crate::partition::reader::aborted_in;
 use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
@@ -31,6 +31,7 @@ pub(in crate::partition) struct Outcome {
     pub(in crate::partition) latest_horizon: Option<Timestamp>,
     /// The offset after the last tombstone or marker that was removed because its time is over.
     pub(in crate::partition) dropped_end: Offset,
+    pub(in crate::partition) removal: Removal,
     /// Damage that was given up, ascending.
     pub(in crate::partition) lost: Vec<Damage>,
 }
@@ -85,7 +86,8 @@ pub(super) fn rewrite(
     let outcome = Outcome::default();
     let aborted = Aborted::default();
     let remaining = Remaining::default();
-    let mut rewrite = Rewrite { plan, map, covered, outcome, aborted, remaining, kept: Vec::new() };
+    let replacements = Replacements::default();
+    let mut rewrite = Rewrite { plan, map, covered, outcome, aborted, remaining, replacements, kept: Vec::new() };
     let mut output: Option<Output> = None;
     let taken = plan.sources.partition_point(|segment| segment.base_offset() < covered);
     for source in &plan.sources[..taken] {
@@ -134,6 +136,7 @@ struct Rewrite<'a> {
     /// Of the current segment.
     aborted: Aborted,
     remaining: Remaining,
+    replacements: Replacements,
     /// Which records of the current batch stay.
     kept: Vec<bool>,
 }
@@ -246,7 +249,7 @@ impl Rewrite<'_> {
 
     /// Decides which records stay; true if one of these is a tombstone.
     fn judge(&mut self, batch: &Batch, records: &UnpackedBatch<'_>) -> Result<bool, CompactionError> {
-        let Self { plan, map, kept, aborted, outcome, .. } = self;
+        let Self { plan, map, kept, aborted, outcome, replacements, .. } = self;
         let is_aborted = aborted.holds(plan, batch.header())?;
         let is_over = batch.header().delete_horizon().is_some_and(|horizon| horizon <= plan.now.earliest);
         let mut has_tombstones = false;
@@ -257,11 +260,22 @@ impl Rewrite<'_> {
                 // Without a key no record replaces it.
                 None => true,
                 Some(key) => {
-                    let is_newest = map.newest(key).is_none_or(|newest| newest <= record.offset);
+                    let replaced_by = map.newest(key).filter(|newest| *newest > record.offset);
+                    let is_newest = replaced_by.is_none();
                     let is_dropped =
                         is_newest && record.is_tombstone && is_over && record.offset < plan.deletions_kept_from;
+                    let next = record.offset.advance(1);
                     if is_dropped {
-                        outcome.dropped_end = outcome.dropped_end.max(record.offset.advance(1));
+                        outcome.dropped_end = outcome.dropped_end.max(next);
+                        outcome.removal.tombstones_end = next;
+                    }
+                    if is_dropped || !is_newest {
+                        outcome.removal.end = next;
+                    }
+                    replacements.latest = replacements.latest.max(record.timestamp);
+                    replacements.last = replacements.last.max(replaced_by);
+                    if replacements.last == Some(record.offset) {
+                        outcome.removal.replaced_until = replacements.latest;
                     }
                     is_newest && !is_dropped
                 }
@@ -294,6 +308,15 @@ struct Aborted {
     by_producer: HashMap<ProducerId, Vec<AbortedTransaction>>,
     /// Those whose markers are lost.
     lost: HashSet<AbortedTransaction>,
+}
+
+/// What shows when the removed records were replaced, without a timestamp for each key.
+#[derive(Default)]
+struct Replacements {
+    /// The last record that replaces a removed one.
+    last: Option<Offset>,
+    /// The latest timestamp of the records so far.
+    latest: Timestamp,
 }
 
 /// Whose transactions have a batch left below, after their last marker.

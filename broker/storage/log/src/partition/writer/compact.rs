@@ -8,7 +8,9 @@ use levada_model::{Offset, TimeRange, Timestamp};
 
 use super::PartitionLog;
 use crate::StorageError;
-use crate::partition::compaction::{self, Cleanable, Compacted, CompactionPass, CompactionPlan, Permit, Written};
+use crate::partition::compaction::{
+    self, Cleanable, Compacted, CompactionPass, CompactionPlan, Permit, Removal, Written,
+};
 use crate::partition::listing::{Kind, Swap};
 use crate::partition::segment::{Extent, Segment};
 
@@ -104,7 +106,7 @@ impl PartitionLog {
         let written = compacted.outcome.written.remove(0);
         self.unless_poisoned(|log| {
             log.spares.clear();
-            log.note_dropped(compacted.outcome.dropped_end)?;
+            log.note_removed(compacted.outcome.dropped_end, compacted.outcome.removal)?;
             Ok(log.install(&written)?)
         })?;
         Ok(!compacted.outcome.written.is_empty())
@@ -123,7 +125,7 @@ impl PartitionLog {
         self.ready_to_roll()?;
         self.unless_poisoned(|log| {
             log.spares.clear();
-            log.note_dropped(compacted.outcome.dropped_end)?;
+            log.note_removed(compacted.outcome.dropped_end, compacted.outcome.removal)?;
             // One after another from the oldest on: a tombstone must not go before what it deletes.
             for written in &compacted.outcome.written {
                 log.install(written)?;
@@ -139,13 +141,25 @@ impl PartitionLog {
         Ok(Some(compacted.pass()))
     }
 
-    /// Notes durably that the batches which are copied next lack tombstones or markers below `end`. Call it after
-    /// [`ready`](Self::ready).
+    /// Notes durably what copied batches lack: tombstones or markers below `dropped_end`, and the records of `removal`.
+    /// Call it after [`ready`](Self::ready).
     ///
     /// # Errors
     /// When the file system fails; the log then accepts no more writes.
-    pub fn inherit_dropped(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
-        self.unless_poisoned(|log| log.note_dropped(end))
+    pub fn inherit_removed(&mut self, dropped_end: Offset, removal: Removal) -> Result<(), Arc<StorageError>> {
+        self.unless_poisoned(|log| log.note_removed(dropped_end, removal))
+    }
+
+    /// Finds out what compaction has removed, if the checkpoint does not say so.
+    pub(super) fn complete_removal(&mut self) {
+        if self.state.compaction().removal.is_some() {
+            return;
+        }
+        let estimate = self.reader().estimate_removal(self.active.last_append);
+        self.state.with_compaction(|progress| progress.removal = Some(estimate.unwrap_or_default()));
+        if estimate.is_some() {
+            self.close_files();
+        }
     }
 
     fn roll_and_settle(&mut self, now: Timestamp) -> Result<(), Arc<StorageError>> {
@@ -157,13 +171,15 @@ impl PartitionLog {
         })
     }
 
-    /// Notes durably which tombstones and markers are about to go: a crash must not leave a log that lacks some without
-    /// a note.
-    fn note_dropped(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
-        if end <= self.state.compaction().dropped_end {
+    /// Notes durably which records and markers are about to go: a crash must not leave a log that lacks some without a
+    /// note.
+    fn note_removed(&mut self, dropped_end: Offset, removal: Removal) -> Result<(), Arc<StorageError>> {
+        let known = (self.state.compaction().dropped_end, self.reader().removal());
+        let new = (known.0.max(dropped_end), known.1.union(removal));
+        if new == known {
             return Ok(());
         }
-        self.state.with_compaction(|progress| progress.dropped_end = end);
+        self.state.with_compaction(|progress| (progress.dropped_end, progress.removal) = (new.0, Some(new.1)));
         self.save_checkpoint()
     }
 

@@ -10,6 +10,7 @@ use levada_model::Offset;
 
 use super::PartitionLog;
 use crate::partition::checkpoint::{Checkpoint, CheckpointFile, SnapshotAt};
+use crate::partition::compaction::Removal;
 use crate::partition::epochs::Epochs;
 use crate::partition::error::{OpenError, ReadError};
 use crate::partition::identity;
@@ -254,6 +255,7 @@ impl PartitionLog {
             first_crc: None,
             high_watermark: Some(start),
             dropped_end: Some(leader.dropped_end),
+            removal: Some(Removal::default()),
             damaged_from: None,
             ..self.checkpoint_now(false)
         };

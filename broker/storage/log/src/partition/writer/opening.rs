@@ -37,6 +37,7 @@ impl PartitionLog {
         if let Some(from) = damaged_from {
             log.confirm_damage(from, &mut recovery);
         }
+        log.complete_removal();
         // It counts towards the next snapshot by its bytes alone: after a crash, a thousand idle partitions write none.
         log.unsnapshotted_bytes = recovery.scanned_bytes;
         Ok((log, recovery))
@@ -95,6 +96,7 @@ impl PartitionLog {
         let may_roll_unsynced = self.may_roll_unsynced;
         *self = Self::assemble(self.state.clone(), self.options.clone(), found);
         self.may_roll_unsynced = may_roll_unsynced;
+        self.complete_removal();
         self.unsnapshotted_bytes = recovery.scanned_bytes;
     }
 

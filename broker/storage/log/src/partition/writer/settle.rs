@@ -364,6 +364,7 @@ impl PartitionLog {
             first_crc: if synced_end > self.active.segment.base_offset() { self.active.first_crc } else { None },
             high_watermark: Some(self.state.high_watermark()),
             dropped_end: Some(compaction.dropped_end),
+            removal: compaction.removal,
             damaged_from: self.state.damage().first().map(|damage| damage.from),
         }
     }

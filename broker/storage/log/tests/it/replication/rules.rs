@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::BytesMut;
 use levada_log::{
-    Append, AppendError, Appended, Batch, NewBatch, PartitionLog, PlantedFaults, SequenceCheck, SimStorage,
-    TransactionEnd,
+    Append, AppendError, Appended, Batch, NewBatch, PartitionLog, PlantedFaults, Removal, SequenceCheck, SimStorage,
+    TransactionEnd, crc32c,
 };
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -184,6 +184,36 @@ fn a_compaction_keeps_tombstones_from_a_limit_on_and_reports_the_removed_ones() 
     let mut follower = open(&crate::transactions::disk());
     follower.begin_from(&again.snapshot().expect("reads")).expect("begins");
     assert_eq!(follower.reader().dropped_end(), Offset(4));
+}
+
+#[test]
+fn a_log_knows_which_records_compaction_has_removed_also_if_an_older_release_has_written_it() {
+    for (keys, end) in [(["a", "b", "c"], 0), (["a", "a", "c"], 1)] {
+        let disk = disk();
+        let mut log = open(&disk);
+        for (key, time) in keys.into_iter().zip([10, 20, 30]) {
+            store(
+                &mut log,
+                Append { batch: batch(NewBatch::default(), time, &[(key, Some("1"))]), ..plain("", None) },
+                0,
+            );
+        }
+        compact(&mut log, Offset(u64::MAX));
+        let replaced_until = Timestamp(if end == 0 { 0 } else { 20 });
+        let removal = Removal { end: Offset(end), tombstones_end: Offset(0), replaced_until };
+        assert_eq!(log.reader().removal(), removal);
+        let disk = disk.restart();
+        assert_eq!(open(&disk).reader().removal(), removal);
+
+        let mut bytes = disk.contents("/p/checkpoint");
+        for slot in bytes.chunks_mut(4_096) {
+            slot[420..444].fill(0);
+            let crc = crc32c(&slot[..508]);
+            slot[508..512].copy_from_slice(&crc.to_be_bytes());
+        }
+        disk.overwrite("/p/checkpoint", &bytes);
+        assert_eq!(open(&disk).reader().removal().end, Offset(end));
+    }
 }
 
 #[test]

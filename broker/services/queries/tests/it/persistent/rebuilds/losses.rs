@@ -48,12 +48,16 @@ fn compaction_of_a_table_is_a_loss_only_for_look_ups() {
              INSERT INTO prices VALUES ('tea', 10); INSERT INTO sold VALUES ('tea', 1); SELECT * FROM direct",
         )
         .await;
+        // It has nothing to remove yet.
+        node.compact("prices").await;
+        node.sql("REBUILD direct ACCEPT REPEATS").await;
         node.sql("INSERT INTO prices VALUES ('tea', 99); SELECT * FROM listed").await;
         node.compact("prices").await;
         node.sql("REBUILD tiers; REBUILD listed").await;
         assert_says(node.error("REBUILD direct ACCEPT REPEATS").await, "earlier records of its source prices");
         node.sql("CREATE STREAM later AS SELECT s.n * l.price AS revenue FROM sold s JOIN listed l ON s.item = l.item")
             .await;
+        assert_eq!(node.rows("SELECT * FROM later").await.len(), 1);
         let refusal = node.error("REBUILD listed ACCEPT REPEATS").await.to_string();
         assert!(refusal.ends_with("add ACCEPT LOSS OF later"), "{refusal}");
     });
