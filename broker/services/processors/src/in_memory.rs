@@ -18,7 +18,7 @@ mod types;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use levada_engine::{EngineHandle, ModuleUser};
+use levada_engine::{EngineHandle, ModuleUser, PartitionHandle};
 use levada_extension::{Aggregator, CallBatch, ModuleWork, Moment};
 use levada_metadata::ProcessorSpec;
 use levada_model::{ModuleDigest, ModuleRef, Offset, Timestamp, TopicName};
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use crate::error::ProcessorError;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
+use crate::operator::compacted_history::HistoryRead;
 use crate::operator::removal::{NEEDS_REMOVE, lacks_remove};
 use crate::page_times::PageTimes;
 use crate::steps::outcome::BatchOutcome;
@@ -231,6 +232,15 @@ impl MemoryRun {
         }
     }
 
+    /// Lets a stream-table join notice what compaction has removed from its table. Call it after each read of a
+    /// partition from an offset on, before these records are pushed.
+    pub fn note_history(&self, read: HistoryRead, topic: &TopicName, partition: &PartitionHandle, from: Offset) {
+        if let Some(operator) = &self.operator {
+            let removal = partition.removal();
+            operator.state.lock().history.note_read(read, (topic, partition.index()), from, removal);
+        }
+    }
+
     /// Ends all inputs of a dry run, when one of them is [needed](RunStep::Needs). The records that wait for the merge
     /// are lost.
     pub(crate) fn end_inputs(&mut self) {
@@ -328,7 +338,7 @@ impl MemoryRun {
         let role = *role;
         let traced = self.traced.as_ref().map(|_| (batches[0].clone(), self.tally.lock().counts.findings.total()));
         let mut judged = self.steps[*steps].1.run_next(&self.slices, batches).await?;
-        self.tally.lock().note_partition(index, partition);
+        self.tally.lock().note_partition(index, partition.clone());
         if role != InputRole::Copy {
             self.tally.lock().add_input(index, &judged)?;
         }
@@ -343,7 +353,11 @@ impl MemoryRun {
             return Ok(self.give(judged, &|offset| Cause::of_record(Place { input: index, offset })));
         };
         judged.outputs.retain_mut(|output| role.takes(output, self.mode));
-        operator.state.lock().add_outputs(index, judged, role == InputRole::Copy);
+        let mut state = operator.state.lock();
+        if role == InputRole::Copy {
+            state.history.note_copies((&partition.0, partition.1), &judged.outputs);
+        }
+        state.add_outputs(index, judged, role == InputRole::Copy);
         Ok(RunStep::Gave(Vec::new()))
     }
 

@@ -77,6 +77,7 @@ pub use levada_metadata::{
 };
 pub use levada_streams::{PendingRows, StateEntry, StateQuery};
 pub use local_tombstones::{is_local_tombstone, make_local};
+pub use operator::compacted_history::HistoryRead;
 pub use options::ProcessorOptions;
 pub use page_times::PageTimes;
 pub use rebuild::differences::{Comparison, DifferencePage, Side};

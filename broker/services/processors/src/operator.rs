@@ -2,6 +2,7 @@
 //! kinds (`kinds`), its aggregator (`aggregator`), and the form of its results (`results`, `emitted`).
 
 pub(crate) mod aggregator;
+pub(crate) mod compacted_history;
 pub(crate) mod emitted;
 pub(crate) mod limited;
 pub(crate) mod merge;

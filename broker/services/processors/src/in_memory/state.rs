@@ -19,6 +19,7 @@ use super::tally::Cause;
 use super::types::RunMode;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
+use crate::operator::compacted_history::CompactedHistory;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{BRIEF_BYTES_MAX, SliceSize};
 
@@ -35,6 +36,7 @@ pub(super) struct State {
     pub(super) groups: Option<Box<Groups>>,
     pub(super) queues: InputQueues,
     merged: Merged,
+    pub(super) history: CompactedHistory,
     size: SliceSize,
     pub(super) clock: StageClock<Instant>,
     /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no
@@ -56,6 +58,7 @@ impl State {
     ) -> Self {
         let has_groups = has_groups(&operator_plan, mode);
         Self {
+            history: CompactedHistory::new(operator_plan.stream_table()),
             operator_plan,
             aggregator,
             mode,
@@ -97,6 +100,7 @@ impl State {
             .values()
             .map(|operator| operator.memory_bytes())
             .chain(self.groups.as_deref().map(Groups::memory_bytes))
+            .chain([self.history.memory_bytes()])
             .sum()
     }
 

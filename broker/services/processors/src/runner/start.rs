@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 
 use super::Runner;
 use crate::definition::{Definition, TaskId};
-use crate::document::lacks_commit_interval;
 use crate::document::permissions::module_user;
+use crate::document::{SourceUse, lacks_commit_interval, use_of};
 use crate::kinds::properties::StreamTime;
 use crate::kinds::properties_of;
 use crate::operator::OperatorPlan;
@@ -63,7 +63,7 @@ impl Runner {
         };
         let mut sources = Vec::new();
         for topic in &topics {
-            sources.extend(self.sources_of(topic, Pipeline::for_task(spec, topic.name())?));
+            sources.extend(self.sources_of(topic, Pipeline::for_task(spec, topic.name())?, use_of(spec, topic.name())));
         }
         let layout = &state.layout;
         let fits = has_partitions(&topics[0], layout.task_count)
@@ -127,7 +127,8 @@ impl Runner {
         let plan = self.plan(processors, definition)?;
         let image = &definition.image;
         for (topic, spec) in topics.iter().zip(&image.spec.sources) {
-            let mut missing = self.sources_of(topic, Pipeline::for_task(&image.spec, topic.name())?);
+            let pipeline = Pipeline::for_task(&image.spec, topic.name())?;
+            let mut missing = self.sources_of(topic, pipeline, use_of(&image.spec, topic.name()));
             missing.retain(|source| {
                 source.partition.is_available() && self.is_missing(processors, definition, key_of(source))
             });
@@ -157,8 +158,8 @@ impl Runner {
             None => sources,
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
-                let regrouped =
-                    self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties)?);
+                let pipeline = Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties)?;
+                let regrouped = self.sources_of(&groups, pipeline, SourceUse::Records);
                 if runs_here(processors, definition, TaskId::Regroup) {
                     let work = RegroupTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));
@@ -314,12 +315,12 @@ impl Runner {
         Ok(topic)
     }
 
-    fn sources_of(&self, topic: &Arc<Topic>, pipeline: Pipeline) -> Vec<Source> {
+    fn sources_of(&self, topic: &Arc<Topic>, pipeline: Pipeline, source_use: SourceUse) -> Vec<Source> {
         let state = topic.state();
         let pipeline = Arc::new(pipeline);
         let sources = state.partitions().map(|partition| {
             let progress = self.control.progress((topic.id(), partition.index()));
-            Source::new(topic.clone(), partition.clone(), pipeline.clone(), progress)
+            Source::new(topic.clone(), partition.clone(), pipeline.clone(), source_use, progress)
         });
         sources.collect()
     }

@@ -29,6 +29,14 @@ pub(crate) struct Counts {
     pub(crate) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(crate) findings: Findings,
+    /// The end of the source's expired tombstones, as the task has last seen it ahead of its position. Stored from
+    /// feature level 18 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tombstones_end: Option<Offset>,
+    /// For the table of a stream-table join: the join may lack rows from before this time. Stored from feature level 18
+    /// on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) doubtful_until: Option<Timestamp>,
     /// Only in the run of a materialized view: the values of so many of the findings' records.
     #[serde(skip)]
     pub(crate) flawed_values: Option<Box<(FlawedValues, u64)>>,
@@ -46,6 +54,8 @@ impl Counts {
         self.not_numbers += new.not_numbers;
         self.failed_expressions += new.failed_expressions;
         self.unsorted += new.unsorted;
+        self.tombstones_end = self.tombstones_end.max(new.tombstones_end);
+        self.doubtful_until = self.doubtful_until.max(new.doubtful_until);
         self.add_steps(new.steps_out.iter().copied());
         self.findings.add(&new.findings);
         self.findings.limit_keys();

@@ -375,6 +375,7 @@ pub(crate) fn summary_code(code: WarningCode) -> Option<WarningCode> {
         (_, Consequence::Wrong | Consequence::Repeated) => Some(WarningCode::Misread),
         (WarningCode::Late | WarningCode::Lost | WarningCode::Failed, _) => Some(code),
         (WarningCode::DeadLettered, _) => Some(WarningCode::Failed),
+        (WarningCode::TombstonesExpired, _) => Some(WarningCode::Lost),
         (_, Consequence::Missing) => Some(WarningCode::Skipped),
     }
 }

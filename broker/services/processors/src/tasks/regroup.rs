@@ -10,6 +10,7 @@
 //! The table of a stream-table join is read twice. Its *copy* is at the end before each merge, so that a record of the
 //! stream finds the first row of its key, also if that row is later.
 
+mod history;
 mod output;
 mod rounds;
 mod stream_time;
@@ -33,9 +34,11 @@ use super::task::{Task, Turn, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
 use crate::operator::OperatorPlan;
+use crate::operator::compacted_history::CompactedHistory;
 use crate::operator::merge::Queue;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
+use crate::steps::outcome::Output;
 use crate::steps::regrouped::StepVersion;
 use crate::task_error::Halt;
 use output::{QueueOrigin, append, merge};
@@ -69,6 +72,8 @@ pub(crate) struct RegroupTask {
     mixing: MixingWatch,
     writer_check: WriterCheck,
     wall_clock: Option<WallClock>,
+    /// Only for a stream-table join.
+    history: Option<CompactedHistory>,
 }
 
 impl RegroupTask {
@@ -104,6 +109,7 @@ impl RegroupTask {
             mixing: MixingWatch::default(),
             writer_check: WriterCheck::default(),
             wall_clock: None,
+            history: None,
         }
     }
 
@@ -161,6 +167,7 @@ impl RegroupTask {
                 Continue(batch) => batch,
                 Break(turn) => return Ok(Some(turn)),
             };
+            self.note_copies(&task.sources[source], &batch);
             let next = batch.input.next;
             task.read_ahead(processors, source, next);
             let origin = QueueOrigin::new(task, processors, &batch, false);
@@ -219,6 +226,12 @@ impl RegroupTask {
         for (batch, queue) in self.batches.values_mut().zip(queues) {
             let before = task.sources[batch.source].position.next;
             let next = batch.offset_of(queue.next);
+            if let Some(history) = &self.history {
+                let Source { topic, partition, counts, .. } = &mut task.sources[batch.source];
+                let merged = &batch.outputs[batch.index_of(before)..queue.next];
+                let locate = |output: &Output| (topic.name().clone(), partition.index(), output.offset);
+                history.count_doubtful(merged, &locate, &mut counts.findings);
+            }
             match task.settle(processors, batch, next).await {
                 // The other positions move too, so that the records before the failure are committed.
                 Err(halt @ Halt::Failed(_)) => failure = failure.and(Err(halt)),
@@ -268,7 +281,7 @@ impl Work for RegroupTask {
             }
             task.begin_at(source, position).await?;
         }
-        Ok(())
+        self.open_history(task, processors).await
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
@@ -320,6 +333,7 @@ impl Work for RegroupTask {
             return Ok(turn);
         }
         self.copy_ends = None;
+        self.note_versions(task, processors);
         self.release_time(task, processors).await?;
         let is_blocked = self.write_earliest(task, processors).await?;
         let positions = task.sources.iter().map(|source| source.position.next);

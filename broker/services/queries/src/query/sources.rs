@@ -34,7 +34,7 @@ use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
 use crate::key_index::{Cut, Place, RecordSelection, TimeSelection, hidden_value_warning};
 use crate::lines::Permissions;
-use crate::reader::batch_bytes;
+use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
 
 pub(super) use key_filter::KeyFilter;
@@ -230,6 +230,17 @@ impl Sources {
             Some(batch) => Ok(Some(batch)),
             None => self.read_stored(part, size).await,
         }
+    }
+
+    /// The reader of a part whose history a join needs, and the first offset that the next [`read`](Self::read)
+    /// covers.
+    pub(super) fn history_position(&self, part: usize) -> Option<(&Reader, Offset)> {
+        if !matches!(self.source_of(part).begin, Begin::History) {
+            return None;
+        }
+        let reader = &self.parts[part].partition()?.reader;
+        // A look-up has read the whole partition in advance.
+        Some((reader, if self.ahead.contains_key(&part) { reader.partition.log_start() } else { reader.next }))
     }
 
     async fn read_stored(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {

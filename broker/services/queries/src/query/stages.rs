@@ -14,7 +14,9 @@ use std::time::Duration;
 use levada_engine::Topic;
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Backoff, Offset, PartitionIndex, Timestamp, TopicName, Warning, limits};
-use levada_processors::{CompiledDocument, MemoryRun, PageTimes, ReadSize, RunStep, SinkRecord};
+use levada_processors::{
+    CompiledDocument, HistoryRead, InputRole, MemoryRun, PageTimes, ReadSize, RunStep, SinkRecord,
+};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until};
 
@@ -188,7 +190,13 @@ impl Stages {
                         }
                     }
                     Origin::Part(part) => {
+                        let history_from = self.sources.history_position(part).map(|(_, from)| from);
                         let batch = self.sources.read(part, self.read_size(stage, records)).await?;
+                        if let Some(from) = history_from
+                            && batch.is_some()
+                        {
+                            self.note_history(part, from);
+                        }
                         // An index can exclude records for a long time, and the client should see that progress.
                         if !self.is_push && batch.as_ref().is_some_and(|batch| batch.sections.is_empty()) {
                             return Ok(Some(Vec::new()));
@@ -221,6 +229,38 @@ impl Stages {
             Run::Once(run) => run.push(input, records),
         }
         Ok(Some(Vec::new()))
+    }
+
+    /// Tells the joins that need the history of a part that it was read from an offset on.
+    fn note_history(&self, part: usize, from: Offset) {
+        let Some((reader, _)) = self.sources.history_position(part) else { return };
+        let note = |stage: &Stage, read| {
+            if let Some(run) = stage.run.document() {
+                run.note_history(read, reader.topic.name(), &reader.partition, from);
+            }
+        };
+        let Source { stage, role, .. } = self.sources.source_of(part);
+        match role {
+            InputRole::Copy => note(&self.stages[*stage], HistoryRead::Copy),
+            InputRole::Right => note(&self.stages[*stage], HistoryRead::Versions),
+            InputRole::All | InputRole::Left => (),
+        }
+        // The stages that compute a table from this part, directly or not.
+        let mut computing = Vec::new();
+        if self.stages[*stage].gives_history {
+            computing.push(*stage);
+        }
+        for (index, later) in self.stages.iter().enumerate().skip(*stage + 1) {
+            for origin in &later.origins {
+                match origin {
+                    Origin::CopiesOfStage(earlier) if computing.contains(earlier) => note(later, HistoryRead::Derived),
+                    Origin::Stage(earlier) if later.gives_history && computing.contains(earlier) => {
+                        computing.push(index)
+                    }
+                    _ => (),
+                }
+            }
+        }
     }
 
     /// When a round would do something without news.

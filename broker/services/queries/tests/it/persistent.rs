@@ -3,6 +3,7 @@
 mod aggregates;
 mod bad_data;
 mod examples;
+mod history;
 mod joins;
 mod large_groups;
 mod materialized;

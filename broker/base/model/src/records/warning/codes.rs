@@ -83,6 +83,10 @@ codes! {
     TombstonesSkipped = "tombstones-skipped", Advice, PastEvent, "A stream or an aggregate has ignored tombstones.";
     FieldMissing = "field-missing", Advice, PastEvent,
         "A built-in step or aggregate of a processor does not find its field. The name may be misspelled.";
+    HistoryCompacted = "history-compacted", Wrong, PastEvent,
+        "A stream has looked up rows of a time for which compaction may have removed them from the table.";
+    TombstonesExpired = "tombstones-expired", Missing, PastEvent,
+        "Tombstones of a table expired before a stored query read them, so the result may still have deleted rows.";
     Unsorted = "unsorted", Advice, PastEvent, "A stateful module got records out of order, although it wants them sorted.";
 
     DefaultRetention = "default-retention", Missing, PastEvent,

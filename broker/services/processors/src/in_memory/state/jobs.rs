@@ -176,6 +176,8 @@ impl State {
             &|output| tally.locate(merged.place_of(output.offset)),
             &mut counts,
         );
+        let locate = |output: &Output| tally.locate(merged.place_of(output.offset));
+        self.history.count_doubtful(&outputs[..outcome.used], &locate, &mut counts.findings);
         tally.counts.add(&counts);
         if let Some(trace) = &mut tally.trace {
             let late = outcome.late.iter().filter(|late| !late.windows.is_empty()).map(|late| &outputs[late.index]);

@@ -75,6 +75,7 @@ impl Task {
         let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
             return Ok(Break(Turn::Done));
         };
+        self.sources[source].check_tombstones(&processors.engine);
         if self.plan.spec.operator.is_some() {
             let topics = self.plan.spec.sources.iter().map(|source| &source.topic);
             self.sources[source].page_times.follow(&processors.engine.image(), topics);

@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
-use levada_model::{Offset, Timestamp, WarningCode};
+use levada_model::{Feature, Offset, Timestamp, WarningCode};
 use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
 use super::read_ahead::ReadAhead;
+use crate::document::SourceUse;
 use crate::page_times::PageTimes;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, commits_counts};
@@ -26,6 +27,7 @@ pub(crate) struct Source {
     pub(crate) topic: Arc<Topic>,
     pub(crate) partition: Arc<PartitionHandle>,
     pub(crate) pipeline: Arc<Pipeline>,
+    pub(crate) source_use: SourceUse,
     /// Whether it is the second position in the table of a stream-table join. The first one counts and rejects the
     /// records.
     pub(crate) is_copy: bool,
@@ -39,6 +41,8 @@ pub(crate) struct Source {
     pub(crate) is_whole: bool,
     /// For all sources of the document, as of the last batch.
     pub(crate) page_times: PageTimes,
+    /// As in the counts, which lack it below feature level 18.
+    tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
 }
@@ -59,6 +63,7 @@ impl Source {
         topic: Arc<Topic>,
         partition: Arc<PartitionHandle>,
         pipeline: Arc<Pipeline>,
+        source_use: SourceUse,
         progress: Arc<Progress>,
     ) -> Self {
         let position = Position::at(Offset(0));
@@ -68,6 +73,7 @@ impl Source {
             topic,
             partition,
             pipeline,
+            source_use,
             is_copy: false,
             progress,
             position,
@@ -76,6 +82,7 @@ impl Source {
             owes_findings: false,
             is_whole: true,
             page_times: PageTimes::default(),
+            tombstones_end: Offset(0),
             bisection,
             ahead: None,
         }
@@ -85,12 +92,13 @@ impl Source {
     pub(crate) fn copy(&self) -> Self {
         let topic = self.topic.clone();
         let partition = self.partition.clone();
-        Self { is_copy: true, ..Self::new(topic, partition, self.pipeline.clone(), Arc::default()) }
+        Self { is_copy: true, ..Self::new(topic, partition, self.pipeline.clone(), self.source_use, Arc::default()) }
     }
 
     /// Forgets the uncommitted work, and begins at the committed position.
     pub(crate) fn begin_at(&mut self, committed: Position) {
         (self.position, self.committed, self.counts, self.is_whole) = (committed, committed, Counts::default(), true);
+        self.tombstones_end = Offset(0);
         self.progress.lock().position = Some(committed);
     }
 
@@ -208,6 +216,35 @@ impl Source {
         self.counts
             .findings
             .count(WarningCode::UncleanElection, cause, WarningRule::Recent, count, || (first, remedy.to_owned()));
+    }
+
+    /// Call it after a read. Finds tombstones that have expired ahead of the position since the task has read rows of a
+    /// table. Tombstones that had expired before its first read delete no row that it has.
+    pub(super) fn check_tombstones(&mut self, engine: &EngineHandle) {
+        if self.source_use == SourceUse::Records || self.is_copy {
+            return;
+        }
+        let end = self.partition.removal().tombstones_end;
+        if end <= self.position.next.max(self.tombstones_end) {
+            return;
+        }
+        let counts = self.total_counts();
+        if counts.records_in > 0 && counts.tombstones_end < Some(end) {
+            let last = self.location(Offset(end.0 - 1));
+            // Nodes below feature level 18 tell the consequence by the first word.
+            let cause = format!(
+                "lost or more, because tombstones of {} expired before the processor could read them, so deleted rows \
+                 may remain: REBUILD a query, or reset a processor",
+                self.topic.name()
+            );
+            self.counts.findings.count(WarningCode::TombstonesExpired, &cause, WarningRule::Recent, 1, || {
+                (last, "a tombstone stays only for delete.retention.ms".to_owned())
+            });
+        }
+        self.tombstones_end = end;
+        if engine.image().nodes.has(Feature::Removals) {
+            self.counts.tombstones_end = Some(end);
+        }
     }
 
     fn location(&self, offset: Offset) -> RecordLocation {
