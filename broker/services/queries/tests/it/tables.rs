@@ -23,7 +23,7 @@ pub(crate) async fn warnings(node: &Node, sql: &str) -> String {
 
 async fn look_up_warnings(node: &Node, key: &str) -> String {
     let found = node.queries.lookup(&me(), &name("t"), key.as_bytes(), Duration::ZERO).await;
-    found.expect("a look-up").warnings.join("\n")
+    found.expect("a look-up").warnings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
 /// The partition and the key of each record of `t` that is left when its tombstones have expired.

@@ -231,7 +231,7 @@ fn the_maker_of_a_ticket_is_warned_of_a_tail_that_counts_all_records() {
             let query = TicketQuery { from: Some(from.to_owned()), ..query_of(&sql) };
             let warnings = node.queries.check_ticket_query(&me(), &query).await.expect(rest);
             assert_eq!(
-                warnings.iter().filter(|warning| warning.contains("tail:N counts")).count(),
+                warnings.iter().filter(|warning| warning.cause.contains("tail:N counts")).count(),
                 count,
                 "{rest}, {from}"
             );

@@ -37,7 +37,7 @@ async fn reset(node: &Node, query: &str, start: StartPosition) -> String {
     let mut warnings = Vec::new();
     for dry_run in [true, false] {
         let outcome = node.processors.reset_processor(&me(), &called(query), ProcessorReset { start, dry_run }).await;
-        warnings.push(outcome.expect("it is paused").warnings.concat());
+        warnings.push(outcome.expect("it is paused").warnings.iter().map(ToString::to_string).collect::<String>());
     }
     assert_eq!(warnings[0], warnings[1]);
     warnings.remove(0)

@@ -251,7 +251,10 @@ fn the_maker_is_warned_of_a_customer_s_query_that_reads_all_rows_and_of_a_join_w
             let text = format!("LIVE SELECT {rest}");
             let warnings = node.queries.check_ticket_query(&me(), &ticket_query(&text)).await.expect(&text);
             assert_eq!(warnings.len(), usize::from(!words.is_empty()), "{text}: {warnings:?}");
-            assert!(warnings.concat().contains(words), "{text}: {warnings:?}");
+            assert!(
+                warnings.iter().map(ToString::to_string).collect::<String>().contains(words),
+                "{text}: {warnings:?}"
+            );
             let lines = lines_of(&mut run(&node, &text).await.expect(&text), &text).await;
             assert!(lines.iter().any(|line| line["warnings"] == json!([])), "{text}: {lines:?}");
         }
@@ -300,7 +303,14 @@ fn a_join_by_time_after_a_selected_table_keeps_the_rows_of_that_time_and_warns()
         let text = "SELECT u.n FROM posts p JOIN (SELECT * FROM rooms WHERE team = ?) r ON r.id = p.room \
                     JOIN people FOR SYSTEM_TIME AS OF p.ROWTIME u ON u.id = r.team WHERE p.team = ?";
         let warnings = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect(text);
-        assert!(warnings.concat().contains("keeps the records of a row that has left"), "{warnings:?}");
+        assert!(
+            warnings
+                .iter()
+                .map(ToString::to_string)
+                .collect::<String>()
+                .contains("keeps the records of a row that has left"),
+            "{warnings:?}"
+        );
         let lines = lines_of(&mut run(&node, text).await.expect(text), text).await;
         assert_eq!(numbers(&lines), json!([70, 70, 70]));
     });
