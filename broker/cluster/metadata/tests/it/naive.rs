@@ -344,7 +344,11 @@ proptest! {
 fn each_kind_of_command_is_generated_and_changes_the_image() {
     let mut possible = BTreeSet::new();
     let mut effective = BTreeSet::new();
-    for run in 0..40 {
+    // A level can rise only in the few runs whose first node is older.
+    for run in 0..800 {
+        if run >= 40 && possible.is_subset(&effective) {
+            break;
+        }
         let mut image = nothing();
         for step in 0..400 {
             let random = arbitrary::command(run * 400 + step, &image);

@@ -241,7 +241,9 @@ fn the_queries_that_a_restore_has_paused_are_resumed_but_not_those_that_a_user_h
     let mut project = Project::at(Server::on(&dir.path().join("old"), &[&url]));
     project.write("a.sql", format!("{PIPELINE}CREATE STREAM idle AS SELECT shop FROM sales"));
     project.apply("");
-    project.sql(&format!("{SALES}; SELECT * FROM sums; PAUSE idle"));
+    project.sql(SALES);
+    assert_eq!(project.sums(), ["a,10", "b,30"]);
+    project.sql("PAUSE idle");
     project.levada("store backup").ok();
     let restored = dir.path().join("restored");
     levada(&["store", "restore", &url, "--accept-loss", &format!("--data-dir={}", restored.display())]).ok();

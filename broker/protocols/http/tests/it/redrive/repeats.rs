@@ -174,7 +174,7 @@ async fn a_refused_record_that_can_replace_a_newer_row_has_a_warning() {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "compacted", 1, json!({ "cleanup.policy": "compact" })).await;
     for name in ["declared", "stream"] {
-        harness.topic(name).await;
+        topic(&harness, name, 1, json!({ "retention.ms": -1 })).await;
     }
     lines(
         run(&harness, "CREATE TABLE states (id STRING PRIMARY KEY, state STRING) WITH (KAFKA_TOPIC='declared')").await,

@@ -112,10 +112,11 @@ fn an_aggregate_over_a_table_keeps_the_version_that_added_its_rows_until_it_is_r
         node.sql(
             "CREATE TABLE out AS SELECT v, tally(k) AS n FROM t GROUP BY v;
              CREATE TABLE of_stream AS SELECT k, tally(v) AS n FROM s GROUP BY k;
-             INSERT INTO t VALUES ('1', 'a'), ('2', 'a'); INSERT INTO s VALUES ('k', 'a');
-             SELECT * FROM out; SELECT * FROM of_stream",
+             INSERT INTO t VALUES ('1', 'a'), ('2', 'a'); INSERT INTO s VALUES ('k', 'a')",
         )
         .await;
+        results(&node, "out").await;
+        results(&node, "of_stream").await;
 
         // Its migration adds 100.
         let warnings = upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
@@ -130,9 +131,8 @@ fn an_aggregate_over_a_table_keeps_the_version_that_added_its_rows_until_it_is_r
             assert_eq!(warnings_of(&node.sql(&format!("SELECT * FROM {result}")).await), [""; 0]);
         }
         let refused = node.delete_module_version(&me(), &name, 1).await.unwrap_err();
-        assert!(refused.to_string().contains("out"), "{refused}");
+        assert!(format!("{refused:?}").contains(r#"ProcessorName("out")"#), "{refused:?}");
         assert_eq!(upload(&node, "counter", "aggregator", json!({ "state_version": 3 })).await, warnings);
-        node.delete_module_version(&me(), &name, 2).await.unwrap();
 
         node.sql("REBUILD out").await;
         until_ended(&node).await;
@@ -270,7 +270,7 @@ fn a_condition_keeps_its_other_rows_from_a_function() {
 }
 
 #[test]
-fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_keeps_the_version_that_has_it() {
+fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_in_each_later_version() {
     simulate(1, async {
         let (cluster, _) = start().await;
         let node = cluster.node(1);
@@ -287,11 +287,8 @@ fn an_aggregate_over_a_table_needs_remove_when_it_begins_and_keeps_the_version_t
         node.activate_module(&me(), &name, 1).await.unwrap();
         node.sql(&format!("CREATE TABLE out AS {query}")).await;
         assert_eq!(current(&results(&node, "out").await)["b"], json!({ "v": "b", "n": 1, "m": 1 }));
-        node.activate_module(&me(), &name, 2).await.unwrap();
-        let refused = format!("{:?}", node.error("REBUILD out").await);
-        assert!(refused.contains("add the function remove"), "{refused}");
-        node.sql("INSERT INTO t VALUES ('1', 'c')").await;
-        assert_eq!(current(&results(&node, "out").await).into_keys().collect::<Vec<_>>(), ["c"]);
+        let refused = node.activate_module(&me(), &name, 2).await.unwrap_err();
+        assert!(refused.to_string().contains("add the function remove"), "{refused}");
     });
 }
 
