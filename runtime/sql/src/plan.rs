@@ -26,7 +26,7 @@ pub use definitions::lineage::term_at_source;
 pub use definitions::mirrored::{DatabaseType, MirroredColumn};
 pub use definitions::review::{Review, review};
 pub use definitions::texts::with_values;
-pub use definitions::used_columns::{copied_path, lost_columns, normalize_columns};
+pub use definitions::used_columns::{copied_path, keeps_columns, lost_columns, normalize_columns};
 pub use documents::{depends_on_order, reads_clock};
 pub use expressions::meanings::ColumnMeanings;
 pub use reads::bounds::EarliestTime;

@@ -5,7 +5,9 @@ use levada_access::AccessChange;
 use levada_model::{Feature, ModuleWorld};
 
 use crate::sql::has_schemas;
-use crate::{Command, ModuleUse, OperatorKind, ProcessorSpec, ProcessorStep, RegistryChange, Rollback, StoreChange};
+use crate::{
+    Command, MirrorChange, ModuleUse, OperatorKind, ProcessorSpec, ProcessorStep, RegistryChange, Rollback, StoreChange,
+};
 
 /// A feature that a document needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +78,7 @@ impl Command {
             Self::ChangeProject { .. } => vec![Feature::ProjectNames],
             Self::DeleteWebhook { .. } => vec![Feature::Webhooks],
             Self::PutInlet { .. } | Self::DeleteInlet { .. } => vec![Feature::Inlets],
+            Self::ChangeMirror { change: MirrorChange::Migrate { .. }, .. } => vec![Feature::MirrorMigrations],
             Self::ChangeMirror { .. } => vec![Feature::Mirrors],
             Self::ChangeStore(change) => used(&[
                 (Feature::ObjectStore, true),

@@ -15,6 +15,7 @@ mod cycle;
 mod features;
 mod image;
 mod inlet;
+mod migration;
 mod mirror;
 mod misfit;
 mod nodes;
@@ -51,6 +52,7 @@ pub use features::DocumentFeature;
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
 pub use inlet::{InletImage, InletLogin};
 pub use levada_replication::{PartitionImage, Stage};
+pub use migration::{Migration, MigrationStep, Migrations};
 pub use mirror::{
     MirrorChange, MirrorDoubt, MirrorHistory, MirrorImage, MirrorPassword, MirrorSpec, MirrorTableState, MirroredTable,
 };

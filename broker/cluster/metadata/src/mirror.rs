@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{Applied, Command, Flaw, Image, ProcessorSpec, Refusal, ResultUpdate};
+use crate::{Applied, Command, Flaw, Image, MigrationStep, Migrations, ProcessorSpec, Refusal, ResultUpdate};
 
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const MESSAGE_BYTES: &str = "max.message.bytes";
@@ -36,6 +36,9 @@ pub struct MirrorImage {
     pub losses: u64,
     /// What had happened to its topics before the last copy of all tables began.
     pub copied_after: MirrorHistory,
+    /// For each table that has an announced or a committed migration.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub migrations: BTreeMap<TopicName, Arc<Migrations>>,
 }
 
 /// What a user sets of a mirror.
@@ -112,6 +115,13 @@ pub enum MirrorChange {
         name: TopicName,
         /// As JSON text, checked by the proposer; none keeps the present one.
         declaration: Option<Arc<String>>,
+    },
+    /// Notes a step of a migration. It has no effect on a topic that is no table of the mirror.
+    Migrate {
+        /// The table and its topic.
+        table: TopicName,
+        /// Checked by the proposer.
+        step: MigrationStep,
     },
     /// Notes that a table has left the publication.
     Depart(TopicName),
@@ -245,6 +255,16 @@ impl Image {
                 mirror.tables.insert(table.clone(), MirrorTableState::Published);
                 if let Some(declaration) = declaration {
                     self.declarations.insert(table.clone(), declaration.clone());
+                    if let Some(migrations) = mirror.migrations.get_mut(table) {
+                        Arc::make_mut(migrations).note_declaration(declaration);
+                    }
+                }
+            }
+            MirrorChange::Migrate { table, step } => {
+                let mut migrations = Arc::unwrap_or_clone(mirror.migrations.remove(table).unwrap_or_default());
+                migrations.take_step(step);
+                if mirror.tables.contains_key(table) && migrations != Migrations::default() {
+                    mirror.migrations.insert(table.clone(), Arc::new(migrations));
                 }
             }
             MirrorChange::Depart(table) => {
@@ -274,6 +294,7 @@ impl Image {
         let name = name.clone();
         let mut mirror = MirrorImage::clone(mirror);
         mirror.tables.remove(table);
+        mirror.migrations.remove(table);
         self.mark_look_ups(&|other| other == table);
         self.mirrors.insert(name, Arc::new(mirror));
         Ok(())
@@ -355,6 +376,7 @@ impl Image {
             tables: BTreeMap::new(),
             losses: 0,
             copied_after: MirrorHistory { cluster: self.cluster_id, elections: Vec::new(), losses: 0 },
+            migrations: BTreeMap::new(),
         };
         mirror.copied_after = self.mirror_history(&mirror);
         Ok(mirror)

@@ -140,7 +140,10 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
             MirrorChange::RequestCopy => ("copy mirror", name.to_string()),
             MirrorChange::PutTable { name: table, .. } => ("put declaration", table.to_string()),
             MirrorChange::Delete => ("delete mirror", name.to_string()),
-            MirrorChange::Depart(_) | MirrorChange::NoteLoss | MirrorChange::Copied(_) => return Vec::new(),
+            MirrorChange::Migrate { .. }
+            | MirrorChange::Depart(_)
+            | MirrorChange::NoteLoss
+            | MirrorChange::Copied(_) => return Vec::new(),
         },
         _ => return Vec::new(),
     }]

@@ -211,7 +211,7 @@ impl MirrorContext {
         Ok(())
     }
 
-    fn command(&self, change: MirrorChange) -> Command {
+    pub(crate) fn command(&self, change: MirrorChange) -> Command {
         Command::ChangeMirror { name: self.name.clone(), change }
     }
 

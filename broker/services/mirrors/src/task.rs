@@ -10,6 +10,7 @@ mod copy;
 mod decisions;
 mod follow;
 mod halt;
+mod migration;
 mod open_keys;
 mod progress;
 mod questions;
@@ -177,6 +178,8 @@ async fn copy_and_follow(
     let mut tables = Tables::place(context, publication, last.tables, lessons, cause_for_all.as_deref()).await?;
     writer.open_tables(tables.live.iter().map(|table| table.topic.clone()).collect()).await?;
     progress.set_tables(tables.statuses());
+    let stored: Vec<_> = tables.live.iter().map(|table| (table.topic.name(), &table.stored)).collect();
+    migration::announce(context, &stored).await?;
 
     let mut snapshot = None;
     if let Some(cause) = cause_for_all.or_else(|| tables.first_cause()) {

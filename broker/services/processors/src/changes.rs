@@ -6,6 +6,7 @@ pub(crate) mod commands;
 pub(crate) mod dependents;
 pub(crate) mod flaws;
 pub(crate) mod generations;
+pub(crate) mod migrated_sources;
 mod module_needs;
 pub(crate) mod plans;
 pub(crate) mod rebuild_guard;

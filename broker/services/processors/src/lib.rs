@@ -16,6 +16,7 @@ mod error;
 mod fields;
 mod kinds;
 mod local_tombstones;
+mod migrations;
 mod page_times;
 mod parts;
 mod rules_config;
@@ -59,6 +60,7 @@ pub use catalog::{
 };
 pub use changes::dependents::ViewDependents;
 pub use changes::flaws::{flaw_warnings, statement_updates};
+pub use changes::migrated_sources::migrated_source;
 pub use changes::plans::{gives_same_rows, is_same_plan};
 pub use changes::sources::{has_had_records, shortened_warnings};
 pub use changes::statements::StatementChange;

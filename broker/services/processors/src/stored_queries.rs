@@ -54,9 +54,13 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
         let documents = stages.filter_map(|stage| serde_json::from_str(&stage.spec.document).ok());
         let lost: BTreeSet<String> = documents.flat_map(|document| lost_columns(document, source)).collect();
         if !lost.is_empty() {
+            let change = if source.is_mirrored() {
+                "a migration has removed or changed: correct the query if necessary"
+            } else {
+                "a replacement has removed or changed, so new rows can give NULL: correct the query"
+            };
             let cause = format!(
-                "its query reads {columns} of {source}, which a replacement has removed or changed, so new rows can give NULL: \
-                 correct the query, and REBUILD {result}",
+                "its query reads {columns} of {source}, which {change}, and REBUILD {result}",
                 columns = lost.into_iter().collect::<Vec<_>>().join(", "),
                 source = source.name,
                 result = query.writes,

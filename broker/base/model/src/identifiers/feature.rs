@@ -168,6 +168,7 @@ features! {
     AcceptedWarnings = 18, "ACCEPT WARNINGS";
     Removals = 18, "which records compaction has removed";
     RowStarts = 18, "tables that get all their rows again after a change of their definition";
+    MirrorMigrations = 18, "the migrations of mirrored tables";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use levada_access::Secret;
-use levada_model::MirrorName;
+use levada_model::{MirrorName, Offset};
 
 use super::draw::{Draw, one_of};
-use crate::{MirrorChange, MirrorPassword, MirrorSpec};
+use crate::{Migration, MigrationStep, MirrorChange, MirrorPassword, MirrorSpec};
 
 impl Draw<'_> {
     pub(super) fn mirror_name() -> MirrorName {
@@ -25,10 +25,20 @@ impl Draw<'_> {
             1 => RequestCopy,
             2 => PutTable { name: other, declaration: self.maybe(Self::declaration) },
             2 => Depart(self.existing(mirror.tables.keys().cloned(), other)),
+            2 => Migrate { table: self.existing(mirror.tables.keys().cloned(), other), step: self.migration_step() },
             2 => NoteLoss,
             2 => Copied(image.mirror_history(mirror)),
             1 => Delete,
         })
+    }
+
+    fn migration_step(&mut self) -> MigrationStep {
+        let migration = Migration { start: Offset(self.below(4)), declaration: self.maybe(Self::declaration) };
+        self.pick(&[
+            MigrationStep::Announce(migration.clone()),
+            MigrationStep::Withdraw,
+            MigrationStep::Commit(migration),
+        ])
     }
 
     fn mirror_spec(&mut self) -> Arc<MirrorSpec> {

@@ -1,4 +1,5 @@
-//! Writes the differences between the marked tables and one snapshot of the database, without a commit.
+//! Writes the differences between the marked tables and one snapshot of the database, without a commit. After a
+//! migration, it writes all rows of the table.
 //!
 //! Not here: giving way to the application (`watch`), and the changes of the other tables up to the snapshot
 //! (`follow`).
@@ -10,7 +11,8 @@ use std::time::Duration;
 use levada_api::MirrorCopy;
 use levada_model::{Offset, Timestamp};
 use levada_postgres::{Connection, Lsn, PostgresError};
-use levada_processors::{Comparison, Side};
+use levada_processors::{Comparison, DifferencePage, Side};
+use levada_streams::FileError;
 use levada_threads::run_blocking;
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -47,6 +49,14 @@ pub(super) struct Snapshot {
     pub(super) position: Lsn,
     /// It has all commits before this time.
     pub(super) as_of: Timestamp,
+}
+
+/// Which records one pass over a comparison writes.
+#[derive(Clone, Copy)]
+enum Pass {
+    Differences,
+    Tombstones,
+    AllRows,
 }
 
 impl Copier<'_> {
@@ -226,25 +236,58 @@ impl Copier<'_> {
             };
             (comparison, ()) = work_on(comparison, add_all).await?;
         }
+        if self.tables.live[index].stored.rewrite.is_some() {
+            comparison = self.write_pass(index, comparison, Pass::Tombstones).await?;
+            let stored = &mut self.tables.live[index].stored;
+            // An empty topic has no tombstones, and has got its first rows directly.
+            if old_end > stored.start
+                && let Some(rewrite) = &mut stored.rewrite
+            {
+                rewrite.row_start = self.writer.end(index);
+            }
+            comparison = self.write_pass(index, comparison, Pass::AllRows).await?;
+        } else {
+            comparison = self.write_pass(index, comparison, Pass::Differences).await?;
+        }
+        run_blocking(move || drop(comparison)).await;
+        Ok(())
+    }
+
+    async fn write_pass(&mut self, index: usize, mut comparison: Comparison, pass: Pass) -> Result<Comparison, Halt> {
         loop {
             let page;
-            (comparison, page) = work_on(comparison, Comparison::next_changes).await?;
+            (comparison, page) = work_on(comparison, move |comparison| pass.next_page(comparison)).await?;
             for (_, record) in &page.records {
                 self.writer.write(index, record.key.as_deref().unwrap_or_default(), record.value.as_deref());
                 if self.writer.is_full() {
                     self.writer.send().await?;
                 }
             }
-            self.progress.count_copied(topic.name(), 0, page.records.len() as u64);
+            self.progress.count_copied(self.tables.live[index].topic.name(), 0, page.records.len() as u64);
             if page.is_last {
-                run_blocking(move || drop(comparison)).await;
-                return Ok(());
+                return Ok(comparison);
             }
         }
     }
 
     fn new_comparison(&self) -> Comparison {
         Comparison::new(self.context.engine.clone(), COMPARISON_BYTES)
+    }
+}
+
+impl Pass {
+    /// Blocks.
+    fn next_page(self, comparison: &mut Comparison) -> Result<DifferencePage, FileError> {
+        let mut page = match self {
+            Self::Differences | Self::Tombstones => comparison.next_changes()?,
+            Self::AllRows => comparison.next_rows()?,
+        };
+        page.records.retain(|(_, record)| match self {
+            Self::Differences => true,
+            Self::Tombstones => record.value.is_none(),
+            Self::AllRows => record.value.is_some(),
+        });
+        Ok(page)
     }
 }
 

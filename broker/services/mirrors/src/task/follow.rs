@@ -14,6 +14,7 @@ use super::changes::ChangeWriter;
 use super::copy::Snapshot;
 use super::decisions::{Backlog, CommitPace, IdleProbe, Source};
 use super::halt::Halt;
+use super::migration;
 use super::progress::Progress;
 use super::questions::Question;
 use super::stream::{Stream, backlog_after};
@@ -106,7 +107,7 @@ impl<'a> Follower<'a> {
             self.settle().await?;
         }
         for table in &self.changes.tables.live {
-            self.context.put_table(table.topic.name(), Some(table.stored.declaration.clone())).await?;
+            migration::declare(self.context, table.topic.name(), &table.stored).await?;
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::decisions::Source;
 use super::halt::Halt;
+use super::migration::{self, Rewrite};
 use super::progress::Progress;
 use crate::context::{MirrorContext, source_of};
 
@@ -31,6 +32,9 @@ pub(super) struct StoredTable {
     /// The log start of its topic when it was copied.
     pub(super) start: Offset,
     pub(super) cut_rows: CutRows,
+    /// If the attempt of the commit has written all its rows again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rewrite: Option<Rewrite>,
 }
 
 /// The rows of a table that lack their largest values. Readers are warned while there is one.
@@ -115,7 +119,7 @@ impl LastCommit {
         };
         for (name, (table, _)) in &last.tables {
             if mirror.tables.get(name) == Some(&MirrorTableState::Published) {
-                context.put_table(name, Some(table.declaration.clone())).await?;
+                migration::declare(context, name, table).await?;
             }
         }
         if let Some(source) = last.source

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::decisions::{Lessons, Source};
 use super::halt::Halt;
+use super::migration::Rewrite;
 use super::stored::{CutRows, StoredTable, TABLES_KEY};
 use super::writer::{Writer, only_partition};
 use crate::context::{MirrorContext, source_of, source_of_name, table_name};
@@ -89,8 +90,12 @@ impl Tables {
             partition.refresh().await?;
             match declaration {
                 Ok(declaration) => {
-                    let mut table = LiveTable::new(topic, partition, description, declaration);
-                    table.mark_or_continue(last.remove(&name), lessons, cause_for_all);
+                    let last = last.remove(&name);
+                    let end = partition.high_watermark();
+                    let is_intact = last.as_ref().is_some_and(|(_, committed_end)| *committed_end <= end);
+                    let rewrite = Rewrite::plan(&context.engine.image(), &name, &declaration, end, is_intact);
+                    let mut table = LiveTable::new(topic, partition, description, declaration, rewrite);
+                    table.mark_or_continue(last, lessons, cause_for_all);
                     tables.live.push(table);
                 }
                 Err(cause) => {
@@ -221,7 +226,13 @@ impl Tables {
 }
 
 impl LiveTable {
-    fn new(topic: Arc<Topic>, partition: Arc<PartitionHandle>, description: &Description, declaration: String) -> Self {
+    fn new(
+        topic: Arc<Topic>,
+        partition: Arc<PartitionHandle>,
+        description: &Description,
+        declaration: String,
+        rewrite: Option<Rewrite>,
+    ) -> Self {
         Self {
             declaration: DeclarationHash::of(&declaration),
             stored: StoredTable {
@@ -229,6 +240,7 @@ impl LiveTable {
                 declaration,
                 start: partition.log_start(),
                 cut_rows: CutRows::default(),
+                rewrite,
             },
             topic,
             partition,
@@ -265,6 +277,7 @@ impl LiveTable {
             (None, Some((last, end))) if last.start < self.stored.start || self.partition.high_watermark() < end => {
                 LOST_RECORDS
             }
+            (None, Some(_)) if self.stored.rewrite.is_some() => "its declaration has changed",
             (None, Some((last, _))) => {
                 self.stored.cut_rows = last.cut_rows;
                 return;

@@ -1,12 +1,15 @@
 """Changes of rows and of tables, and the tables that a mirror cannot keep."""
 
 from collections.abc import Callable
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
 from brokers import Broker, Mirror
 from servers import USER, Postgres, until
 
+# The exit code of `levada apply --check` if the plan has changes.
+CHANGES_PENDING = 1
 SHOP = """
 CREATE TYPE mood AS ENUM ('sad', 'glad');
 CREATE TABLE others (id int PRIMARY KEY);
@@ -44,6 +47,13 @@ NOTES = """
 CREATE TABLE notes (id int PRIMARY KEY, n int, body text);
 ALTER TABLE notes ALTER body SET STORAGE EXTERNAL;
 INSERT INTO notes SELECT id, 0, repeat(md5(id::text), 300) FROM generate_series(1, 3) id"""
+SALES = """
+CREATE TABLE others (id int PRIMARY KEY);
+CREATE TABLE orders (id int PRIMARY KEY, shop int, total numeric(9, 2));
+INSERT INTO orders VALUES (1, 1, 10.25), (2, 1, NULL)"""
+QUERIES = """
+CREATE TABLE sums AS SELECT shop, SUM(total) AS total FROM orders GROUP BY shop;
+CREATE TABLE counts AS SELECT shop, COUNT(*) AS n FROM orders GROUP BY shop"""
 
 
 def test_a_migration_copies_only_its_table_and_the_next_query_sees_it(mirror: Mirror) -> None:
@@ -54,6 +64,63 @@ def test_a_migration_copies_only_its_table_and_the_next_query_sees_it(mirror: Mi
         mirror.assert_equal(table)
         assert mirror.status()["copy"]["tables"] == 1
     assert len(mirror.broker.records("others")) == 1
+
+
+def test_a_migration_stops_the_queries_of_its_columns_until_they_are_rebuilt(mirror: Mirror) -> None:
+    broker = mirror.broker
+    mirror.start(SALES)
+    project = broker.sandbox.folder / "project"
+    project.mkdir()
+    (project / "queries.sql").write_text(QUERIES)
+    broker.levada("apply", project)
+    assert broker.rows("SELECT total FROM sums") == [(Decimal("10.25"),)]
+
+    mirror.database.run("ALTER TABLE orders ALTER total TYPE numeric(12, 4); INSERT INTO orders VALUES (3, 1, 0.0001)")
+    assert broker.rows("SELECT n FROM counts") == [(3,)]
+    until(lambda: stopped_queries(broker) == ["sums"])
+    kept = broker.sql("SELECT total FROM sums")
+    assert kept.rows == [(Decimal("10.25"),)] and "REBUILD sums" in str(kept.warnings)
+    plan = broker.levada("apply", project, "--check", code=CHANGES_PENDING)
+    assert "rebuild table sums" in plan and "rebuild table counts" not in plan
+    broker.levada("apply", project)
+    assert broker.rows("SELECT total FROM sums") == [(Decimal("10.2501"),)]
+
+    # The row 2 has the same record as before, and an INT cannot have the earlier totals.
+    mirror.database.run("ALTER TABLE orders ALTER total TYPE int USING total * 100")
+    mirror.assert_equal("orders")
+    broker.sql("REBUILD sums; REBUILD counts")
+    assert broker.rows("SELECT total FROM sums") == [(1025,)]
+    assert broker.rows("SELECT n FROM counts") == [(3,)]
+
+    # The new declaration cannot read the keys of the tombstones.
+    mirror.database.run("ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD PRIMARY KEY (id, shop)")
+    until(lambda: stopped_queries(broker) == ["counts", "sums"])
+    broker.kill()
+    broker.start()
+    until(lambda: stopped_queries(broker) == ["counts", "sums"])
+    broker.levada("apply", project)
+    assert broker.rows("SELECT n FROM counts") == [(3,)]
+    assert "0 changes" in broker.levada("apply", project, "--check")
+
+
+def test_a_migration_that_is_undone_before_its_copy_stops_no_query_and_a_new_column_is_a_change_only_for_a_star(mirror: Mirror) -> None:
+    broker = mirror.broker
+    mirror.start(SALES)
+    project = broker.sandbox.folder / "project"
+    project.mkdir()
+    (project / "queries.sql").write_text(f"{QUERIES}; CREATE TABLE copied AS SELECT * FROM orders")
+    broker.levada("apply", project)
+    # An open transaction delays the snapshot of the copy.
+    with mirror.database.connect() as application, application.transaction():
+        application.execute("INSERT INTO others VALUES (1)")
+        mirror.database.run("ALTER TABLE orders RENAME total TO amount")
+        mirror.wait_for("copying")
+        mirror.database.run("ALTER TABLE orders RENAME amount TO total")
+    mirror.database.run("ALTER TABLE orders ADD note text; INSERT INTO orders VALUES (3, 1, 1)")
+    assert broker.rows("SELECT total FROM sums") == [(Decimal("11.25"),)]
+    assert len(broker.records("orders")) == 3
+    plan = broker.levada("apply", project, "--check", code=CHANGES_PENDING)
+    assert "rebuild table copied" in plan and "rebuild table sums" not in plan
 
 
 @pytest.mark.slow
@@ -206,6 +273,10 @@ def test_a_huge_transaction_and_its_copy_need_little_memory(database: Postgres, 
     copy = mirror.wait_for("following")["copy"]
     assert (copy["rows"], copy["differences"]) == (rows + 1, 0)
     assert peak_bytes(mirror.broker) - before < rows * row_bytes / 2
+
+
+def stopped_queries(broker: Broker) -> list[str]:
+    return sorted(name for name, state, *_ in broker.sql("SHOW QUERIES").rows if state == "FAILED")
 
 
 def peak_bytes(broker: Broker) -> int:

@@ -97,6 +97,11 @@ impl Comparison {
         self.page(Offset(u64::MAX), WrittenRows::Changed)
     }
 
+    /// The same, and also the rows that have not changed. Blocks.
+    pub fn next_rows(&mut self) -> Result<DifferencePage, FileError> {
+        self.page(Offset(u64::MAX), WrittenRows::All)
+    }
+
     /// Adds the next records of a side. Blocks.
     pub(super) fn add(&mut self, side: Side, rows: &[Row]) -> Result<(), FileError> {
         // A table of totals has many updates of few keys.

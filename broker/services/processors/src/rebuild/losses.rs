@@ -11,6 +11,7 @@ use levada_model::{Offset, TopicName};
 use super::effects::ResultCheck;
 use crate::changes::sources::{contents, describe_way_back, is_shortened};
 use crate::document::{SourceUse, is_table, use_of};
+use crate::migrations::migrations_for;
 use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
 use crate::tasks::range_reads::fresh_topic;
@@ -108,6 +109,10 @@ impl<'a> ResultCheck<'a> {
         let name = &source.topic;
         if source.start != StartPosition::Earliest && !is_table(spec, name) {
             return Some(format!("its query does not start at the first record of {name}"));
+        }
+        let is_migrated = migrations_for(self.image, spec, name).is_some_and(|all| !all.committed.is_empty());
+        if is_migrated && use_of(spec, name) == SourceUse::LookUp {
+            return Some(format!("a migration has replaced the earlier rows of its source {name}"));
         }
         if self.has_read_other_topic(topic) {
             return Some(format!("its source {name} was deleted and created again"));

@@ -10,6 +10,7 @@ pub(crate) mod batches;
 mod bisection;
 mod commit_pace;
 pub(crate) mod commit_session;
+mod migration_stop;
 mod plan;
 mod read_ahead;
 mod rules_check;

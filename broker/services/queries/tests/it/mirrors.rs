@@ -3,6 +3,7 @@
 
 mod fake;
 mod joins;
+mod migrations;
 mod seeded;
 mod shop;
 

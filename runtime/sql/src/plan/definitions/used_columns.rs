@@ -45,20 +45,17 @@ pub fn lost_columns(mut document: ProcessorDocument, source: &Declaration) -> Ve
     let mut lost = Vec::new();
     for read in reads_of(&mut document).iter().filter(|read| read.topic == source.topic && !declared.is_empty()) {
         let known = columns_of(read.row);
-        for column in read.used_columns() {
-            let is_by_position = column.role.is_key() || source.row.format.value == ValueFormatWord::Delimited;
-            let [old, new] = [&known, &declared].map(|all| {
-                let alike = all.iter().filter(|other| other.role.is_key() == column.role.is_key());
-                let (position, found) =
-                    alike.enumerate().find(|(_, other)| other.name.text.eq_ignore_ascii_case(&column.name.text))?;
-                Some((&found.sql_type, is_by_position.then_some(position)))
-            });
-            if old != new {
-                lost.push(column.name.text);
-            }
-        }
+        let changed = read.used_columns().into_iter().filter(|column| !survives(column, &known, &declared, source));
+        lost.extend(changed.map(|column| column.name.text));
     }
     lost
+}
+
+/// Whether no reader of `old` has [lost columns](lost_columns) with `new`.
+pub fn keeps_columns(old: &Declaration, new: &Declaration) -> bool {
+    let known = columns_of(&old.row);
+    let declared = columns_of(&new.row);
+    known.iter().all(|column| survives(column, &known, &declared, new))
 }
 
 /// The column of a source that a column of the result only copies, and then the names of the fields within it.
@@ -86,6 +83,29 @@ pub fn copied_path(stages: &[Stage], column: &str) -> Option<Vec<String>> {
         }
     }
     Some(path)
+}
+
+/// Whether one of the `known` columns is the same among the `declared` columns of `source`.
+fn survives(
+    column: &ColumnDefinition,
+    known: &[ColumnDefinition],
+    declared: &[ColumnDefinition],
+    source: &Declaration,
+) -> bool {
+    let is_key = column.role.is_key();
+    let is_by_position = is_key || source.row.format.value == ValueFormatWord::Delimited;
+    let name = &column.name.text;
+    let [old, new] = [known, declared].map(|all| {
+        let alike = all.iter().filter(|other| other.role.is_key() == is_key);
+        // A further key column changes the form of every key.
+        let key_columns = is_key.then(|| alike.clone().count());
+        // In PostgreSQL, the names of two columns can differ only by case.
+        let (position, found) = alike.enumerate().find(|(_, other)| {
+            other.name.text == *name || (!source.is_mirrored() && other.name.text.eq_ignore_ascii_case(name))
+        })?;
+        Some((&found.sql_type, is_by_position.then_some(position), key_columns))
+    });
+    old == new
 }
 
 fn path_of(value: Expr) -> Option<Vec<String>> {

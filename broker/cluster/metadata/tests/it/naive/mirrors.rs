@@ -25,7 +25,7 @@ impl Naive {
         }
         let Some(mirror) = &mut self.mirror else { return false };
         match change {
-            MirrorChange::Put(_) | MirrorChange::Copied(_) => {}
+            MirrorChange::Put(_) | MirrorChange::Migrate { .. } | MirrorChange::Copied(_) => {}
             MirrorChange::Pause(paused) => mirror.paused = *paused,
             MirrorChange::RequestCopy => mirror.copies += 1,
             MirrorChange::PutTable { name, .. } if !self.topics.contains_key(name.as_str()) => return false,
@@ -73,6 +73,7 @@ impl Naive {
         assert_eq!(real, self.mirror);
         for mirror in image.without_secrets().mirrors.values() {
             assert!(!matches!(mirror.spec.password, MirrorPassword::Secret(_)));
+            assert!(mirror.migrations.keys().all(|table| mirror.tables.contains_key(table)));
         }
     }
 }

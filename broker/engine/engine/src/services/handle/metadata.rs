@@ -10,7 +10,7 @@ use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
 use levada_model::{ClusterError, NodeId, PartitionIndex, Principal, TopicId};
-use levada_node_context::EngineStore;
+use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, EngineStore};
 use levada_partition::FenceError;
 use levada_threads::boxed;
 use thiserror::Error;
@@ -57,6 +57,16 @@ impl EngineHandle {
     #[boxed]
     pub async fn catch_up(&self) -> Result<(), ClusterError> {
         self.context.catch_up().await
+    }
+
+    /// Waits until all other live nodes have every change that any node had completed before the call.
+    ///
+    /// # Errors
+    /// If one of them does not answer in time.
+    #[boxed]
+    pub async fn catch_up_others(&self) -> Result<(), ClusterError> {
+        let answers = self.context.ask_others(&CatchUp, ANSWER_WAIT_MAX).await;
+        answers.into_iter().try_for_each(|(_, answer)| answer?)
     }
 
     /// Returns when the image meets a condition, or the metadata are closed.

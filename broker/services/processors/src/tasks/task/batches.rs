@@ -297,10 +297,15 @@ impl Task {
     /// The next records of a source, after the steps; none if the position has moved instead, or the task must wait or
     /// stop.
     async fn run_steps(&mut self, engine: &EngineHandle, source: usize) -> Result<Option<SteppedInput>, Halt> {
-        if let Some(stepped) = self.take_read_ahead(source).await? {
+        if let Some(stepped) = self.take_read_ahead(source).await?
+            && self.records_before_migration(engine, source, &stepped.input)?.is_none()
+        {
             return Ok(Some(stepped));
         }
-        let Some(input) = self.read(engine, source).await? else { return Ok(None) };
+        let Some(mut input) = self.read(engine, source).await? else { return Ok(None) };
+        if let Some(count) = self.records_before_migration(engine, source, &input)? {
+            input.keep_first(count);
+        }
         let pipeline = &self.sources[source].pipeline;
         let versions = pipeline.versions(engine, &self.plan.user).await.map_err(Halt::Backoff)?;
         tokio::select! {

@@ -9,6 +9,7 @@ use levada_model::{Feature, Offset, Timestamp, WarningCode};
 use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
+use super::migration_stop::MigrationStops;
 use super::read_ahead::ReadAhead;
 use crate::document::SourceUse;
 use crate::page_times::PageTimes;
@@ -45,6 +46,7 @@ pub(crate) struct Source {
     tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
+    pub(super) migration_stops: Option<MigrationStops>,
 }
 
 /// Records of a source that have passed the steps.
@@ -85,6 +87,7 @@ impl Source {
             tombstones_end: Offset(0),
             bisection,
             ahead: None,
+            migration_stops: None,
         }
     }
 

@@ -8,7 +8,8 @@ use levada_api::{ApplySql, Fate, ProcessorDocument, Projects, SqlChange};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{DefinitionKind, ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{
-    StatementChange, declared_by, gives_same_rows, is_same_definition, is_same_plan, stored_declaration,
+    StatementChange, declared_by, gives_same_rows, is_same_definition, is_same_plan, migrated_source,
+    stored_declaration,
 };
 use levada_sql::plan::{Declaration, FunctionDeclaration, ObjectKind, normalize_columns};
 use levada_sql::{Span, SqlError};
@@ -258,6 +259,9 @@ impl<'a> Comparison<'a> {
         }
         let is_new = step.outcome == Outcome::Created;
         step.cause = if is_new { self.earlier_rows(step, &sink).await } else { self.difference(step, &sink) };
+        if let Some(table) = migrated_source(&self.real.service.engine, &self.real.image, query.name()).await {
+            step.cause = Some(format!("a migration has changed its source {table}"));
+        }
         let source = query.topics.iter().find(|topic| self.rebuilt.contains(*topic));
         if !self.needs_rebuild(step, source, &sink) {
             if step.cause.is_some() {

@@ -7,7 +7,9 @@ use std::time::Duration;
 use levada_engine::{EngineHandle, Producer, TopicPartition, TransactionHandle, TransactionOutcome};
 use levada_harness::{me, name, p};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
-use levada_metadata::{Command, MirrorChange, MirrorImage, MirrorPassword, MirrorSpec};
+use levada_metadata::{
+    Command, Migration, MigrationStep, MirrorChange, MirrorImage, MirrorPassword, MirrorSpec, ResultUpdate,
+};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
 use levada_model::{MirrorName, Offset, Sequence, TopicId, TopicName, TransactionalId};
 use levada_partition::NewAppend;
@@ -72,10 +74,17 @@ impl FakeMirror {
 
     /// For the next commit. Returns the change that declares them.
     pub(super) fn set_columns(&self, table: &str, columns: &[&str]) -> MirrorChange {
-        let columns = ["id"].iter().chain(columns).map(|column| MirroredColumn {
-            name: (*column).to_owned(),
-            sql_type: Type::BigInt,
-            is_key: *column == "id",
+        let columns: Vec<_> = columns.iter().map(|column| (*column, Type::BigInt)).collect();
+        self.set_typed_columns(table, &["id"], &columns)
+    }
+
+    /// The same with other keys, which are `BIGINT`s, and other types.
+    pub(super) fn set_typed_columns(&self, table: &str, keys: &[&str], columns: &[(&str, Type)]) -> MirrorChange {
+        let columns = keys.iter().map(|key| (*key, Type::BigInt)).chain(columns.iter().cloned());
+        let columns = columns.map(|(column, sql_type)| MirroredColumn {
+            name: column.to_owned(),
+            sql_type,
+            is_key: keys.contains(&column),
             database_type: DatabaseType { name: "int8".to_owned(), is_enum: false, modifier: -1 },
         });
         let declaration = Declaration::of_mirror(table, &columns.collect::<Vec<_>>()).unwrap();
@@ -86,6 +95,27 @@ impl FakeMirror {
 
     pub(super) async fn change(&self, change: MirrorChange) {
         self.engine.propose(&me(), Command::ChangeMirror { name: self.name.clone(), change }).await.unwrap();
+    }
+
+    /// Announces the declaration of a change of [`set_columns`](Self::set_columns), at the end of its table.
+    pub(super) async fn announce(&self, declare: &MirrorChange) -> (TopicName, Migration) {
+        let MirrorChange::PutTable { name: table, declaration } = declare else { panic!("{declare:?}") };
+        let migration = Migration { start: self.tables.lock()[table].end, declaration: declaration.clone() };
+        let step = MigrationStep::Announce(migration.clone());
+        self.change(MirrorChange::Migrate { table: table.clone(), step }).await;
+        self.engine.catch_up_others().await.unwrap();
+        (table.clone(), migration)
+    }
+
+    /// A whole migration, whose copy writes these rows.
+    pub(super) async fn migrate(&self, declare: MirrorChange, rows: &[RowChange]) {
+        let (table, migration) = self.announce(&declare).await;
+        self.commit(rows).await;
+        let update = ResultUpdate::RowsFrom(vec![(p(0), migration.start)]);
+        let changes = [MirrorChange::Migrate { table: table.clone(), step: MigrationStep::Commit(migration) }, declare];
+        let commands = changes.into_iter().map(|change| Command::ChangeMirror { name: self.name.clone(), change });
+        let commands = commands.chain([Command::MarkResult { topic: table, update }]).collect();
+        self.engine.propose(&me(), Command::All(commands)).await.unwrap();
     }
 
     pub(super) async fn commit(&self, changes: &[RowChange]) {
