@@ -137,9 +137,9 @@ fn an_aggregate_over_a_table_keeps_the_version_that_added_its_rows_until_it_is_r
         node.sql("REBUILD out").await;
         until_ended(&node).await;
         assert_eq!(node.module(&me(), &name).await.unwrap().warnings, []);
-        node.delete_module_version(&me(), &name, 1).await.unwrap();
         node.sql("INSERT INTO t VALUES ('3', 'a')").await;
         assert_eq!(current(&results(&node, "out").await)["a"]["n"], 2);
+        node.delete_module_version(&me(), &name, 1).await.unwrap();
     });
 }
 
