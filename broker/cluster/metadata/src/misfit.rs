@@ -192,11 +192,7 @@ impl Image {
             if sinks.len() == 1 { ("the sink", "has", "it") } else { ("the sink and the outputs", "have", "them") };
         let sink = sinks.join(" and ");
         let recompute = match spec.sql.query {
-            Some(_) if misfits.contains(&Misfit::HalfRebuilt) => format!("run REBUILD {name}"),
-            Some(_) => {
-                "first drop the queries that read it, then DROP the result with DELETE TOPIC, and create them all again"
-                    .to_owned()
-            }
+            Some(_) => format!("run REBUILD {name}"),
             None => format!(
                 "empty {emptied} with {truncate}, and run `levada processor reset {name} --to earliest` while \
                  it is paused; then do the same with the processors that read {sink}"

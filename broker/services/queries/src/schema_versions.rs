@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use levada_api::{ProcessorRow, ValueFormatWord};
 use levada_engine::{EngineHandle, StartPosition, Topic};
+use levada_metadata::Image;
 use levada_model::{Principal, RecordPart, SchemaId, Subject, TopicName};
 use levada_processors::{ReadSize, stored_declaration};
 use levada_sql::plan::{Declaration, QuerySource, Stage};
@@ -138,6 +139,9 @@ impl Reading {
     /// The warnings for the columns that some versions give, and others do not.
     fn other_versions(&self, engine: &EngineHandle) -> Vec<String> {
         let image = engine.image();
+        if has_one_definition(&image, &self.topic) {
+            return Vec::new();
+        }
         let subject = Subject::of(&self.topic, RecordPart::Value);
         let live = image.registry.subjects.get(&subject).into_iter().flat_map(|subject| subject.live_versions().rev());
         let versions = live.take(VERSIONS_MAX).filter_map(|(number, id)| {
@@ -190,6 +194,16 @@ impl Reading {
         self.columns.iter().for_each(|column| compare_field("", &column.name, &column.sql_type, values, &mut found));
         found
     }
+}
+
+/// Whether a rebuild has replaced all rows of a stored result, and its query was not replaced since. The versions of
+/// earlier definitions then have no rows.
+fn has_one_definition(image: &Image, topic: &TopicName) -> bool {
+    image.rebuilds_of(topic) > 0
+        && image.flaws_of(topic).all(|flaw| !flaw.is_mixture())
+        && image
+            .writers_of(topic)
+            .any(|writer| image.query_of(writer).is_some_and(|query| query.writes.as_str() == writer.as_str()))
 }
 
 fn parent(path: &str) -> &str {

@@ -50,7 +50,7 @@ fn a_backup_without_states_is_restored_and_the_report_and_resume_say_what_will_b
             ("totals", "had lost their first records"),
         ] {
             let said = unfit(&report, query);
-            assert!(said.contains(effect) && said.contains("DROP the result with DELETE TOPIC"), "{said}");
+            assert!(said.contains(effect) && said.contains(&format!("run REBUILD {query}")), "{said}");
             let lines = sql(&node, &format!("RESUME {query};")).await;
             assert!(lines.iter().any(|line| line["detail"] == format!("{query}: {said}")), "{lines:?}");
         }
@@ -67,8 +67,7 @@ fn a_backup_without_states_is_restored_and_the_report_and_resume_say_what_will_b
         assert!(later.contains("named does not fit since an earlier restore"), "{later}");
         assert!(!report.to_string().contains("an earlier restore"), "{report}");
 
-        sql(&node, "DROP TABLE cities DELETE TOPIC; DROP STREAM named DELETE TOPIC;").await;
-        sql(&node, &[NAMED, CITIES].concat()).await;
+        sql(&node, "REBUILD named ACCEPT REPEATS;").await;
         pass(5 * SECOND).await;
         assert_eq!(number(&node, "SELECT SUM(total) AS n FROM cities").await, 45);
         assert_eq!((warning(&node, "named").await, warning(&node, "cities").await), (None, None));
@@ -108,7 +107,7 @@ fn a_query_whose_sink_or_source_is_restored_alone_says_what_is_wrong_until_a_res
         {
             let warnings = replace_topic(&node, topic).await;
             let said = node.image().restore_warning(&called(query)).expect("it is stored");
-            assert!(said.contains(effect) && said.contains("first drop the queries that read it"), "{said}");
+            assert!(said.contains(effect) && said.contains(&format!("run REBUILD {query}")), "{said}");
             assert_eq!(warnings, [format!("{query} does not fit: {said}")]);
             for (statement, text) in [
                 (format!("RESUME {query};"), &*format!("{query}: {said}")),
@@ -121,6 +120,9 @@ fn a_query_whose_sink_or_source_is_restored_alone_says_what_is_wrong_until_a_res
             }
         }
         assert!(warning(&node, "out").await.is_some_and(|warning| warning.contains("its source sizes may lack rows")));
+        sql(&node, "ACCEPT WARNINGS OF sizes;").await;
+        assert_eq!((warning(&node, "sizes").await, warning(&node, "out").await), (None, None));
+        assert!(warning(&node, "totals").await.is_some());
 
         sql(&node, "PAUSE sizes;").await;
         let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };
