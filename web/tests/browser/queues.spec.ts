@@ -261,7 +261,7 @@ test('the owner of a result accepts that it counts a redriven record twice', asy
   await page.goto('/ui/topics/copies');
   const warning = page.getByRole('note', { name: 'Warning' });
   await expect(warning).toContainText('copies may count records twice');
-  await page.getByRole('button', { name: 'Accept the repeats' }).click();
-  await page.getByRole('button', { name: 'End the warning' }).click();
+  await page.getByRole('button', { name: 'Accept the warnings' }).click();
+  await page.getByRole('button', { name: 'End the warnings' }).click();
   await expect(warning).toBeHidden();
 });

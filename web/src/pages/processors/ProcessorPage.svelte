@@ -15,6 +15,7 @@
   import { router } from '../../state/router.svelte';
   import { processorMetric, samples } from '../../state/samples.svelte';
   import { session } from '../../state/session.svelte';
+  import AcceptWarnings from '../sql/AcceptWarnings.svelte';
   import Controls from './Controls.svelte';
   import Errors from './Errors.svelte';
   import KeyStates from './KeyStates.svelte';
@@ -65,7 +66,14 @@
             />{/if}
           {#if waiting && processor.state === 'running'}<span class="wait">{waiting}</span>{/if}
         </div>
-        {#snippet actions()}<Controls {name} {processor} onchange={() => resource.refresh()} />{/snippet}
+        {#snippet actions()}
+          <AcceptWarnings
+            result={processor.query?.writes ?? document.sink.topic}
+            warnings={processor.warning_details}
+            onchange={() => resource.refresh()}
+          />
+          <Controls {name} {processor} onchange={() => resource.refresh()} />
+        {/snippet}
       </PageTitle>
       {#if failure}
         <div class="stack part">

@@ -169,11 +169,15 @@ export function statusOf({
 }
 
 /**
- * The causes of a warning, and then what else the result lacks. Each cause begins with its count; after other semicolons comes the
+ * The texts of all warnings. A dry run has only one text, in which each cause begins with its count; after other semicolons comes the
  * remedy of the same cause.
  */
-export function causesOf({ warning, omissions = [] }: Pick<Processor, 'warning' | 'omissions'>): string[] {
-  return [...(warning?.split(/; (?=\d)/) ?? []), ...omissions];
+export function causesOf({
+  warning,
+  warning_details,
+}: Pick<Processor, 'warning' | 'warning_details'>): string[] {
+  const causes = warning_details?.map(({ detail }) => detail) ?? warning?.split(/; (?=\d)/);
+  return [...new Set(causes)];
 }
 
 /** How far a timer is from the stream time of its task. The broker does not name the task, so that can be a range. */

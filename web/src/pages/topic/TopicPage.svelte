@@ -14,8 +14,8 @@
   import { router } from '../../state/router.svelte';
   import { samples, topicMetric } from '../../state/samples.svelte';
   import { session } from '../../state/session.svelte';
+  import AcceptWarnings from '../sql/AcceptWarnings.svelte';
   import { selectAll } from '../sql/text';
-  import AcceptRepeats from './AcceptRepeats.svelte';
   import PartitionsTab from './PartitionsTab.svelte';
   import ReadersTab from './ReadersTab.svelte';
   import RecordsTab from './RecordsTab.svelte';
@@ -73,10 +73,11 @@
     </div>
   {/if}
   {#snippet actions()}
-    <!-- The warning of a redrive ends with the command that this button stands for. -->
-    {#if resource.value?.omissions?.some((warning) => warning.endsWith(`levada dlq accept ${name}`))}
-      <AcceptRepeats topic={name} onchange={() => resource.refresh()} />
-    {/if}
+    <AcceptWarnings
+      result={name}
+      warnings={resource.value?.warning_details}
+      onchange={() => resource.refresh()}
+    />
     {#if resource.value?.internal === false}
       <a class="btn" href={href('sql', undefined, { sql: selectAll(name) })}>Query</a>
       <a class="btn" href={href('processors', undefined, { new: 1, source: name })}>Create a processor</a>
