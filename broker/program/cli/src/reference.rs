@@ -10,7 +10,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use levada_api::{Effect, ErrorCode, Problem};
-use levada_model::{ConfigKey, KafkaSetting, QueueConfig, TopicName};
+use levada_model::{ConfigKey, Consequence, KafkaSetting, QueueConfig, TopicName, WarningCode, WarningKind};
 
 use crate::output::plain;
 
@@ -122,6 +122,41 @@ fn the_page_of_errors_is_up_to_date() {
         page.table(["status", "code", "retryable", "meaning"], rows);
     }
     page.assert_committed("errors.md");
+}
+
+#[test]
+fn the_page_of_warnings_is_up_to_date() {
+    let mut page = Page::new("Warnings", "broker/base/model/src/records/warning/codes.rs");
+    page.paragraph(
+        "Each warning has a stable `code` beside its text. Programs decide by the code, because the text can change. The column \
+         *rows* says what the warning means for the result. Each warning that is more than advice makes CSV output fail, and \
+         reaches the bearer of a ticket as `incomplete`. [A result that lacks records](sql-queries.md#a-result-that-lacks-records) says where warnings appear.",
+    );
+    let kinds = [
+        (
+            WarningKind::RecordError,
+            "Errors in records",
+            "`ACCEPT WARNINGS` ends these warnings. A rebuild that adds such errors needs `ACCEPT ERRORS`.",
+        ),
+        (WarningKind::PastEvent, "Other past events", "`ACCEPT WARNINGS` ends these warnings too."),
+        (WarningKind::Definition, "The text of a query", "Only a change of the query ends these warnings."),
+        (WarningKind::Condition, "Present conditions", "These warnings end with their cause."),
+    ];
+    for (kind, heading, end) in kinds {
+        page.heading(heading);
+        page.paragraph(end);
+        let rows = WarningCode::ALL.iter().filter(|warning| warning.kind() == kind).map(|warning| {
+            let rows = match warning.consequence() {
+                Consequence::Missing => "may be missing",
+                Consequence::Wrong => "may be wrong",
+                Consequence::Repeated => "may be repeated",
+                Consequence::Advice => "only advice",
+            };
+            [code(warning.as_str()), rows.to_owned(), escape(warning.meaning())]
+        });
+        page.table(["code", "rows", "meaning"], rows);
+    }
+    page.assert_committed("warnings.md");
 }
 
 fn setting_row(key: &ConfigKey) -> [String; 4] {
