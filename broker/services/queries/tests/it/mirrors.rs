@@ -228,7 +228,7 @@ fn an_old_commit_is_a_warning_for_each_reader_until_the_next_one() {
             (warnings(&node, &me(), "SELECT n FROM t").await, "the rows of t are as of 20", ", 2 min"),
             (warnings(&node, &me(), "DESCRIBE totals").await, "the rows of totals are as of", ", 2 min"),
             (page.warnings[0].as_str().unwrap().to_owned(), "the rows of totals are as of", ", 2 min"),
-            (looked_up.warnings.join("; "), "the rows of t are as of", ", 2 min"),
+            (looked_up.warnings.iter().map(ToString::to_string).collect(), "the rows of t are as of", ", 2 min"),
             (warnings_of(&push.lines_within(1).await).join("; "), "the rows of t are as of", " s ago"),
         ] {
             assert!(warning.starts_with(start) && warning.contains(age) && warning.ends_with(&cause), "{warning}");

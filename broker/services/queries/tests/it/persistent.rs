@@ -15,6 +15,7 @@ mod rebuilds;
 mod relations;
 mod state_files;
 mod times;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

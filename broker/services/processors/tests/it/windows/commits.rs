@@ -254,7 +254,10 @@ fn a_description_a_waiting_query_and_a_pause_get_deferred_positions_at_once_from
         put(engine, ProcessorSpec { commit_interval_ms: 60_000, ..spec(vec![equals("/k", json!("other"))]) }).await;
         let sinks = [name("out")];
         defer_positions(engine).await;
-        assert_eq!(engine.processors.find_stopped_writer(&sinks).await, None);
+        assert_eq!(
+            engine.processors.find_stalled_writer(&sinks, &mut levada_processors::StallWatch::default()).await,
+            None
+        );
         assert_eq!(engine.processors.sample().await.expect("all nodes answer").len(), 1);
         assert_eq!(stored_positions(engine).await, [0; 3], "the broker's regular questions are no reason");
         assert_eq!(

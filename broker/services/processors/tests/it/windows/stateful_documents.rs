@@ -200,7 +200,7 @@ async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks()
     put_as(&broker, "q", parsed(&json!({"sources": [{"topic": "late"}], "sink": {"topic": "copy"}}))).await;
     for (topic, start) in [("late", "late lacks"), ("copy", "copy is made from late, which")] {
         let omissions = broker.processors.topic_warnings(&me(), &name(topic), Freshness::Latest).await;
-        assert!(omissions.len() == 1 && omissions[0].text.starts_with(start), "{omissions:?}");
+        assert!(omissions.len() == 1 && omissions[0].to_string().starts_with(start), "{omissions:?}");
     }
 }
 

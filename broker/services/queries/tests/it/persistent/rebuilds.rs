@@ -1,6 +1,7 @@
 //! Rebuilds: what readers get, the confirmations, permissions and quotas, and what a failure leaves. Not here: kills
 //! (`seeded`).
 
+mod dependents;
 mod files;
 mod losses;
 mod others;

@@ -101,7 +101,7 @@ fn a_timer_that_pauses_the_processor_stays_until_another_rule_applies() {
             (keys(&broker).await, texts(&broker, "out").await),
             (vec![r#"a="trap""#.to_owned()], "1 2".to_owned())
         );
-        assert!(info(&broker).await.omissions[0].text.contains("skipped by on_error"));
+        assert!(info(&broker).await.result_warnings[0].to_string().contains("skipped by on_error"));
     });
 }
 

@@ -15,7 +15,7 @@ fn a_loss_names_the_dependants_and_is_found_through_a_new_stream() {
         assert_says(node.error("REBUILD paid ACCEPT REPEATS").await, "the loss also reaches sums");
         let request = apply_request(&format!("{PAID}; {SUMS}").replace("paid", "checked"));
         let refusal = node.queries.apply(&me(), request).await.expect_err("sums would lose a row");
-        assert_says(refusal.error, "orders has lost its first records: add sums to accept_loss");
+        assert_says(refusal.error, "1 of the 5 records that sums is computed from: add sums to accept_loss");
     });
 }
 
