@@ -197,9 +197,9 @@ impl Image {
         origins
     }
 
-    /// Whether a processor joins a stream with a mirrored table, or with a table that is made from one.
-    pub fn looks_up_mirrored(&self, spec: &ProcessorSpec, is_mirrored: &dyn Fn(&TopicName) -> bool) -> bool {
-        spec.looked_up_topics().iter().any(|table| !self.mirrored_origins(table, is_mirrored).is_empty())
+    /// Whether a processor joins a stream with a wanted table, or with a table that is made from one.
+    pub fn looks_up(&self, spec: &ProcessorSpec, is_wanted: &dyn Fn(&TopicName) -> bool) -> bool {
+        spec.looked_up_topics().iter().any(|table| !self.mirrored_origins(table, is_wanted).is_empty())
     }
 
     /// Checks that a topic accepts the records of anything but a mirror.
@@ -357,7 +357,7 @@ impl Image {
     pub fn results_looking_up(&self, is_mirrored: &dyn Fn(&TopicName) -> bool) -> BTreeSet<TopicName> {
         let mut results = BTreeSet::new();
         for processor in self.processors.values() {
-            if self.looks_up_mirrored(&processor.spec, is_mirrored) {
+            if self.looks_up(&processor.spec, is_mirrored) {
                 let last = processor.spec.sql.query.as_ref().and_then(|query| self.processors.get(query.name()));
                 results.extend(last.unwrap_or(processor).spec.sinks().cloned());
             }

@@ -23,8 +23,8 @@ impl OutputRoom {
     /// Reserves space for the verdict on `input`, which has index `item` in the call. Reserves nothing if it fails.
     ///
     /// # Errors
-    /// [`ModuleResultError::TooManyInAll`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp is
-    /// out of range.
+    /// [`ModuleResultError::TooManyInAll`] if the space is not enough, [`ModuleResultError::Timestamp`] if a timestamp
+    /// is out of range.
     pub fn take(&mut self, item: usize, input: &Record, verdict: &Verdict) -> Result<(), ModuleResultError> {
         if let Verdict::Emit(emitted) = verdict {
             emitted.iter().try_for_each(|emitted| check_timestamp(item, emitted))?;

@@ -53,7 +53,8 @@ impl ProcessorService {
         Ok((self.for_reader(who, info, Freshness::Latest).await, is_new))
     }
 
-    /// Checks the permissions for a document, and the document itself. It stores nothing. `new_topics` count as existing.
+    /// Checks the permissions for a document, and the document itself. It stores nothing. `new_topics` count as
+    /// existing.
     #[boxed]
     pub async fn check_put(
         &self,
@@ -384,8 +385,8 @@ impl ProcessorService {
         Ok(check_sources(&image.spec, &|operation, resource| self.engine.access().authorize(who, operation, resource))?)
     }
 
-    /// Adds the warnings of the result to a description, and removes what `who` may not know: reasons and warnings may quote
-    /// records.
+    /// Adds the warnings of the result to a description, and removes what `who` may not know: reasons and warnings may
+    /// quote records.
     async fn for_reader(&self, who: &Principal, mut info: ProcessorInfo, freshness: Freshness) -> ProcessorInfo {
         info.rebuild = self.rebuild_status(who, &info.name);
         info.result_warnings = self.processor_warnings(who, &info.name, freshness).await;

@@ -55,7 +55,7 @@ impl<'a> ViewDependents<'a> {
             let mut stages = reader.stages.iter().filter_map(|stage| before.processors.get(stage));
             let is_affected = !has_same_key
                 || column_faults(after, reader) != column_faults(before, reader)
-                || stages.any(|stage| before.looks_up_mirrored(&stage.spec, &|table| table == topic))
+                || stages.any(|stage| before.looks_up(&stage.spec, &|table| table == topic))
                 || is_looked_up(before, sink);
             if is_affected && self.affected.iter().all(|(known, _)| known.name() != reader.name()) {
                 self.affected.push((reader, sink));

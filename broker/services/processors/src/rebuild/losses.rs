@@ -140,9 +140,12 @@ impl<'a> ResultCheck<'a> {
         }
         let owner = self.engine.owner(&self.rebuild.owner);
         let remedy = describe_way_back(self.engine, &owner, self.image, name).await;
+        // The markers of a writer's transactions have offsets too.
+        let unit = if self.image.writers_of(name).next().is_some() { "offsets" } else { "records" };
+        let result = &self.result.name;
         Some(format!(
-            "its source {name} has lost its first records{remedy}: it no longer has {lost} of the {all} offsets since {} began",
-            self.result.name
+            "its source {name} has lost its first records{remedy}: it no longer has {lost} of the {all} {unit} that {result} is \
+             computed from"
         ))
     }
 

@@ -42,7 +42,8 @@ impl VersionNote {
     }
 
     /// Gives the warnings of the next version the times of their last occurrences. Each version computes its warnings
-    /// again, so only a comparison shows a new occurrence: the count has risen, or another record has replaced the first.
+    /// again, so only a comparison shows a new occurrence: the count has risen, or another record has replaced the
+    /// first.
     pub(crate) fn date_warnings(&self, next: &mut [Warning], now: Timestamp) {
         // An acceptance must not cover a new occurrence in the same millisecond.
         let latest = self.warnings.iter().filter_map(|warning| warning.last_at).max();

@@ -168,11 +168,13 @@ async fn next_chunk(output: &mut QueryOutput, completeness: Completeness) -> Res
         if let Ok(SqlLine::Warning(warning)) = serde_json::from_slice(warning)
             && warning.code.affects_rows()
         {
-            match warning.result.filter(|_| warning.acceptable) {
-                Some(name) => completeness
-                    .tolerate(&format!("{}; ACCEPT WARNINGS OF {name} ends this warning", warning.detail))?,
-                None => completeness.tolerate(&warning.detail)?,
+            let mut reason = warning.detail;
+            if let Some(name) = warning.result
+                && warning.acceptable
+            {
+                reason += &format!("; ACCEPT WARNINGS OF {name} ends this warning");
             }
+            completeness.tolerate(&reason)?;
         }
     }
     Ok(chunk)

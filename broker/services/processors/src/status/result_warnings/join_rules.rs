@@ -23,7 +23,7 @@ fn doubt_about_mirror(image: &Image, spec: &ProcessorSpec, result: &TopicName) -
     if image.mirrors.is_empty() || image.flaws_of(result).any(|flaw| *flaw == Flaw::MirrorLookUps) {
         return None;
     }
-    image.looks_up_mirrored(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)
+    image.looks_up(spec, &|topic| image.mirror_of(topic).is_some()).then_some(Flaw::MIRROR_ADVICE)
 }
 
 /// A join waits for the writers of its table, but not for the `REFRESH` of a materialized view.
@@ -33,7 +33,7 @@ fn doubt_about_refresh(image: &Image, spec: &ProcessorSpec) -> Option<&'static s
             .writers_of(topic)
             .any(|writer| image.processors[writer].spec.view().is_some_and(|view| view.refresh_ms.is_some()))
     };
-    image.looks_up_mirrored(spec, &has_refresh).then_some(
+    image.looks_up(spec, &has_refresh).then_some(
         "a stream looks up rows of a materialized view with REFRESH, so a record that came before the next version has the older row or \
          none: remove REFRESH, or create the result again with CREATE MATERIALIZED VIEW",
     )

@@ -68,7 +68,8 @@ impl Comparison<'_> {
     }
 
     /// Lets the rebuild compute the queries that the new definition of a materialized view affects. `after` has the
-    /// effect of the step. A view that itself waits for a rebuild is replaced by the next request, which then does this.
+    /// effect of the step. A view that itself waits for a rebuild is replaced by the next request, which then does
+    /// this.
     pub(super) fn follow_view(&mut self, step: &mut Step, earlier: &[Step], after: &Image) {
         let real = self.real;
         let Some(view) = real.replaced_view(&step.draft.change) else { return };
