@@ -49,6 +49,8 @@ def apply(site: Site, old: Project, new: Project) -> Outcome:
     ended = site.levada("apply", "project", "--prune-removed", *flags)
     if ended.returncode:
         site.note(f"  failed: {ended.stderr.strip()}")
+        if not site.levada("apply", "project", "--prune-removed", *flags).returncode:
+            raise Failure("apply stops, and succeeds when the user repeats it", "", [ended.stderr.strip()])
         outcome.has_accepted_errors = True
         ended = site.levada("apply", "project", "--prune-removed", *flags, f"--accept-errors={','.join(sorted(outcome.computed))}")
     if ended.returncode:
@@ -64,7 +66,8 @@ def write_folder(site: Site, old: Project, new: Project) -> None:
         (folder / name).write_text(text)
         changes = difflib.unified_diff(before.get(name, "").splitlines(), text.splitlines(), n=0)
         for line in list(changes)[2:] if old.nodes else []:
-            site.note(f"in {name}: {line}")
+            if not line.startswith("@@"):
+                site.note(f"in {name}: {line}")
 
 
 def run_statements(site: Site, old: Project, new: Project, outdated: set[str], rebuilds: bool) -> Outcome:

@@ -13,19 +13,21 @@ from data import CITIES
 from expressions import Column, Dice, Expressions
 
 from pipelines import files
-from pipelines.project import LOOKUPS, Definition, Form, Format, Kind, Node, Project, Reader, Settings, Source
+from pipelines.project import LOOKUPS, Changes, Definition, Form, Format, Kind, Node, Project, Reader, Settings, Source
 from pipelines.queries import PART_MS
 from pipelines.steps import Age, Edit, Flaw, Item, Kill, Pause, Rebuild, Redrive, Remove, Revert, Route, Scenario, Statement, Step, Write
 
-EVENTS = 7
-ATTEMPTS = 200
+EVENTS = 6
+ATTEMPTS = 60
 FIRST_KEYS = 3
 SETTINGS: Settings = (("compression.type", "lz4"), ("max.message.bytes", 20_000_000), ("segment.ms", 3_600_000), ("retention.ms", -1))
 KINDS: list[Kind] = ["stored", "stored", "stored", "stored", "stored", "insert", "view", "materialized", "materialized", "refreshed"]
-FORMS: list[Form] = [*get_args(Form), "aggregate", "ordered aggregate", "window", "window", "lookup", "as of"]
+FORMS: list[Form] = [*get_args(Form), "ordered aggregate", "ordered aggregate", "window", "window", "lookup", "lookup", "as of"]
+LOOKED_UP_CHANGES: list[Changes] = ["records", "new keys", "new keys"]
+OTHER_CHANGES: list[Changes] = ["records", "statements"]
 OTHER_EVENTS = ["edit of a source", "new columns", "partitions", "removal", "pause", "statement", "redrive", "kill", "rebuild"]
 # The fields of a definition that change more than its values. A mutation takes these more often.
-DEEP_FIELDS = ["source", "source", "other", "groups", "groups", "has_w", "has_w", "label", "where"]
+DEEP_FIELDS = ["source", "source", "source", "other", "groups", "groups", "groups", "has_w", "has_w", "label", "value"]
 
 
 class Generator:
@@ -46,8 +48,9 @@ class Generator:
         route = dice.pick(routes)
         for number, is_table in enumerate([False, True, dice.chance(0.4)][: dice.pick([2, 3, 3])], 1):
             self.add(partial(self.source, f"s{number}", is_table))
-        for number in range(1, dice.random.randint(3, 6) + 1):
-            self.add_definition(f"d{number}")
+        count = dice.random.randint(3, 6)
+        while (missing := count - len(self.project.definitions)) > 0:
+            self.add_definition(may_add_two=missing > 1)
         first = self.project
         steps: list[Step] = [self.write()]
         for _ in range(EVENTS):
@@ -68,10 +71,22 @@ class Generator:
                 return True
         return False
 
-    def add_definition(self, name: str) -> None:
-        """The form comes first, because otherwise the forms with few conditions would be the most common by far."""
-        while not self.add(partial(self.definition, name, self.dice.pick(self.forms))):
-            pass
+    def add_definition(self, may_add_two: bool) -> None:
+        """The form comes first, because otherwise the forms with few conditions would be the most common by far.
+
+        A new filter often stands before an input, so that such forms also meet each kind of definition as their input.
+        """
+        before = self.project
+        name, next_name = (f"d{len(before.definitions) + step}" for step in (1, 2))
+        if not self.add(partial(self.definition, name, self.dice.pick(self.forms))):
+            return
+        added = self.project.definitions[name]
+        if may_add_two and added.form != "filter" and self.dice.chance(0.6):
+            field = "other" if len(added.inputs()) == 2 and self.dice.chance(0.8) else "source"
+            between = replace(self.definition(name, "filter"), source=getattr(added, field))
+            reader = replace(added, name=next_name, other=name) if field == "other" else replace(added, name=next_name, source=name)
+            longer = replace(before, nodes=(*before.nodes, between, reader))
+            self.project = longer if longer.is_valid() else self.project
 
     def source(self, name: str, is_table: bool) -> Source:
         dice = self.dice
@@ -82,7 +97,7 @@ class Generator:
             is_table,
             format,
             is_declared=dice.chance(0.7),
-            changes=dice.pick(["records", "records", "statements", "statements", "new keys", "new keys"]),
+            changes=dice.pick(LOOKED_UP_CHANGES if set(LOOKUPS).intersection(self.forms) else OTHER_CHANGES),
             has_key=dice.chance(0.5),
             has_w=dice.chance(0.25),
             v_type=dice.pick(["INT", "INT", "BIGINT", "NUMERIC"]),
@@ -124,8 +139,8 @@ class Generator:
 
     def expression(self, plain: str, draw: Callable[[], str]) -> str:
         """It does not read the clock, for which each reader would get a warning."""
-        text = draw()
-        return plain if "CURRENT_" in text or self.dice.chance(0.5) else text
+        text = draw() if self.dice.chance(0.5) else plain
+        return plain if "CURRENT_" in text else text
 
     def settings(self) -> Settings:
         return tuple(self.dice.some(SETTINGS, 1, 2)) if self.dice.chance(0.4) else ()
@@ -146,7 +161,9 @@ class Generator:
         match event:
             case "edit":
                 names = [field.name for field in fields(definition) if field.name not in ("name", "readers")]
-                return self.mutation(dice.pick(names + DEEP_FIELDS), partial(self.definition, definition.name), route)
+                steps = self.disturbance(definition, route) if dice.chance(0.4) else []
+                attempts = (self.mutation(dice.pick(names + DEEP_FIELDS), partial(self.definition, definition.name), route) for _ in names)
+                return steps + next(filter(None, attempts), [])
             case "edit of a source":
                 names = ["has_key", "has_w", "v_type", "settings"]
                 return self.mutation(dice.pick(names), partial(self.source, source.name, source.is_table), route)
@@ -155,7 +172,7 @@ class Generator:
                 field = dice.pick(["has_w", "v_type", "v_name"])
                 return self.mutation(field, lambda: renamed if field == "v_name" else self.source(source.name, source.is_table), route)
             case "partitions" if not source.is_table:
-                return self.edit(Edit(source.name, "partitions", source.partitions + dice.pick([1, 2])), route)
+                return self.more_partitions(source, route)
             case "script":
                 field = dice.pick(["function_factor", "aggregator_factor"])
                 return self.edit(Edit("", field, getattr(project, field) + 1), route)
@@ -178,9 +195,21 @@ class Generator:
                 return [Kill()]
         return []
 
+    def disturbance(self, definition: Definition, route: Route) -> list[Step]:
+        """A change is most dangerous after the inputs have aged or grown."""
+        earlier = self.project.upstream(definition.name)
+        source = self.project.sources[self.dice.pick([name for name in earlier if name in self.project.sources])]
+        if source.is_table or self.dice.chance(0.6):
+            return [self.ageing(earlier)]
+        return [*self.more_partitions(source, route), self.write()]
+
+    def more_partitions(self, source: Source, route: Route) -> list[Step]:
+        """A revert would retire partitions, which loses their records."""
+        return self.edit(Edit(source.name, "partitions", source.partitions + self.dice.pick([1, 2])), route, may_revert=False)
+
     def mutation(self, field: str, draw: Callable[[], Node], route: Route) -> list[Step]:
         """Takes the field from a new draw of the node."""
-        for _ in range(ATTEMPTS // 10):
+        for _ in range(ATTEMPTS // 6):
             node = draw()
             if steps := self.edit(Edit(node.name, field, getattr(node, field)), route):
                 return steps

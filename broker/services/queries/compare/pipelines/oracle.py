@@ -16,6 +16,7 @@ from pipelines.project import LOOKUPS, Definition, Project
 from pipelines.queries import Inputs, select
 
 NEVER = 2**62
+NOW = NEVER - 1
 RECORD_TYPES = (
     "source VARCHAR, k INT, g VARCHAR, v BIGINT, w INT, ms BIGINT, is_tombstone BOOLEAN, is_late BOOLEAN, n BIGINT, removed BIGINT"
 )
@@ -40,18 +41,17 @@ class Record:
 
 @dataclass(frozen=True)
 class Reading:
-    """Since when a persistent query reads its sources. `since` is `NEVER - 1` for a query that sees only what is retained now."""
+    """Since when a persistent query reads its sources. `since` is `NOW` for a query that sees only what is retained now."""
 
     since: int
     # AS OF needs all versions of a table, except those that were gone when the user accepted a loss.
     history_since: int = 0
+    # When it has loaded the active version of its aggregator. Unlike `since`, that has no effect on what a rebuild loses.
+    loaded: int = NOW
     # The ticks at which retention has emptied the query's own topic.
     expiries: tuple[int, ...] = ()
     # The late records that count, because stream time was still held back when the query read them from a backlog.
     counted_late: tuple[int, ...] = ()
-
-
-NOW = NEVER - 1
 
 
 class Oracle:
@@ -102,7 +102,8 @@ class Oracle:
         """The results among these whose rows would change, if the present definitions computed them again from the retained records."""
         old = {name: self.readings[name] for name in rebuilt if name in self.readings}
         kept = self.readings | {name: replace(reading, expiries=()) for name, reading in old.items()}
-        fresh = self.readings | {name: Reading(NOW, NOW, counted_late=reading.counted_late) for name, reading in old.items()}
+        now = self.next_tick()
+        fresh = self.readings | {name: replace(reading, since=now, history_since=now, expiries=()) for name, reading in old.items()}
         found = set()
         for name, reading in old.items():
             # A stream loses nothing that its retention has removed, unless an Iceberg table keeps it.
@@ -136,7 +137,7 @@ class Oracle:
             inputs = replace(inputs, is_in_time=f"(NOT a.is_late OR a.n IN ({', '.join(map(str, [0, *reader.counted_late]))}))")
         if definition.form == "script aggregator":
             # An aggregate that subtracts rows keeps its version. Any other gives each record the version that is active when it is read.
-            tick = reader.since if self.project.shapes[definition.source].is_table else f"GREATEST(a.n, {reader.since})"
+            tick = reader.loaded if self.project.shapes[definition.source].is_table else f"GREATEST(a.n, {reader.loaded})"
             cases = " ".join(f"WHEN {tick} >= {start} THEN {factor}" for start, factor in reversed(self.factors.items()))
             inputs = replace(inputs, aggregator_factor=f"CASE {cases} END")
         return for_duckdb(select(self.project, definition, inputs))

@@ -69,7 +69,7 @@ class Run:
                 self.follow(project, outcome)
             case Age(name) if project.has_topic(name):
                 self.age(step)
-            case Redrive():
+            case Redrive() if self.release_stream_time():
                 self.writers.redrive()
             case Kill():
                 self.site.kill_broker()
@@ -84,9 +84,16 @@ class Run:
         if step.kills_broker:
             self.site.kill_broker()
         self.writers.write_streams(step, PERIOD_MS // 2)
-        if any(item.flaw == "late" for item in step.items):
-            self.judge.check_all()
-        self.writers.write_late_records(step)
+        if any(item.flaw in ("late", "refused") for item in step.items) and self.release_stream_time():
+            self.writers.write_late_records(step)
+
+    def release_stream_time(self) -> bool:
+        """Waits until no task holds its stream time back, so that an old record is late. A query that has stopped would never do so."""
+        if self.paused or self.judge.outdated:
+            return False
+        self.judge.check_all()
+        until(lambda: not any(line["row"]["lag"] for line in self.site.broker.sql_lines("SHOW QUERIES") if line["type"] == "row"))
+        return True
 
     def age(self, step: Age) -> None:
         """Short settings stand for the passing of time."""
@@ -167,9 +174,8 @@ class Run:
             if not definition.is_stored():
                 oracle.readings.pop(name, None)
             elif before is None or name in outcome.computed:
-                oracle.readings[name] = Reading(tick, before.history_since if before else 0)
-                if before and name in lossy:
-                    oracle.readings[name] = Reading(tick, tick)
+                history_since = 0 if before is None else tick if name in lossy else before.history_since
+                oracle.readings[name] = Reading(tick, history_since, loaded=tick)
         for name in outcome.dropped:
             self.judge.forget(name)
             if name not in new.by_name:

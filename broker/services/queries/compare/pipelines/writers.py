@@ -49,14 +49,10 @@ class Writers:
             in_time = [item for item in items if item.flaw not in ("late", "refused")]
             self._produce(source, [(item, self._record(source, item, item.delay_ms + delay_ms)) for item in in_time])
 
-    def write_late_records(self, step: Write) -> bool:
-        """Returns whether the step has any."""
-        is_written = False
+    def write_late_records(self, step: Write) -> None:
         for source, items in self._by_source(step, is_table=False):
             late = [item for item in items if item.flaw in ("late", "refused")]
             self._produce(source, [(item, replace(self._record(source, item, -LATE_LEAD_MS), is_late=True)) for item in late])
-            is_written |= bool(late)
-        return is_written
 
     def run_statement(self, step: Statement) -> None:
         source = self.oracle.project.sources[step.table]
