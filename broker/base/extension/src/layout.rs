@@ -30,7 +30,7 @@ mod error;
 mod events;
 mod json;
 
-pub(crate) use decode::at_most;
+pub(crate) use decode::{at_most, at_most_in_all};
 pub use decode::{check_verdicts, decode_accumulators, decode_values, decode_verdicts};
 pub use encode::{KeyRecord, Keys};
 pub use error::{ModuleResultError, ModuleResultLimits};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use levada_model::limits::{JSON_INTEGER_MAX, MODULE_OUTPUT_BYTES_MAX, TIMER_STEPS_BEHIND_MAX};
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 
-use crate::layout::at_most;
+use crate::layout::at_most_in_all;
 use crate::transform::{check_timestamp, held};
 use crate::{Aggregator, CallBatch, EmittedRecord, Groups, ModuleCallError, ModuleResultError, Moment, Part};
 
@@ -213,7 +213,7 @@ pub fn check_reactions(events: &Events<'_>, reactions: &[Reaction]) -> Result<()
             }
         }
         output_bytes += reaction.output_bytes(event);
-        at_most(item, "bytes of records in all", output_bytes, MODULE_OUTPUT_BYTES_MAX)?;
+        at_most_in_all(item, "bytes of records", output_bytes, MODULE_OUTPUT_BYTES_MAX)?;
     }
     Ok(())
 }

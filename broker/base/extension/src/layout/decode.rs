@@ -59,7 +59,7 @@ pub fn check_verdicts(
             each.iter().enumerate().try_for_each(|(item, verdict)| {
                 if let Verdict::Emit(records) = verdict {
                     emitted += records.len();
-                    at_most(item, "records in all", emitted, limits.emitted_in_all_max)?;
+                    at_most_in_all(item, "records", emitted, limits.emitted_in_all_max)?;
                 }
                 check_verdict(item, verdict, limits)
             })
@@ -97,6 +97,11 @@ fn check_verdict(item: usize, verdict: &Verdict, limits: &ModuleResultLimits) ->
     }
 }
 
+/// For a limit of all items together.
+pub(crate) fn at_most_in_all(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
+    if got > max { Err(ModuleResultError::TooManyInAll { item, part, got, max }) } else { Ok(()) }
+}
+
 pub(crate) fn at_most(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
     match got > max {
         true => Err(ModuleResultError::TooMany { item, part, got, max }),
@@ -114,7 +119,7 @@ fn emitted_records(
     let got = reader.count("record count")?;
     at_most(reader.item, "records", got, limits.emitted_records_max)?;
     *in_all += got;
-    at_most(reader.item, "records in all", *in_all, limits.emitted_in_all_max)?;
+    at_most_in_all(reader.item, "records", *in_all, limits.emitted_in_all_max)?;
     // `collect` would allocate room for four records, and most verdicts have one.
     let mut records = Vec::with_capacity(got);
     for _ in 0..got {

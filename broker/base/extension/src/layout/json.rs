@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-use super::decode::at_most;
+use super::decode::at_most_in_all;
 use super::{ModuleResultError, ModuleResultLimits, check_verdicts};
 use crate::{CallBatch, CallHeader, EmittedRecord, Fields, MalformedRecord, Part, Verdict, Verdicts};
 
@@ -211,7 +211,7 @@ impl<'de> Visitor<'de> for AtMost {
             let verdict = verdict(judged).map_err(serde::de::Error::custom)?;
             if let Verdict::Emit(records) = &verdict {
                 emitted += records.len();
-                at_most(item, "records in all", emitted, self.emitted_max).map_err(serde::de::Error::custom)?;
+                at_most_in_all(item, "records", emitted, self.emitted_max).map_err(serde::de::Error::custom)?;
             }
             verdicts.push(verdict);
         }
