@@ -30,7 +30,7 @@ impl ProcessorService {
     }
 
     /// What it means for the queues and webhooks of a table that it gets all its rows again; none if it has no such
-    /// reader. It names only the readers that `who` may see.
+    /// reader. It names only what `who` may see.
     #[boxed]
     pub async fn repeated_jobs(&self, who: &Principal, table: &TopicName) -> Result<Option<String>, ProcessorError> {
         repeated_jobs(&self.engine, who, table).await.map_err(|halt| ProcessorError::busy(halt.into_reason()))

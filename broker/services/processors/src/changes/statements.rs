@@ -170,11 +170,23 @@ impl StatementChange {
             _ => true,
         };
         has_room
+            && self
+                .accepted_topics()
+                .all(|topic| known.results.get(topic).map(Arc::as_ptr) == now.results.get(topic).map(Arc::as_ptr))
             && self.declarations_in(known).eq(self.declarations_in(now))
             && self.queries_in(known).eq(self.queries_in(now))
             && processors.all(|name| is_unchanged(known, now, name))
             && topics
                 .all(|name| known.topics.get(name).map(|topic| topic.id) == now.topics.get(name).map(|topic| topic.id))
+    }
+
+    /// The topics whose flaws it accepts. A flaw that arises meanwhile is a new occurrence.
+    fn accepted_topics(&self) -> impl Iterator<Item = &TopicName> {
+        let acceptances = self.result_updates.iter().filter_map(|(topic, update)| match update {
+            ResultUpdate::Accept(accepted) => Some((topic, accepted)),
+            _ => None,
+        });
+        acceptances.flat_map(|(topic, accepted)| accepted.of_topics.iter().map(|(source, _)| source).chain([topic]))
     }
 
     /// Whether it declares or drops this name, in any case.

@@ -14,6 +14,7 @@ use super::run_file::RunFile;
 use super::sorted_runs::SortedRuns;
 use crate::local_tombstones::make_local;
 use crate::tasks::range_reads::{Row, STEP_BYTES_MAX};
+use crate::tasks::view::differences::WrittenRows;
 
 /// What a difference takes besides its key and value.
 const ENTRY_BYTES: usize = 96;
@@ -27,15 +28,6 @@ pub enum Side {
     Old,
     /// What it should have.
     New,
-}
-
-/// Which rows of the new table are written.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WrittenRows {
-    /// Those that the old table does not have in the same form.
-    Changed,
-    /// All, so that a later reader needs no earlier record.
-    All,
 }
 
 /// The last old and the last new record of each key. All records are added before the first page is read. Dropping it

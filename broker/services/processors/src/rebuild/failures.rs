@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use levada_metadata::Image;
-use levada_model::{ProcessorName, Warning, WarningCode, WarningKind};
+use levada_model::{CountUnit, ProcessorName, Warning, WarningCode, WarningKind};
 
 use crate::definition::Definition;
 use crate::registry::processors::Processors;
@@ -31,6 +31,10 @@ impl Failures {
             failures.records_in = failures.records_in.max(info.tasks.iter().map(|task| task.records_in).sum());
             for error in findings.of_result().filter(|warning| warning.code.kind() == WarningKind::RecordError) {
                 failures.errors.entry(summary_code(error.code).unwrap_or(error.code)).or_default().push(error);
+            }
+            for (code, count) in findings.accepted_errors() {
+                let accepted = Warning::new(*code, "accepted").counting(*count, CountUnit::Record);
+                failures.errors.entry(*code).or_default().push(accepted);
             }
         }
         Ok(failures)

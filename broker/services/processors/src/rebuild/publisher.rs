@@ -17,7 +17,7 @@ use levada_streams::FileError;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 
-use super::differences::{Comparison, Side, WrittenRows};
+use super::differences::{Comparison, Side};
 use super::effects::ResultCheck;
 use super::foreign_records::Scope;
 use super::start::new_declaration;
@@ -28,6 +28,7 @@ use crate::state::positions::{Position, committed_counts};
 use crate::task_error::Halt;
 use crate::tasks::range_reads::{RangeReader, fresh_topic};
 use crate::tasks::task::commit_session::CommitSession;
+use crate::tasks::view::differences::WrittenRows;
 
 /// The comparison of a table takes this part of the memory for state, in addition to it.
 const COMPARISON_MEMORY_DIVISOR: u64 = 8;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use levada_engine::{EngineHandle, KnownReader};
-use levada_model::{Offset, Principal, ProcessorName, TopicName};
+use levada_model::{Offset, Operation, Principal, ProcessorName, Resource, TopicName};
 
 use super::effects::ResultCheck;
 use crate::task_error::Halt;
@@ -114,7 +114,12 @@ pub(crate) async fn repeated_jobs(
     if queues.is_empty() {
         return Ok(None);
     }
-    describe_new_jobs(engine, table, &queues).await.map(Some)
+    if engine.check_access(who, Operation::Describe, Resource::Topic(table)).is_err() {
+        return Ok(Some(
+            "a view that you may not see gets all its rows again, and each is a new job for its queues".to_owned(),
+        ));
+    }
+    Ok(Some(format!("{table} gets all its rows again, and {}", describe_new_jobs(engine, table, &queues).await?)))
 }
 
 async fn describe_new_jobs(engine: &EngineHandle, topic: &TopicName, queues: &[String]) -> Result<String, Halt> {

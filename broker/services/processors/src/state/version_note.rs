@@ -42,17 +42,15 @@ impl VersionNote {
     }
 
     /// Gives the warnings of the next version the times of their last occurrences. Each version computes its warnings
-    /// again, so only a comparison shows a new occurrence: the count has risen, or another record has replaced the
-    /// first.
+    /// again, so only a comparison shows a new occurrence: the count has risen, or the first record is another one.
     pub(crate) fn date_warnings(&self, next: &mut [Warning], now: Timestamp) {
         // An acceptance must not cover a new occurrence in the same millisecond.
         let latest = self.warnings.iter().filter_map(|warning| warning.last_at).max();
         let now = latest.map_or(now, |latest| now.max(Timestamp(latest.0.saturating_add(1))));
         for warning in next {
             let known = self.warnings.iter().find(|known| known.key() == warning.key());
-            let unchanged = known.filter(|known| {
-                warning.number() < known.number() || (warning.count == known.count && warning.example == known.example)
-            });
+            let unchanged =
+                known.filter(|known| warning.number() <= known.number() && warning.example == known.example);
             warning.last_at = unchanged.map_or(Some(now), |known| known.last_at);
         }
     }

@@ -86,7 +86,7 @@ impl Processors {
         let Some(result) = written.or(topic.map(|topic| WrittenResult { name: topic, topic })) else {
             return ResultWarnings::default();
         };
-        let accepted = Acceptances::new(image, result.topic, &all);
+        let accepted = Acceptances::new(&self.engine, image, result.topic, &all);
         let answers = join_all(all.iter().map(|definition| self.ask_coordinator(definition, freshness))).await;
         let mut findings = Vec::new();
         let mut notes = Vec::new();
@@ -126,7 +126,7 @@ impl Processors {
         }
     }
 
-    /// The committed findings of all tasks of a processor, accepted or not; none if its coordinator does not answer.
+    /// The committed findings of all tasks of a processor; none if its coordinator does not answer.
     pub(crate) async fn findings(&self, definition: &Definition) -> Option<Findings> {
         let committed = self.ask_coordinator(definition, Freshness::Latest).await.findings?;
         let mut sum = Findings::default();

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use levada_api::ProcessorTask;
 use levada_model::{ProcessorName, TopicName};
 use tokio::time::Instant;
 
 use super::writers::{WriterLag, WriterWait, with_earlier};
 use crate::registry::processors::Processors;
-use crate::types::{ProcessorProgress, ProcessorState};
+use crate::types::ProcessorState;
 
 /// After this time without progress, a writer is asked to commit the positions that it has deferred.
 const SUSPECT_AFTER: Duration = Duration::from_secs(3);
@@ -34,16 +35,17 @@ impl Processors {
         let mut stalled = None;
         for name in with_earlier(&image, topics.iter().flat_map(|topic| image.writers_of(topic))).into_iter().rev() {
             let Ok(writer) = self.definition(&name) else { continue };
-            let Ok(progress) = self.progress_of(&writer).await else { continue };
+            let progress = self.progress_of(&writer).await.ok();
             let mut longest_wait = Duration::ZERO;
-            for task in tasks_with_input(&progress) {
+            for task in tasks_with_input(progress.as_ref().map_or(&[], |progress| &progress.tasks)) {
                 let key = (name.clone(), task);
                 let since = earlier.get(&key).copied().unwrap_or_else(Instant::now);
                 longest_wait = longest_wait.max(since.elapsed());
                 watch.waiting_since.insert(key, since);
             }
             if stalled.is_none()
-                && (progress.state != ProcessorState::Running || longest_wait >= SUSPECT_AFTER)
+                && (progress.is_some_and(|progress| progress.state != ProcessorState::Running)
+                    || longest_wait >= SUSPECT_AFTER)
                 && let Some(lag) = WriterWait::of(vec![name.clone()]).check(self).await
             {
                 if lag.is_stopped {
@@ -58,10 +60,10 @@ impl Processors {
 }
 
 /// A processor that cannot report its tasks may have input, and counts as one task without a position.
-fn tasks_with_input(progress: &ProcessorProgress) -> Vec<Option<TaskPosition>> {
-    if progress.tasks.is_empty() {
+fn tasks_with_input(tasks: &[ProcessorTask]) -> Vec<Option<TaskPosition>> {
+    if tasks.is_empty() {
         return vec![None];
     }
-    let behind = progress.tasks.iter().filter(|task| task.lag > 0);
+    let behind = tasks.iter().filter(|task| task.lag > 0);
     behind.map(|task| Some((task.topic.clone(), task.partition, task.position))).collect()
 }

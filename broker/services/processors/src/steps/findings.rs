@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::RecordLocation;
 use levada_metadata::Occurrence;
-use levada_model::{Consequence, CountUnit, Offset, Timestamp, Warning, WarningCode, limits};
+use levada_model::{Consequence, CountUnit, Offset, Timestamp, Warning, WarningCode, WarningKind, limits};
 use serde::{Deserialize, Serialize};
 
 /// One of this many records is a large share.
@@ -23,7 +23,7 @@ const QUOTED_CHARS_MAX: usize = 80;
 /// The same for the reason of a failure, which often ends with its remedy.
 const REASON_CHARS_MAX: usize = 300;
 
-/// The cause of rows that have no group.
+/// The cause of rows that have no group. This text and the next one are keys of a stored format, and never change.
 pub(super) const NULL_GROUP: &str = "skipped, because a column of GROUP BY is NULL";
 /// Counts those of these rows that their table has replaced or deleted since. No result lacks them.
 pub(super) const LEFT_NULL_GROUP: &str = "replaced while a column of GROUP BY was NULL";
@@ -42,9 +42,9 @@ pub(crate) struct Findings {
     last_earlier: Option<Occurrence>,
     #[serde(default, skip_serializing_if = "OmittedKeys::is_empty")]
     omitted_keys: OmittedKeys,
-    /// The number of dead letters whose warning a user has accepted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    accepted_dead_letters: Option<u64>,
+    /// The errors whose warning a user has accepted, by their summary code. A rebuild meets these errors again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    accepted_errors: BTreeMap<WarningCode, u64>,
     /// For new findings: what a user has accepted. [`add`](Self::add) then drops it from the totals, so that the next
     /// warning has a new count and a new example.
     #[serde(skip)]
@@ -105,7 +105,7 @@ pub(super) struct Totals<'a> {
 
 impl Findings {
     pub(crate) fn is_empty(&self) -> bool {
-        self.causes.is_empty() && self.earlier.is_empty() && self.accepted_dead_letters.is_none()
+        self.causes.is_empty() && self.earlier.is_empty() && self.accepted_errors.is_empty()
     }
 
     pub(crate) fn processor_version(&self) -> u64 {
@@ -201,9 +201,11 @@ impl Findings {
 
     /// Removes the findings of one partition that have not occurred again since a user accepted them.
     pub(crate) fn drop_accepted(&mut self, accepted: Occurrence) {
+        let records_before = self.of_result().map(|warning| warning.number()).sum::<u64>();
         if accepted.covers(self.last_earlier.unwrap_or_default()) {
-            let failed = std::mem::take(&mut self.earlier).remove(&WarningCode::Failed);
-            self.accept_dead_letters(failed);
+            for (code, count) in std::mem::take(&mut self.earlier) {
+                self.count_accepted(code, count);
+            }
             self.last_earlier = None;
         }
         for (cause, mut finding) in std::mem::take(&mut self.causes) {
@@ -211,19 +213,27 @@ impl Findings {
             // Later records subtract from these counts. Without the accepted rows, they would cancel new rows.
             if !finding.is_accepted || [NULL_GROUP, LEFT_NULL_GROUP].contains(&cause.as_str()) {
                 self.causes.insert(cause, finding);
-            } else if finding.code(&cause) == WarningCode::DeadLettered {
-                self.accept_dead_letters(Some(finding.count));
+            } else {
+                self.count_accepted(finding.code(&cause), finding.count);
             }
         }
-        if self.of_result().next().is_none() {
+        // The keys do not say to which cause they belong.
+        if self.of_result().map(|warning| warning.number()).sum::<u64>() != records_before {
             self.forget_keys();
         }
     }
 
-    /// The number of dead letters that have or had a finding. Earlier versions also count skipped failures.
+    /// The errors that are no warnings any more, by their summary code.
+    pub(crate) fn accepted_errors(&self) -> &BTreeMap<WarningCode, u64> {
+        &self.accepted_errors
+    }
+
+    /// The number of dead letters that have or had a finding. Earlier and accepted errors also count skipped
+    /// failures.
     pub(crate) fn known_dead_letters(&self) -> u64 {
         let present = self.causes.iter().filter(|(cause, finding)| finding.code(cause) == WarningCode::DeadLettered);
-        let earlier = self.earlier.get(&WarningCode::Failed).into_iter().chain(&self.accepted_dead_letters);
+        let earlier =
+            [&self.earlier, &self.accepted_errors].into_iter().filter_map(|counts| counts.get(&WarningCode::Failed));
         present.map(|(_, finding)| &finding.count).chain(earlier).sum()
     }
 
@@ -257,7 +267,9 @@ impl Findings {
             self.drop_accepted(accepted);
         }
         self.move_to(new.version);
-        self.accept_dead_letters(new.accepted_dead_letters);
+        for (code, count) in &new.accepted_errors {
+            *self.accepted_errors.entry(*code).or_default() += count;
+        }
         self.last_earlier = self.last_earlier.into_iter().chain(new.last_earlier).reduce(Occurrence::latest);
         self.omitted_keys.keys.extend(new.omitted_keys.keys.iter().cloned());
         self.omitted_keys.count += new.omitted_keys.count;
@@ -318,9 +330,11 @@ impl Findings {
         counted.filter(|(_, count)| *count > 0)
     }
 
-    fn accept_dead_letters(&mut self, count: Option<u64>) {
-        if let Some(count) = count {
-            *self.accepted_dead_letters.get_or_insert(0) += count;
+    fn count_accepted(&mut self, code: WarningCode, count: u64) {
+        if let Some(summary) = summary_code(code)
+            && code.kind() == WarningKind::RecordError
+        {
+            *self.accepted_errors.entry(summary).or_default() += count;
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! Not here: the query (`views`), and the warnings of readers (`status::result_warnings`).
 
-mod differences;
+pub(crate) mod differences;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use levada_engine::{Committed, PartitionHandle, ProduceRecord, Topic};
 use levada_extension::{LogLevel, TopicPartition};
-use levada_metadata::{Command, Image, ResultUpdate};
+use levada_metadata::{Command, Image, ResultImage, ResultUpdate};
 use levada_model::{Backoff, Offset, PartitionIndex, Principal, Timestamp, limits};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::{TaskUsage, is_simulated};
@@ -121,15 +121,17 @@ impl ViewTask {
                 return Err(Halt::failed(format!("the sink topic {} was deleted", plan.sink.name())));
             }
             engine.check_disks(&plan.sink)?;
-            let written = if self.must_rewrite(&engine.image()) { WrittenRows::All } else { WrittenRows::Missing };
-            if self.has_sink_changed() || (written == WrittenRows::All && self.sink_offsets.is_some()) {
+            let image = engine.image();
+            let rewrite = if self.must_rewrite(&image) { image.results.get(plan.sink.name()).cloned() } else { None };
+            drop(image);
+            if self.has_sink_changed() || (rewrite.is_some() && self.sink_offsets.is_some()) {
                 self.report(None);
                 versions = self.open().await?;
             }
             let ends = self.source_ends();
             let time_before = self.usage.time();
             let usage = self.usage.clone();
-            let failure = usage.count(pin!(self.write_version(&mut versions, &ends, written))).await?;
+            let failure = usage.count(pin!(self.write_version(&mut versions, &ends, rewrite))).await?;
             self.set_waiting(None);
             self.set_failure(failure).await?;
             drop(deferred);
@@ -155,13 +157,14 @@ impl ViewTask {
         Ok(queries.open(owner, self.plan.spec.clone(), RowHasher(self.plan.sink.id())))
     }
 
-    /// Returns why the version has failed, if it has.
+    /// Returns why the version has failed, if it has. `rewrite` is the state of the result that wants all rows again.
     async fn write_version(
         &mut self,
         versions: &mut Box<dyn ViewVersions>,
         ends: &Ends,
-        written_rows: WrittenRows,
+        rewrite: Option<Arc<ResultImage>>,
     ) -> Result<Option<String>, Halt> {
+        let written_rows = if rewrite.is_some() { WrittenRows::All } else { WrittenRows::Changed };
         let ViewVersion { as_of, changes, is_whole, mut warnings, flawed_values, reads_clock, read } =
             match until_stopped(&self.plan, versions.next()).await? {
                 Ok(version) => version,
@@ -204,8 +207,8 @@ impl ViewTask {
         if written > 0 || has_new_note || has_moved {
             self.commit(ends).await?;
         }
-        if let Some(row_starts) = row_starts {
-            self.end_rewrite(row_starts).await?;
+        if let Some((rewrite, row_starts)) = rewrite.zip(row_starts) {
+            self.end_rewrite(&rewrite, row_starts).await?;
         }
         self.processors.counters.records_in.add(read);
         self.processors.counters.records_out.add(written);
@@ -236,13 +239,18 @@ impl ViewTask {
         starts
     }
 
-    /// If the view was replaced again meanwhile, its next task writes all rows too.
-    async fn end_rewrite(&self, row_starts: Vec<(PartitionIndex, Offset)>) -> Result<(), Halt> {
+    /// If a definition has changed again since `rewrite`, the mark stays, and the next version has all rows too.
+    async fn end_rewrite(
+        &self,
+        rewrite: &Arc<ResultImage>,
+        row_starts: Vec<(PartitionIndex, Offset)>,
+    ) -> Result<(), Halt> {
         let definition = &self.plan.definition;
         let command =
             Command::MarkResult { topic: self.plan.sink.name().clone(), update: ResultUpdate::RowsFrom(row_starts) };
         let is_current = &|image: &Image| {
             image.processors.get(&definition.name).is_some_and(|view| view.version == definition.image.version)
+                && image.results.get(self.plan.sink.name()).is_some_and(|now| Arc::ptr_eq(now, rewrite))
         };
         let proposed = self.processors.engine.propose_if(&Principal::broker(), command, is_current).await;
         proposed.map(drop).map_err(|error| Halt::Restart(format!("the start of its rows cannot be stored: {error}")))

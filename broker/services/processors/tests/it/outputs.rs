@@ -80,7 +80,11 @@ async fn a_wrong_output_or_limit_is_rejected_at_its_field() {
         (json!({"steps": [{"transform": {"module": "f", "records_max": 10_001}}]}), "records_max", "1 to 10000"),
     ] {
         let result = engine.processors.put_processor(&me(), &called(P), parsed(&document)).await;
-        let Err(ProcessorError::Document(wrong)) = result else { panic!("{result:?}") };
+        let wrong = match result {
+            Err(ProcessorError::Document(wrong)) => wrong,
+            Err(ProcessorError::Cycle { field, reason }) => vec![(field, reason)],
+            other => panic!("{other:?}"),
+        };
         assert!(wrong[0].0 == format!("/steps/0/transform/{field}") && wrong[0].1.contains(reason), "{wrong:?}");
     }
 }

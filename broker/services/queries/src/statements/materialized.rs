@@ -100,6 +100,10 @@ impl Attempt<'_> {
         after: &Image,
         change: &mut StatementChange,
     ) -> Vec<Warning> {
+        // Older nodes know neither the flaw nor the mark.
+        if !self.image.nodes.has(Feature::RowStarts) {
+            return Vec::new();
+        }
         let dependents = ViewDependents::find(&self.image, after, view);
         change.result_updates.extend(dependents.updates());
         let flaw = Flaw::ReplacedSource;
@@ -117,7 +121,7 @@ impl Attempt<'_> {
         for topic in dependents.rewritten {
             // Without the groups' coordinators, the statement still runs.
             if let Ok(Some(jobs)) = self.service.processors.repeated_jobs(self.who, topic).await {
-                warnings.push(Warning::advice(format!("{topic} gets all its rows again, and {jobs}")));
+                warnings.push(Warning::advice(jobs));
             }
         }
         warnings

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use levada_engine::EngineHandle;
 use levada_extension::TopicPartition;
 use levada_metadata::{AcceptedOfProcessor, AcceptedWarnings, Image, Occurrence};
 use levada_model::{PartitionIndex, ProcessorName, TopicName, Warning, WarningCode};
@@ -12,11 +13,12 @@ use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
 use crate::status::double_counts::unclean_elections;
-use crate::status::lost_rows::raised_starts;
+use crate::status::lost_rows::{lost_rows, raised_starts};
 use crate::steps::findings::Findings;
 
 /// The acceptances that count for the readers of one result: its own, and those of its sources.
 pub(super) struct Acceptances<'a> {
+    engine: &'a EngineHandle,
     image: &'a Image,
     /// Each with the processors whose rows reach the readers only through the result that has the acceptance.
     all: Vec<(&'a AcceptedWarnings, BTreeSet<&'a ProcessorName>)>,
@@ -63,13 +65,15 @@ impl Processors {
         for (at, findings) in findings.iter() {
             accepted.partitions.extend(findings.last_occurrence().map(|last| (at.topic, at.partition, last)));
         }
+        let mut events = self.query_warnings(image, definition, written, None).await;
         if let Some((note, sink)) = answer.note.zip(image.topics.get(written.topic)) {
+            events.extend(note.warnings.iter().filter(|warning| is_about_source(warning)).cloned());
             let last = note.warnings.iter().map(view_occurrence).reduce(Occurrence::latest);
             accepted.partitions.extend(last.map(|last| (sink.id, PartitionIndex(0), last)));
         }
-        for Warning { code, .. } in self.query_warnings(image, definition, written, None).await {
+        for Warning { code, .. } in events {
             if code.can_be_accepted() {
-                accepted.events.insert(code, event_number(image, definition, code));
+                accepted.events.insert(code, event_number(&self.engine, image, definition, code));
             }
         }
         Ok(accepted)
@@ -78,7 +82,7 @@ impl Processors {
 
 impl<'a> Acceptances<'a> {
     /// `all` are the processors that lead to the result in `topic`.
-    pub(super) fn new(image: &'a Image, topic: &'a TopicName, all: &'a [Definition]) -> Self {
+    pub(super) fn new(engine: &'a EngineHandle, image: &'a Image, topic: &'a TopicName, all: &'a [Definition]) -> Self {
         let mut topics = sources_of(all);
         topics.insert(topic);
         let accepted = topics.into_iter().filter_map(|through| {
@@ -86,7 +90,7 @@ impl<'a> Acceptances<'a> {
             let others = writers_around(image, topic, through);
             Some((accepted, all.iter().map(|writer| &writer.name).filter(|name| !others.contains(name)).collect()))
         });
-        Self { image, all: accepted.collect() }
+        Self { engine, image, all: accepted.collect() }
     }
 
     /// The sum of a processor's findings that nobody has accepted.
@@ -107,11 +111,14 @@ impl<'a> Acceptances<'a> {
     /// For a warning that follows from the metadata of a processor.
     pub(super) fn covers_event(&self, writer: &Definition, code: WarningCode) -> bool {
         let mut numbers = self.of_processor(writer).filter_map(|accepted| accepted.events.get(&code));
-        numbers.any(|number| *number == event_number(self.image, writer, code))
+        numbers.any(|number| *number == event_number(self.engine, self.image, writer, code))
     }
 
     /// For a warning of a materialized view's version.
     pub(super) fn covers_version(&self, view: &Definition, warning: &Warning) -> bool {
+        if is_about_source(warning) {
+            return self.covers_event(view, warning.code);
+        }
         let Some(sink) = self.image.topics.get(&view.image.spec.sink) else { return false };
         let mut accepted =
             self.of_processor(view).filter_map(|accepted| accepted.in_partition(sink.id, PartitionIndex(0)));
@@ -147,6 +154,11 @@ fn writers_around<'a>(image: &'a Image, topic: &'a TopicName, avoided: &TopicNam
     writers
 }
 
+/// Whether a view's warning is about a whole source, and so has no count that would show a new occurrence.
+fn is_about_source(warning: &Warning) -> bool {
+    warning.subject.is_some()
+}
+
 /// A view reads its sources again for each version, so its warnings have only a time.
 fn view_occurrence(warning: &Warning) -> Occurrence {
     Occurrence { time: warning.last_at.unwrap_or_default(), ..Occurrence::default() }
@@ -154,11 +166,21 @@ fn view_occurrence(warning: &Warning) -> Occurrence {
 
 /// A number that changes when the cause of such a warning occurs again. It stays 0 for a cause at the start of the
 /// processor, which only a reset repeats.
-fn event_number(image: &Image, writer: &Definition, code: WarningCode) -> u64 {
+fn event_number(engine: &EngineHandle, image: &Image, writer: &Definition, code: WarningCode) -> u64 {
     let spec = &writer.image.spec;
     match code {
         WarningCode::UncleanElection => unclean_elections(image, &writer.name),
         WarningCode::RebuiltLookup => spec.sources.iter().map(|source| image.rebuilds_of(&source.topic)).sum(),
+        WarningCode::Redriven => {
+            let ends = spec.sources.iter().flat_map(|source| image.repeated_ends(&source.topic));
+            ends.map(|(_, end)| end.0).sum()
+        }
+        // Unlike other processors, a view loses the rows that retention deletes later.
+        WarningCode::DefaultRetention if spec.view().is_some() => {
+            let sources = spec.sources.iter().filter_map(|source| engine.topic(&source.topic));
+            let tables = sources.filter(|topic| lost_rows(engine, topic.name()).is_some());
+            tables.flat_map(|topic| raised_starts(&topic)).map(|(_, start)| start.0).sum()
+        }
         WarningCode::SourceChanged => {
             let reads = spec.sql.query.iter().flat_map(|query| &query.reads);
             let declarations = reads.filter_map(|name| image.declarations.get(name));

@@ -33,11 +33,12 @@ pub(super) struct RowWriter {
     encoding: Option<Arc<str>>,
 }
 
-/// Which rows of a whole version go to the topic.
+/// Which rows of a table's new contents go to its topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WrittenRows {
-    /// Only the rows that the topic lacks.
-    Missing,
+pub(crate) enum WrittenRows {
+    /// The rows that the topic does not have in the same form.
+    Changed,
+    /// All rows, so that a later reader needs no earlier record.
     All,
 }
 

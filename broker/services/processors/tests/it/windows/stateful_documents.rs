@@ -36,6 +36,7 @@ async fn refusal(engine: &Node, name: &str, spec: ProcessorSpec) -> ProcessorErr
 async fn only_error(engine: &Node, name: &str, spec: ProcessorSpec) -> (String, String) {
     match refusal(engine, name, spec).await {
         ProcessorError::Document(mut errors) if errors.len() == 1 => errors.remove(0),
+        ProcessorError::Cycle { field, reason } => (field, reason),
         other => panic!("{other:?}"),
     }
 }

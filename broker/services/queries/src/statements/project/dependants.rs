@@ -123,9 +123,14 @@ impl Comparison<'_> {
     }
 }
 
+/// Also through other steps. Each step needs only earlier ones, so one pass from the last step finds all.
 fn needs_rebuilt_step(step: &Step, earlier: &[Step]) -> bool {
-    step.needs
-        .iter()
-        .map(|index| &earlier[*index])
-        .any(|needed| needed.is_rebuilt() || needs_rebuilt_step(needed, earlier))
+    let mut needed: BTreeSet<usize> = step.needs.iter().copied().collect();
+    while let Some(index) = needed.pop_last() {
+        if earlier[index].is_rebuilt() {
+            return true;
+        }
+        needed.extend(&earlier[index].needs);
+    }
+    false
 }

@@ -21,8 +21,7 @@ impl Comparison<'_> {
                 let mut change = self.describe(step);
                 change.notes.extend(self.shortened_notes(step).await);
                 for table in &step.rewritten {
-                    let jobs = real.service.processors.repeated_jobs(real.who, table).await?;
-                    change.repeats.extend(jobs.map(|jobs| format!("{table} gets all its rows again, and {jobs}")));
+                    change.repeats.extend(real.service.processors.repeated_jobs(real.who, table).await?);
                 }
                 plan.changes.push(change);
             }

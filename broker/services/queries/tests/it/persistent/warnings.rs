@@ -140,6 +140,47 @@ fn a_view_warns_of_each_column_and_again_of_a_record_after_the_acceptance() {
 }
 
 #[test]
+fn a_view_warns_of_a_new_bad_row_although_the_count_falls() {
+    on_one_node(async |node| {
+        node.sql(
+            "CREATE TABLE t (id STRING PRIMARY KEY, km INT); CREATE MATERIALIZED VIEW v AS SELECT SUM(km) AS km FROM t",
+        )
+        .await;
+        node.write("t", &[("a", BAD, 1), ("b", BAD, 2)]).await;
+        assert_eq!(codes(&node, "v").await, ["null-value"]);
+        node.sql("ACCEPT WARNINGS OF v").await;
+        node.write("t", &[("a", GOOD, 3), ("b", GOOD, 4), ("c", BAD, 5)]).await;
+        assert_eq!(codes(&node, "v").await, ["null-value"]);
+    });
+}
+
+#[test]
+fn accepted_errors_are_no_new_errors_for_a_rebuild() {
+    on_one_node(async |node| {
+        start_with_bad_value(&node).await;
+        node.sql("ACCEPT WARNINGS OF clean").await;
+        node.write("trips", &[("k", BAD, 3), ("k", GOOD, 4), ("k", GOOD, 5)]).await;
+        assert_eq!(codes(&node, "total").await, ["null-value"]);
+        node.sql("REBUILD clean ACCEPT REPEATS").await;
+        super::rebuilds::until_ended(&node).await;
+        assert!(warnings_of(&node.sql("SELECT * FROM clean").await).concat().contains("2 records gave NULL"));
+    });
+}
+
+#[test]
+fn a_new_subscriber_of_a_shared_query_gets_no_accepted_warning() {
+    on_one_node(async |node| {
+        start_with_bad_value(&node).await;
+        let query = || sql_request("SELECT * FROM total EMIT CHANGES");
+        let mut first = node.subscribe(&me(), query()).await;
+        assert_eq!(warnings_of(&first.lines_within(2_000).await).len(), 1);
+        node.sql("ACCEPT WARNINGS OF clean").await;
+        let mut second = node.subscribe(&me(), query()).await;
+        assert_eq!(warnings_of(&second.lines_within(2_000).await), NONE);
+    });
+}
+
+#[test]
 fn an_acceptance_needs_the_permission_to_alter_the_result() {
     on_one_node(async |node| {
         start_with_bad_value(&node).await;

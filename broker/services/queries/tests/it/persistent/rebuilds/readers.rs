@@ -56,6 +56,26 @@ fn the_plan_counts_the_jobs_of_a_queue_and_names_keep_state() {
 }
 
 #[test]
+fn a_new_column_of_a_table_or_a_view_needs_consent_to_the_jobs_of_its_queue() {
+    on_one_node(async |node| {
+        node.sql(ORDERS).await;
+        for (kind, table) in [("TABLE", "stored"), ("MATERIALIZED VIEW", "viewed")] {
+            let sql = format!("CREATE {kind} {table} AS SELECT shop, SUM(total) AS total FROM orders GROUP BY shop");
+            node.sql(&sql).await;
+            results(&node, table).await;
+            Worker::create(&node, &format!("mail-{table}"), table, &[]).await;
+            let request =
+                ApplySql { accept_repeats: false, ..apply_request(&sql.replace(" FROM", ", COUNT(*) AS n FROM")) };
+            let refusal = node.queries.apply(&me(), request).await.expect_err("it needs consent");
+            assert_says(
+                refusal.error,
+                &format!("{table} gets all its rows again, and each record is a new job for queue mail-"),
+            );
+        }
+    });
+}
+
+#[test]
 fn the_sink_of_a_processor_is_marked_until_its_own_rebuild() {
     on_one_node(async |node| {
         node.sql(&format!("{ORDERS}; {PAID}; CREATE STREAM copies (shop STRING, total INT)")).await;
