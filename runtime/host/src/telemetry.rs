@@ -121,6 +121,7 @@ impl Telemetry {
             ModuleCallError::Unsupported
             | ModuleCallError::BeyondSqlLimit { .. }
             | ModuleCallError::Stopped { .. }
+            | ModuleCallError::DryRunEnded(_)
             | ModuleCallError::Busy(_)
             | ModuleCallError::Off
             | ModuleCallError::NotLoaded { .. }

@@ -147,12 +147,11 @@ impl Version {
     /// Ends a dry run at a call that cannot be divided, and has used up its time or its memory. An endless loop would
     /// cost as much again for each further record.
     fn end_dry_run_at(&self, call: &Call, fault: &ModuleCallError) {
-        if let ModuleCallError::Stopped { cause: cause @ (StopCause::Deadline | StopCause::Memory), reason } = fault
+        if let ModuleCallError::Stopped { cause: StopCause::Deadline | StopCause::Memory, reason } = fault
             && self.is_dry_run()
             && !call.is_divisible
         {
-            let reason = format!("not called, because an earlier call has ended the dry run: {reason}");
-            self.ended.get_or_init(|| ModuleCallError::Stopped { cause: *cause, reason });
+            self.ended.get_or_init(|| ModuleCallError::DryRunEnded(reason.clone()));
         }
     }
 

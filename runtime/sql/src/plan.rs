@@ -22,7 +22,7 @@ pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, FunctionScript, NamedSchema, NamedSchemas, SchemaFacts,
     Selected, TopicFacts,
 };
-pub use definitions::lineage::term_at_source;
+pub use definitions::lineage::{groups_by_key, keeps_keys, term_at_source};
 pub use definitions::mirrored::{DatabaseType, MirroredColumn};
 pub use definitions::review::{Review, review};
 pub use definitions::texts::with_values;

@@ -135,6 +135,11 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
         .collect()
 }
 
+/// Whether a text has this name, in any case, outside its strings and comments.
+pub fn has_name(text: &str, name: &str) -> bool {
+    tokens(text).iter().any(|token| token.text.trim_matches(['"', '`']).eq_ignore_ascii_case(name))
+}
+
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before
 /// the name. A `?` may have had any value, so it is always a difference.
 pub fn have_same_body(one: &str, other: &str) -> bool {

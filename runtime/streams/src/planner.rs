@@ -214,6 +214,7 @@ impl Planner<'_> {
 
     fn fold(&mut self, input: Input, bounds: Bounds) -> &mut Part {
         let (key, part) = self.store.edit(input.slot, bounds);
+        note_order(self.kind, &mut self.outcome, input, part);
         let from = part.handle(&mut self.plan);
         part.planned = Some(self.plan.fold(key, from, input.index));
         part.origin = part.origin.union(input.origin);
@@ -285,5 +286,15 @@ impl Planner<'_> {
             Some(hops) => Selection::Ending { ends: end - hops.size + 1..end + 1, shorter_than: hops.size },
         };
         Some(KeyQueue::new(store, selection, progress.emitted_key.as_deref()))
+    }
+}
+
+/// Notes a record of an SQL aggregate whose part already has a record with a later time.
+fn note_order(kind: OperatorOptions, outcome: &mut Outcome, input: Input, part: &Part) {
+    if input.time < part.origin.newest
+        && matches!(kind, OperatorOptions::Query(_))
+        && outcome.overtaken.last() != Some(&input.index)
+    {
+        outcome.overtaken.push(input.index);
     }
 }

@@ -243,6 +243,8 @@ pub struct Outcome {
     pub failed_record: Option<Box<(WaitingRecord, ModuleCallError)>>,
     /// Records that came too late for at least one window, or too late to be sorted.
     pub late: Vec<LateRecord>,
+    /// The indexes of the records that an SQL aggregate has added to a window after a record with a later time.
+    pub overtaken: Vec<usize>,
     /// Records with a [`SkipCause`], and old rows of a group that has no rows.
     pub skipped: u64,
 }

@@ -87,16 +87,17 @@ pub use modules::{
 };
 pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{
-    AfterSteps, CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunLateRecord, DryRunLogLine, DryRunProcessor,
-    EmitWord, ExplainedModule, ExplainedRecord, FilterStep, FurtherCall, GroupBy, GuaranteeWord, HoppingWindow,
-    JoinKindWord, JoinSide, JsonField, JsonKey, KeyFormatWord, KeyWord, LateRecords, MapStep, OnError, Pointers,
-    Processor, ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorInput, ProcessorJoin,
-    ProcessorList, ProcessorLog, ProcessorLogLine, ProcessorOutput, ProcessorOver, ProcessorQuery, ProcessorRank,
-    ProcessorReset, ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful, ProcessorStep,
-    ProcessorTable, ProcessorTask, ProcessorTime, ProcessorWindow, RebuildPhase, RebuildStatus, RecordPartWord,
-    RecordWord, ResetProcessor, RowDifference, RowFormat, RowKindWord, RulesByTopic, SelectStep, SessionWindow,
-    SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate, StateEntry, StatePage, TaskStandby, TaskWaiting,
-    ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowBoundWord, WindowExplanation,
+    AfterSteps, AwaitedFix, CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunLateRecord, DryRunLogLine,
+    DryRunProcessor, EmitWord, ExplainedModule, ExplainedRecord, FilterStep, FurtherCall, GroupBy, GuaranteeWord,
+    HoppingWindow, JoinKindWord, JoinSide, JsonField, JsonKey, KeyFormatWord, KeyWord, LateRecords, MapStep, OnError,
+    Pointers, Processor, ProcessorAggregate, ProcessorDocument, ProcessorDryRun, ProcessorFailure, ProcessorInput,
+    ProcessorJoin, ProcessorList, ProcessorLog, ProcessorLogLine, ProcessorOutput, ProcessorOver, ProcessorQuery,
+    ProcessorRank, ProcessorReset, ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful,
+    ProcessorStep, ProcessorTable, ProcessorTask, ProcessorTime, ProcessorWindow, RebuildPhase, RebuildStatus,
+    RebuiltTable, RecordPartWord, RecordWord, ResetProcessor, RowDifference, RowFormat, RowKindWord, RulesByTopic,
+    SelectStep, SessionWindow, SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate, StateEntry, StatePage,
+    TaskStandby, TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowBoundWord,
+    WindowExplanation,
 };
 pub use queues::{
     Acknowledge, Acknowledged, PutQueue, PutWebhook, Queue, QueueList, QueuePartition, Receive, ReceivedRecords,

@@ -24,14 +24,14 @@ pub use joins::{JoinKindWord, JoinSide, ProcessorJoin, WindowBoundWord};
 pub use queries::{
     ExplainedModule, ExplainedRecord, ProcessorLog, ProcessorLogLine, StateEntry, StatePage, WindowExplanation,
 };
-pub use rebuilds::{RebuildPhase, RebuildStatus};
+pub use rebuilds::{RebuildPhase, RebuildStatus, RebuiltTable};
 pub use relations::{AfterSteps, ProcessorInput, ProcessorOver, ProcessorRank};
 pub use rows::{
     CallStep, FurtherCall, KeyFormatWord, ProcessorRow, ProcessorTable, RowFormat, RowKindWord, SelectStep, SinkRow,
     SinkSchema, SqlAggregate, ValueFormatWord,
 };
 pub use state::{
-    Processor, ProcessorFailure, ProcessorList, ProcessorQuery, ProcessorReset, ProcessorState, ProcessorTask,
-    ResetProcessor, TaskStandby, TaskWaiting,
+    AwaitedFix, Processor, ProcessorFailure, ProcessorList, ProcessorQuery, ProcessorReset, ProcessorState,
+    ProcessorTask, ResetProcessor, TaskStandby, TaskWaiting,
 };
 pub use stateful::{ClockWord, ProcessorOutput, ProcessorStateful};

@@ -65,6 +65,9 @@ pub enum ModuleCallError {
     /// The module was stopped; its instance is lost.
     #[error("{reason}")]
     Stopped { cause: StopCause, reason: String },
+    /// An earlier call of the same dry run has used up its time or its memory, for this reason.
+    #[error("not called, because an earlier call has ended the dry run: {0}")]
+    DryRunEnded(String),
     /// The module returned an invalid result.
     #[error(transparent)]
     InvalidResult(#[from] crate::ModuleResultError),
@@ -99,6 +102,11 @@ pub enum StopCause {
 }
 
 impl ModuleCallError {
+    /// The reason of the earlier call that has ended a dry run, if that is why this call has failed.
+    pub fn stopped_by(&self) -> Option<String> {
+        if let Self::DryRunEnded(reason) = self { Some(reason.clone()) } else { None }
+    }
+
     /// Whether the call has reached its time limit. One with fewer records may succeed.
     pub fn is_deadline(&self) -> bool {
         matches!(self, Self::Stopped { cause: StopCause::Deadline, .. })

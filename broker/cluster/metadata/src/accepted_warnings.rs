@@ -62,7 +62,13 @@ impl AcceptedWarnings {
 }
 
 impl AcceptedOfProcessor {
+    /// The last accepted occurrence. When keys are regrouped, the findings move to another topic, where the time
+    /// decides alone.
     pub fn in_partition(&self, topic: TopicId, partition: PartitionIndex) -> Option<Occurrence> {
+        if self.partitions.iter().all(|(id, ..)| *id != topic) {
+            let time = self.partitions.iter().map(|(.., occurrence)| occurrence.time).max()?;
+            return Some(Occurrence { position: Offset(u64::MAX), time });
+        }
         let found = self.partitions.iter().find(|(id, index, _)| (*id, *index) == (topic, partition));
         found.map(|(.., occurrence)| *occurrence)
     }

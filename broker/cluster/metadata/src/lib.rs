@@ -73,7 +73,7 @@ pub use refusal::Refusal;
 pub use registry::{RegistryImage, RegistrySettings, SchemaImage, SubjectImage, VersionImage};
 pub use registry_change::{RegistryChange, RegistryRefusal};
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};
-pub use results::{Flaw, ResultImage, ResultUpdate, SourceStart};
+pub use results::{Flaw, ResultImage, ResultUpdate, RowChanges, SourceStart};
 pub use serialized::{SerializedError, decode_result, encode_result};
 pub use sql::{AfterSpec, InputSpec, QuerySpec, SqlSpec, ViewSpec};
 pub use state::{ResetImage, Restored, SourcePosition, StateImage, StateLayout};

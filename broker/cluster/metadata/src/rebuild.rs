@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::results::offset_in;
 use crate::{
-    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultUpdate, SourcePosition,
-    StateLayout,
+    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultUpdate, RowChanges,
+    SourcePosition, StateLayout,
 };
 
 /// A rebuild that runs, or that has failed.
@@ -66,6 +66,9 @@ pub struct RebuiltResult {
     /// Whether the user has accepted that its new queries fail on more records than the old ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_have_errors: bool,
+    /// For a table: the updates of its dependents, which are stored only if the rebuild changes its rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dependent_updates: Vec<(TopicName, ResultUpdate)>,
 }
 
 /// The steps of a rebuild, in their order.
@@ -138,6 +141,9 @@ pub struct PublishedRows {
     /// For each partition of a table whose rows were all written again, the offset of the first one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_starts: Vec<(PartitionIndex, Offset)>,
+    /// Only for a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<RowChanges>,
 }
 
 impl RebuildChange {
@@ -146,6 +152,9 @@ impl RebuildChange {
         match self {
             Self::Begin { rebuild, shadows } => {
                 features.extend(rebuild.declarations.iter().flat_map(Command::features));
+                if rebuild.results.iter().any(|result| !result.dependent_updates.is_empty()) {
+                    features.push(Feature::RowStarts);
+                }
                 if rebuild.results.iter().any(|result| result.may_have_errors) {
                     features.push(Feature::AcceptedErrors);
                 }
@@ -156,6 +165,9 @@ impl RebuildChange {
             Self::Finish { published, .. } => {
                 if published.values().any(|rows| !rows.row_starts.is_empty()) {
                     features.push(Feature::SourceStarts);
+                }
+                if published.values().any(|rows| rows.changes.is_some()) {
+                    features.push(Feature::RebuiltRows);
                 }
             }
             Self::Report { .. } | Self::Fail(_) | Self::Forget | Self::Publish(_) | Self::Freeze => {}
@@ -346,6 +358,11 @@ impl Image {
             (RebuildChange::Finish { positions, published }, Copying) => {
                 self.replace_queries(&rebuild, positions);
                 self.mark_published(&rebuild, published);
+                for result in &rebuild.results {
+                    if published.get(&result.topic).is_some_and(|rows| !rows.old_ends.is_empty()) {
+                        result.dependent_updates.iter().for_each(|(topic, update)| _ = self.mark_result(topic, update));
+                    }
+                }
                 return rebuild.declarations.iter().try_for_each(|command| self.apply(command).map(drop));
             }
             (RebuildChange::Forget, Failed) => {
@@ -411,6 +428,7 @@ impl Image {
             let lacks_records = result.loses_rows || rows.has_foreign_records;
             self.mark_result(&result.topic, &ResultUpdate::Rebuilt { lacks_records });
             let Some(history) = self.results.get_mut(&result.topic).map(Arc::make_mut) else { continue };
+            history.rebuilt_rows = rows.changes;
             history.old_ends.clone_from(if rows.old_ends.is_empty() { &earlier.old_ends } else { &rows.old_ends });
             history.row_starts.clone_from(if rows.row_starts.is_empty() {
                 &earlier.row_starts

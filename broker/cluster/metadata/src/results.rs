@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
+use std::ops::AddAssign;
 use std::sync::Arc;
 
 use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
@@ -38,12 +39,27 @@ pub struct ResultImage {
     /// Whether its materialized view has yet to write all rows again, and to set `row_starts`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_rewrite: bool,
+    /// Whether a table got the rows of another definition as ordinary updates, so that its history has earlier ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_old_rows: bool,
+    /// What the last rebuild has done to the rows of a table. Stored from feature level 18 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuilt_rows: Option<RowChanges>,
     /// Where its queries began, by the name of the source. A query from before feature level 17 has no entries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_starts: BTreeMap<TopicName, SourceStart>,
     /// What its last `ACCEPT WARNINGS` has acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<AcceptedWarnings>,
+}
+
+/// How the rows of a table differ from those before a rebuild.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RowChanges {
+    pub added: u64,
+    pub changed: u64,
+    pub removed: u64,
 }
 
 /// What a source had when a query began to read it.
@@ -77,7 +93,8 @@ pub enum Flaw {
     NewTopic,
     /// A stream has looked up rows in a mirrored table, and the mirror or a query between them has ended.
     MirrorLookUps,
-    /// A materialized view that it is computed from was replaced, and ordinary updates do not correct its rows.
+    /// A table that it is computed from has got the rows of another definition, and ordinary updates do not correct its
+    /// rows.
     ReplacedSource,
 }
 
@@ -107,6 +124,8 @@ pub enum ResultUpdate {
     Repeated(Vec<(PartitionIndex, Offset)>),
     /// Sets [`ResultImage::awaits_rewrite`].
     Rewrite,
+    /// Sets [`ResultImage::has_old_rows`].
+    OldRows,
     /// A mirror or a materialized view has written all rows again from these offsets on.
     RowsFrom(Vec<(PartitionIndex, Offset)>),
     /// A rebuild has replaced all rows.
@@ -128,6 +147,7 @@ impl ResultUpdate {
             Self::Add(Flaw::ReplacedSource)
             | Self::Remove(Flaw::ReplacedSource)
             | Self::Rewrite
+            | Self::OldRows
             | Self::RowsFrom(_) => Feature::RowStarts,
             Self::Accept(_) => Feature::AcceptedWarnings,
             _ => Feature::ResultFlaws,
@@ -141,6 +161,14 @@ impl Command {
     pub fn with_result_updates(self, updates: impl IntoIterator<Item = Self>) -> Self {
         let mut updates = updates.into_iter().peekable();
         if updates.peek().is_none() { self } else { Self::All(std::iter::once(self).chain(updates).collect()) }
+    }
+}
+
+impl AddAssign for RowChanges {
+    fn add_assign(&mut self, other: Self) {
+        self.added += other.added;
+        self.changed += other.changed;
+        self.removed += other.removed;
     }
 }
 
@@ -229,7 +257,7 @@ impl Display for Flaw {
                 "a redrive has stored them in its source a second time, and a rebuild reads both copies too",
             ),
             Self::MirrorLookUps => f.write_str(Self::MIRROR_ADVICE),
-            Self::ReplacedSource => f.write_str("a materialized view that it is computed from was replaced, and it keeps what it has computed from the earlier rows"),
+            Self::ReplacedSource => f.write_str("a table or view that it is computed from was replaced or rebuilt, and it keeps what it has computed from the earlier rows"),
         }
     }
 }
@@ -284,6 +312,21 @@ impl Image {
             && self.writers_of(topic).any(|writer| self.is_view(writer))
     }
 
+    /// The [`ResultImage::has_old_rows`] of a topic.
+    pub fn has_old_rows(&self, topic: &TopicName) -> bool {
+        self.results.get(topic).is_some_and(|result| result.has_old_rows)
+    }
+
+    /// Where a join begins to read the history of a table in which it looks up rows. A rebuilt table has the rows of
+    /// earlier times only before its row start. A view or a mirror has none.
+    pub fn history_start(&self, table: &TopicName, partition: PartitionIndex) -> Offset {
+        let is_rewritten = self.writers_of(table).any(|writer| self.is_view(writer)) || self.mirror_of(table).is_some();
+        match self.results.get(table) {
+            Some(result) if is_rewritten => offset_in(&result.row_starts, partition),
+            _ => Offset(0),
+        }
+    }
+
     /// How often a rebuild has replaced the rows of a topic.
     pub fn rebuilds_of(&self, topic: &TopicName) -> u64 {
         self.results.get(topic).map_or(0, |result| result.rebuilds)
@@ -324,8 +367,10 @@ impl Image {
             ResultUpdate::Redriven => result.has_redriven = true,
             ResultUpdate::Repeated(ends) => result.repeated_ends.clone_from(ends),
             ResultUpdate::Rewrite => result.awaits_rewrite = true,
+            ResultUpdate::OldRows => result.has_old_rows = true,
             ResultUpdate::RowsFrom(starts) => {
                 result.awaits_rewrite = false;
+                result.has_old_rows = false;
                 result.row_starts.clone_from(starts);
             }
             ResultUpdate::Rebuilt { lacks_records } => {

@@ -149,7 +149,7 @@ impl ProcessorSpec {
     }
 
     /// The topics of the table in which its stream looks up rows, if it is such a join.
-    pub(crate) fn looked_up_topics(&self) -> Vec<TopicName> {
+    pub fn looked_up_topics(&self) -> Vec<TopicName> {
         let Some(OperatorKind::Join { text, .. }) = self.operator.as_ref().map(|operator| &operator.kind) else {
             return Vec::new();
         };

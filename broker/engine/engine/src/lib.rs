@@ -99,12 +99,14 @@ pub use levada_running_coordinators::{
     TransactionOffsets, new_lock_id, new_member_id, select_by_pattern,
 };
 pub use levada_schema_registry::{
-    Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes,
-    keep_stored, value_versions, wanted_by,
+    Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, SchemaRun, TableColumns,
+    column_takes, keep_stored, value_versions, wanted_by,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, ModuleWarning, PutModule, TrialInfo};
 pub use registry::FoundVersion;
-pub use topics::{AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated};
+pub use topics::{
+    AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated, stored_readers,
+};
 pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord, TransactionAccept};
 pub use write::produce::{

@@ -20,5 +20,5 @@ pub use encoding::{Encoding, Origins, PartEncoding};
 pub use fault::{SchemaCause, SchemaFault};
 pub use lookup::Purpose;
 pub use schemas::Schemas;
-pub use sections::DecodedSection;
+pub use sections::{DecodedSection, SchemaRun};
 pub use table_columns::{TableColumns, column_takes, value_versions, wanted_by};

@@ -1,13 +1,14 @@
 //! Decodes records in the form in which modules, processors and SQL get them, so that none of these knows schemas.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use levada_converter::SchemaKey;
 use levada_extension::{CallRecord, CallSection};
-use levada_model::{ClusterError, DecodedSchemas, Offset, RecordPart, TopicName};
+use levada_model::{ClusterError, DecodedSchemas, Offset, RecordPart, SchemaId, TopicName};
 
-use crate::decoder::{Decoder, Framed};
+use crate::decoder::{Decoded, Decoder, Framed};
 use crate::fault::SchemaFault;
 use crate::schemas::Schemas;
 
@@ -23,6 +24,18 @@ pub struct DecodedSection {
     pub faults: Vec<(Offset, SchemaFault)>,
     /// The first record for which there was no room.
     pub rest: Option<Offset>,
+    /// The schemas of the decoded values, in the order of the records.
+    pub value_schemas: Vec<SchemaRun>,
+}
+
+/// Consecutive records whose values have the same schema.
+#[derive(Debug)]
+pub struct SchemaRun {
+    /// The records need not have each of these offsets.
+    pub offsets: Range<Offset>,
+    pub id: SchemaId,
+    /// The full name of the Protobuf message.
+    pub message: Option<String>,
 }
 
 impl Schemas {
@@ -83,10 +96,14 @@ impl Decoder {
         let mut record_count = 0;
         let mut faults = Vec::new();
         let mut rest = None;
+        let mut value_schemas = Vec::new();
+        let mut previous = None;
         let mut texts = [Vec::new(), Vec::new()];
         for record in stored.read() {
             // The reader of the section reports that.
-            let Ok(record) = record else { return DecodedSection { section: stored.clone(), faults, rest } };
+            let Ok(record) = record else {
+                return DecodedSection { section: stored.clone(), faults, rest, value_schemas };
+            };
             if self.work_bytes >= work_bytes_max {
                 rest = Some(record.offset);
                 break;
@@ -102,7 +119,10 @@ impl Decoder {
                 text.clear();
                 let header = record.last_header(part.frame_header());
                 match self.decode(part, stored, header, text) {
-                    Ok(Some(_)) => {
+                    Ok(Some(decoded)) => {
+                        if part == RecordPart::Value {
+                            note_schema(&mut value_schemas, decoded, previous, record.offset);
+                        }
                         *bytes = Some(text);
                         removed.extend(header.map(|_| part.frame_header()));
                     }
@@ -113,12 +133,34 @@ impl Decoder {
             faults.extend(fault.map(|fault| (record.offset, fault)));
             record.write_with(parts, &removed, &mut records);
             record_count += 1;
+            previous = Some(record.offset);
         }
         DecodedSection {
             section: CallSection { record_count, records: records.into(), ..stored.clone() },
             faults,
             rest,
+            value_schemas,
         }
+    }
+}
+
+/// `previous` is the offset of the record before this one. A record without a decoded value ends a run.
+fn note_schema(
+    runs: &mut Vec<SchemaRun>,
+    Decoded { id, message }: Decoded<'_>,
+    previous: Option<Offset>,
+    offset: Offset,
+) {
+    let end = offset.advance(1);
+    match runs.last_mut() {
+        Some(run)
+            if run.id == id
+                && run.message.as_deref() == message
+                && previous.is_some_and(|previous| run.offsets.contains(&previous)) =>
+        {
+            run.offsets.end = end;
+        }
+        _ => runs.push(SchemaRun { offsets: offset..end, id, message: message.map(str::to_owned) }),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use levada_api::RebuildPhase;
+use levada_api::{RebuildPhase, RebuiltTable};
 use levada_client::Client;
 use tokio::time::{Instant, sleep_until};
 
@@ -36,4 +36,14 @@ pub(crate) async fn follow(client: &Client, query: &str) -> anyhow::Result<()> {
         }
         sleep_until(Instant::now() + POLL_INTERVAL).await;
     }
+}
+
+/// What an ended rebuild has changed in the tables of these processors. The rebuild has succeeded, so a processor that
+/// cannot be described is left out.
+pub(crate) async fn rebuilt_tables(client: &Client, processors: &[String]) -> Vec<RebuiltTable> {
+    let mut tables = Vec::new();
+    for name in processors {
+        tables.extend(client.processor(name).await.ok().and_then(|processor| processor.last_rebuild));
+    }
+    tables
 }

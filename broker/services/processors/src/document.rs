@@ -13,7 +13,7 @@ use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAUL
 
 use crate::fields::{Errors, key_pointers};
 use operator::operator;
-pub(crate) use sql::{SourceUse, features_of_rows, has_sink_time, is_table, rows_of, use_of};
+pub(crate) use sql::{SourceUse, features_of_rows, has_sink_time, is_table, keeps_timestamps, reads_of, use_of};
 pub use sql::{decodes_connect_types, reads_stored};
 
 /// The rule for a start.

@@ -32,10 +32,11 @@ use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::operator::compacted_history::HistoryRead;
 use crate::operator::removal::{NEEDS_REMOVE, lacks_remove};
+use crate::operator::reordering::OrderCheck;
 use crate::page_times::PageTimes;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{SliceSize, Slices};
-use crate::tasks::mixed_sources::has_mixed_source;
+use crate::tasks::mixed_sources::{has_mixed_source, may_reorder_groups};
 pub use compiled::CompiledDocument;
 use flaws::TracedResult;
 pub use groups::KeptGroups;
@@ -130,6 +131,9 @@ impl MemoryRun {
             let mut state = State::new(operator_plan, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
             if has_mixed_source(&engine.image(), spec) {
                 state.clock.note_mixed();
+            }
+            if state.operator_plan.depends_on_order() && may_reorder_groups(&engine.image(), spec) {
+                state.order_check = Some(OrderCheck { began: engine.now() });
             }
             let state = Arc::new(Mutex::new(state));
             operator = Some(OperatorPart {

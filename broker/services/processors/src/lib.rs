@@ -19,7 +19,9 @@ mod local_tombstones;
 mod migrations;
 mod page_times;
 mod parts;
+mod range_reads;
 mod rules_config;
+mod schemas;
 mod stats;
 mod stored_queries;
 mod task_error;
@@ -58,7 +60,7 @@ pub use catalog::{
     CatalogEntry, Dependency, StoredView, declared_by, dependants, is_same_definition, may_have_views,
     stored_declaration,
 };
-pub use changes::dependents::ViewDependents;
+pub use changes::dependents::{Damage, Dependents, ReaderEffects, SourceChange};
 pub use changes::flaws::{flaw_warnings, statement_updates};
 pub use changes::migrated_sources::migrated_source;
 pub use changes::plans::{gives_same_rows, is_same_plan};
@@ -84,9 +86,11 @@ pub use options::ProcessorOptions;
 pub use page_times::PageTimes;
 pub use rebuild::differences::{Comparison, DifferencePage, Side};
 pub use rebuild::effects::{Confirmations, RebuildEffect};
-pub use rebuild::readers::ReaderEffects;
 pub use rebuild::start::is_table_topic;
 pub use record_steps::{RecordSteps, StepsFailure};
+pub use schemas::misfits::{FieldMisfit, compare_column, compare_field, find_field, misfits};
+pub use schemas::shapes::{fine_times, shape_of, type_of};
+pub use schemas::versions::{SchemaVersions, value_misfits};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::lost_rows::lost_rows;
@@ -99,5 +103,6 @@ pub use steps::routes::RouteReader;
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
 pub use stored_queries::{column_faults, has_wrong_rows, stored_meanings};
+pub use tasks::mixed_sources::may_reorder_groups;
 pub use types::{FailedRecord, ProcessorInfo, ProcessorProgress, ProcessorReset, ProcessorState, ResetOutcome};
 pub use views::{FlawedValues, RowHash, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};

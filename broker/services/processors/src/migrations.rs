@@ -40,7 +40,8 @@ pub(crate) fn incompatible_ranges(spec: &ProcessorSpec, migrations: &Migrations)
         let declaration = migration.declaration.as_ref().and_then(|text| CatalogEntry::parse(text).into_declaration());
         let lost = document.clone().zip(declaration).map(|(document, source)| lost_columns(document, &source));
         if lost.as_ref().is_none_or(|lost| !lost.is_empty()) {
-            ranges.push(IncompatibleRange { offsets, columns: lost.into_iter().flatten().collect() });
+            let columns = lost.into_iter().flatten().map(|column| column.name.text).collect();
+            ranges.push(IncompatibleRange { offsets, columns });
         }
     }
     ranges

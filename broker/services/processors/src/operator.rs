@@ -7,6 +7,7 @@ pub(crate) mod emitted;
 pub(crate) mod limited;
 pub(crate) mod merge;
 pub(crate) mod removal;
+pub(crate) mod reordering;
 mod results;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
 use levada_metadata::{OperatorSpec, ProcessorSpec};
 use levada_model::{ModuleRef, Timestamp, WarningCode, span_text};
-use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions};
+use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
 
 use crate::kinds::aggregate::window_options;
 use crate::kinds::join::stream_table_of;
@@ -99,6 +100,11 @@ impl OperatorPlan {
     pub(crate) fn subtracts(&self) -> bool {
         self.options == OperatorOptions::Subtracting
             || (self.options == OperatorOptions::Rank && self.properties.routing == Routing::Regrouped)
+    }
+
+    /// Whether it has an SQL aggregate whose result depends on the order of its records.
+    pub(crate) fn depends_on_order(&self) -> bool {
+        self.aggregator.aggregates().is_some_and(|plan| !plan.ignores_order())
     }
 
     /// Whether its stream time is that of the wall clock, when all stored records are read.
@@ -213,6 +219,9 @@ impl OperatorPlan {
                 (locate(output), format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())))
             });
             counts.findings.note_key(code, output.record.key.as_deref());
+            if let Some(end) = late.windows.iter().map(|window| window.end).max() {
+                counts.findings.note_window(cause, self.closes_at(end));
+            }
         }
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
@@ -227,6 +236,12 @@ impl OperatorPlan {
     /// The join, if a stream looks up a table in it.
     pub(crate) fn stream_table(&self) -> Option<&ProcessorJoin> {
         self.stream_table.as_deref()
+    }
+
+    /// A stream time at which a window with this end has closed.
+    fn closes_at(&self, end: Timestamp) -> Timestamp {
+        let gap_ms = if let Windows::Session { gap_ms } = self.window_options.windows { gap_ms } else { 0 };
+        Timestamp(end.0.saturating_add(gap_ms).saturating_add(self.window_options.grace_ms))
     }
 
     /// The finding for a late record that is so far behind stream time. One unsorted record can change all later

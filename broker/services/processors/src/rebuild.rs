@@ -10,7 +10,6 @@ mod failures;
 mod foreign_records;
 mod losses;
 mod publisher;
-pub(crate) mod readers;
 mod run_file;
 mod sorted_runs;
 pub(crate) mod start;

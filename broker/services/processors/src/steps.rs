@@ -12,6 +12,7 @@ pub(crate) mod keys;
 pub(crate) mod outcome;
 pub(crate) mod pipeline;
 pub(crate) mod regrouped;
+mod renamed_fields;
 pub(crate) mod routes;
 pub(crate) mod rules;
 pub(crate) mod scan;

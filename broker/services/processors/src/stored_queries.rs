@@ -10,7 +10,7 @@ use levada_sql::plan::{
     Catalog, ColumnMeanings, Declaration, FunctionDeclaration, NamedSchema, Review, SchemaFacts, TopicFacts,
     lost_columns, review,
 };
-use levada_sql::syntax::differs_only_by_case;
+use levada_sql::syntax::{ColumnRole, differs_only_by_case};
 
 use crate::catalog::{CatalogEntry, stored_declaration};
 
@@ -52,7 +52,8 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
     {
         let stages = query.stages.iter().filter_map(|stage| image.processors.get(stage));
         let documents = stages.filter_map(|stage| serde_json::from_str(&stage.spec.document).ok());
-        let lost: BTreeSet<String> = documents.flat_map(|document| lost_columns(document, source)).collect();
+        let lost: Vec<_> = documents.flat_map(|document| lost_columns(document, source)).collect();
+        let names: BTreeSet<_> = lost.iter().map(|column| column.name.text.as_str()).collect();
         if !lost.is_empty() {
             let change = if source.is_mirrored() {
                 "a migration has removed or changed: correct the query if necessary"
@@ -61,11 +62,14 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
             };
             let cause = format!(
                 "its query reads {columns} of {source}, which {change}, and REBUILD {result}",
-                columns = lost.into_iter().collect::<Vec<_>>().join(", "),
+                columns = names.into_iter().collect::<Vec<_>>().join(", "),
                 source = source.name,
                 result = query.writes,
             );
-            faults.push(Warning::new(WarningCode::SourceChanged, cause));
+            // A NULL column can be accepted. With another key, a table's rows are no longer found or replaced.
+            let has_lost_key = lost.iter().any(|column| column.role == ColumnRole::PrimaryKey);
+            let code = if has_lost_key { WarningCode::DoubtfulQuery } else { WarningCode::SourceChanged };
+            faults.push(Warning::new(code, cause));
         }
     }
     faults

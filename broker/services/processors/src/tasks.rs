@@ -8,7 +8,6 @@ mod first_positions;
 pub(crate) mod forward;
 pub(crate) mod mixed_sources;
 pub(crate) mod operator;
-pub(crate) mod range_reads;
 pub(crate) mod regroup;
 pub(crate) mod task;
 pub(crate) mod view;

@@ -1,6 +1,6 @@
 //! Requests and results of the calls on processors. Not here: what a processor's document says (the metadata).
 
-use levada_api::{ProcessorTask, RebuildStatus};
+use levada_api::{AwaitedFix, ProcessorTask, RebuildStatus, RebuiltTable};
 use levada_metadata::{QuerySpec, StartPosition};
 use levada_model::{
     Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName, Warning, WarningCode,
@@ -22,6 +22,10 @@ pub struct ProcessorInfo {
     pub is_view: bool,
     /// The rebuild of that query that runs, or that has failed.
     pub rebuild: Option<RebuildStatus>,
+    /// Only if it has failed, and continues without a resume.
+    pub waits_for: Option<AwaitedFix>,
+    /// What its last rebuild has changed, if it writes a table.
+    pub last_rebuild: Option<RebuiltTable>,
     pub state: ProcessorState,
     /// What needs attention although it runs.
     pub warnings: Vec<Warning>,

@@ -16,7 +16,7 @@ use levada_model::{
     DecodedSchemas, Feature, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource,
     SchemaId, SchemaType, Subject, TopicConfig, TopicName,
 };
-use levada_processors::{CatalogEntry, StoredView};
+use levada_processors::{CatalogEntry, StoredView, fine_times, type_of};
 use levada_sql::plan::{
     self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
 };
@@ -24,7 +24,6 @@ use levada_sql::syntax::{Statement, differs_only_by_case};
 use levada_sql::{Span, SqlError};
 
 use crate::error::QueryCause;
-use crate::shapes::{fine_times, type_of};
 
 /// A plan, and the metadata with which it was made.
 pub(crate) struct Planned {

@@ -108,7 +108,15 @@ impl Trial {
                 let topic = topic.to_string();
                 let partition = record.partition.0;
                 let offset = record.offset.0;
-                self.report.failed.push(DryRunFailure { topic, partition, offset, key: None, timer: None, reason });
+                self.report.failed.push(DryRunFailure {
+                    topic,
+                    partition,
+                    offset,
+                    key: None,
+                    timer: None,
+                    reason,
+                    stopped_by: None,
+                });
             }
             self.work_bytes += decoder.as_ref().map_or(0, Decoder::work_bytes) - decoded_before;
         }

@@ -6,20 +6,16 @@ use std::sync::Arc;
 use levada_api::{ProcessorRow, ValueFormatWord};
 use levada_engine::{EngineHandle, StartPosition, Topic};
 use levada_metadata::Image;
-use levada_model::{Principal, RecordPart, SchemaId, Subject, TopicName};
-use levada_processors::{ReadSize, stored_declaration};
+use levada_model::{Principal, RecordPart, SchemaId, TopicName};
+use levada_processors::{FieldMisfit, ReadSize, SchemaVersions, stored_declaration, type_of, value_misfits};
 use levada_sql::plan::{Declaration, QuerySource, Stage};
-use levada_sql::syntax::{ColumnDefinition, ColumnRole, parse_columns};
-use levada_sql::{Type, read_columns, source_rows};
+use levada_sql::syntax::{ColumnDefinition, parse_columns};
+use levada_sql::{read_columns, source_rows};
 use levada_threads::boxed;
 
-use crate::misfits::{Misfit, compare_field, misfits};
 use crate::sample::readable_topic;
 use crate::service::QueryService;
-use crate::shapes::type_of;
 
-/// So many of the newest versions are compared.
-const VERSIONS_MAX: usize = 32;
 /// Most warnings about one source.
 const WARNINGS_MAX: usize = 5;
 /// The last records of a partition, which show the message of a topic.
@@ -73,6 +69,7 @@ pub(crate) async fn check_declaration(
     check(service, who, (topic, row.format.value), message, move || parse_columns(&text).unwrap_or_default()).await
 }
 
+/// Whether the columns of a row are the fields of a schema.
 fn has_fields(row: &ProcessorRow) -> bool {
     row.format.value.schema_type().is_some() && !row.format.unwrapped
 }
@@ -90,8 +87,7 @@ async fn check(
     let engine = service.engine.clone();
     let topic = topic.name().clone();
     let find = move || {
-        let columns = columns().into_iter().filter(|column| column.role == ColumnRole::Value).collect();
-        let reading = Reading { topic, message, columns };
+        let reading = Reading { topic, message, columns: columns() };
         let other = last.and_then(|(id, message)| reading.other_message(&engine, id, &message));
         other.map_or_else(|| reading.other_versions(&engine), |warning| vec![warning])
     };
@@ -127,8 +123,9 @@ impl Reading {
         if message == schema.message(self.message.as_deref()).unwrap_or_default() {
             return None;
         }
-        let missing =
-            self.misfits(&type_of(&schema.shape(message))).into_iter().find(|misfit| misfit.types.is_none())?;
+        let missing = value_misfits(&self.columns, &type_of(&schema.shape(message)))
+            .into_iter()
+            .find(|misfit| misfit.types.is_none())?;
         Some(format!(
             "the last records of {} have the message {name}, which has no field {}: declare a stream or a table with \
              VALUE_FORMAT='PROTOBUF' and VALUE_SCHEMA_FULL_NAME='{name}'",
@@ -142,22 +139,14 @@ impl Reading {
         if has_one_definition(&image, &self.topic) {
             return Vec::new();
         }
-        let subject = Subject::of(&self.topic, RecordPart::Value);
-        let live = image.registry.subjects.get(&subject).into_iter().flat_map(|subject| subject.live_versions().rev());
-        let versions = live.take(VERSIONS_MAX).filter_map(|(number, id)| {
-            let schema = engine.schemas().compiled(&image.registry, id).ok()?;
-            let values = type_of(&schema.shape(schema.message(self.message.as_deref()).unwrap_or_default()));
-            Some((number, self.misfits(&values), values))
-        });
-        let versions: Vec<_> = versions.collect();
+        let versions =
+            SchemaVersions::compare(engine, &image.registry, &self.topic, self.message.as_deref(), &self.columns);
         let mut warnings = Vec::new();
         let mut paths = Vec::new();
-        for (number, found, values) in &versions {
-            for Misfit { path, types } in found {
+        for version in &versions.all {
+            for FieldMisfit { path, types } in &version.misfits {
                 levada_model::cancellation_point();
-                let fitting = versions.iter().find(|(_, found, _)| found.iter().all(|other| other.path != *path));
-                let Some((.., fitting)) = fitting else { continue };
-                if paths.contains(&path) {
+                if versions.fitting(path).is_none() || paths.contains(&path) {
                     continue;
                 }
                 let cause = match types {
@@ -165,13 +154,13 @@ impl Reading {
                         "gives {field} for {path}, which is {column}, so its records can be NULL or wrong there: declare the \
                          column as JSON, and cast it"
                     ),
-                    None if let Some(old) = self.other_name(path, values, fitting) => format!(
+                    None if let Some(old) = versions.other_name(version, path) => format!(
                         "has {old} and no {path}, so its records are NULL there: if the field was renamed, declare both, and \
                          use COALESCE"
                     ),
                     None => continue,
                 };
-                warnings.push(format!("version {number} of {subject} {cause}"));
+                warnings.push(format!("version {} of {} {cause}", version.number, versions.subject));
                 paths.push(path);
                 if warnings.len() == WARNINGS_MAX {
                     return warnings;
@@ -179,20 +168,6 @@ impl Reading {
             }
         }
         warnings
-    }
-
-    /// A field beside the missing one that only `values` has, and that the statement does not read.
-    fn other_name(&self, missing: &str, values: &Type, fitting: &Type) -> Option<String> {
-        let read = self.misfits(fitting);
-        let mut only_there =
-            misfits(values, fitting).into_iter().filter(|misfit| misfit.types.is_none() && !read.contains(misfit));
-        only_there.find(|misfit| parent(&misfit.path) == parent(missing)).map(|misfit| misfit.path)
-    }
-
-    fn misfits(&self, values: &Type) -> Vec<Misfit> {
-        let mut found = Vec::new();
-        self.columns.iter().for_each(|column| compare_field("", &column.name, &column.sql_type, values, &mut found));
-        found
     }
 }
 
@@ -204,8 +179,4 @@ fn has_one_definition(image: &Image, topic: &TopicName) -> bool {
         && image
             .writers_of(topic)
             .any(|writer| image.query_of(writer).is_some_and(|query| query.writes.as_str() == writer.as_str()))
-}
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once("->").map_or("", |(parent, _)| parent)
 }

@@ -5,6 +5,7 @@
 //! that concern it are as in that image. Otherwise the caller plans it again.
 
 mod declarations;
+mod dependents;
 mod effects;
 mod functions;
 mod lists;
@@ -66,6 +67,8 @@ struct Attempt<'a> {
     used_names: BTreeSet<String>,
     text: &'a str,
     span: Span,
+    /// Whether the statement belongs to a plan that also changes the queries which depend on it.
+    has_planned_dependents: bool,
 }
 
 /// Runs a statement that is no query, `EXPLAIN` or `SET`. `text` is what it stores. Returns none, and changes nothing,
@@ -77,40 +80,8 @@ pub(crate) async fn run(
     text: &str,
     span: Span,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
-    let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
-    let mut warnings: Vec<_> = attempt.warnings(&planned.plan).await.into_iter().map(Warning::advice).collect();
-    warnings.extend(attempt.result_warnings(&planned.plan).await);
-    warnings.extend(attempt.view_warning(&planned.plan).map(Warning::advice));
-    warnings.extend(attempt.unreadable_warnings(&planned.plan).into_iter().map(Warning::advice));
-    let answer = match planned.plan {
-        Plan::Create(plan) => attempt.create(*plan).await,
-        Plan::CreateFunction { declaration, span, if_exists } => {
-            attempt.create_function(&declaration, span, if_exists).await
-        }
-        Plan::CreateView(plan) => attempt.create_view(*plan).await,
-        Plan::Drop { kind: ObjectKind::View, name, span, exists, .. } => attempt.drop_view(&name, span, exists).await,
-        Plan::Drop { kind: ObjectKind::Function, name, span, .. } => attempt.drop_function(&name, span).await,
-        Plan::Drop { kind, name, span, exists, delete_topic } => {
-            let scope = if delete_topic { DropScope::WithTopic } else { DropScope::Declaration };
-            attempt.drop_declaration(kind, &name, span, exists, scope).await
-        }
-        Plan::InsertQuery { name, topic, query, schemas } => attempt.insert_query(&name, &topic, query, *schemas).await,
-        Plan::Write { is_delete, name, topic, records, schemas, .. } => {
-            attempt.write(is_delete, name, &topic, records, *schemas).await
-        }
-        Plan::Control { action, name } => attempt.control(action, &name).await.map(Some),
-        Plan::Rebuild(statement) => attempt.rebuild(&statement).await,
-        Plan::CancelRebuild(name) => attempt.cancel_rebuild(&name).await,
-        Plan::AcceptWarnings(declaration) => attempt.accept_warnings(&declaration).await,
-        Plan::Show(kind) => attempt.show(kind).await.map(Some),
-        Plan::ShowCreate(kind, name) => attempt.show_create(kind, name).await.map(Some),
-        Plan::Describe { declaration, .. } => attempt.describe(&declaration).await.map(Some),
-        Plan::DescribeView(query) => Ok(Some(attempt.describe_view(&query).await)),
-        Plan::Query(_) | Plan::Change(_) | Plan::Explain(_) | Plan::Set { .. } => {
-            unreachable!("the service runs these itself")
-        }
-    };
-    Ok(answer?.map(|answer| (answer, warnings)))
+    let attempt = Attempt { used_names: planned.used_names, ..Attempt::new(service, who, planned.image, text, span) };
+    attempt.run(planned.plan).await
 }
 
 /// The warnings of `EXPLAIN` about what the planned statement would do.
@@ -121,7 +92,7 @@ pub(crate) async fn preview(
     text: &str,
     span: Span,
 ) -> Vec<Warning> {
-    let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
+    let attempt = Attempt { used_names: planned.used_names, ..Attempt::new(service, who, planned.image, text, span) };
     attempt.preview(planned.plan).await.unwrap_or_else(|cause| match cause {
         QueryCause::Processor(ProcessorError::StateConflict { reason, .. }) => {
             vec![Warning::advice(format!("the statement would fail: {reason}"))]
@@ -130,7 +101,52 @@ pub(crate) async fn preview(
     })
 }
 
+impl<'a> Attempt<'a> {
+    /// For a statement that comes alone.
+    fn new(service: &'a QueryService, who: &'a Principal, image: Arc<Image>, text: &'a str, span: Span) -> Self {
+        Self { service, who, image, used_names: BTreeSet::new(), text, span, has_planned_dependents: false }
+    }
+}
+
 impl Attempt<'_> {
+    async fn run(&self, plan: Plan) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
+        let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
+        warnings.extend(self.result_warnings(&plan).await);
+        warnings.extend(self.view_warning(&plan).map(Warning::advice));
+        warnings.extend(self.unreadable_warnings(&plan).into_iter().map(Warning::advice));
+        let answer = match plan {
+            Plan::Create(plan) => self.create(*plan).await,
+            Plan::CreateFunction { declaration, span, if_exists } => {
+                self.create_function(&declaration, span, if_exists).await
+            }
+            Plan::CreateView(plan) => self.create_view(*plan).await,
+            Plan::Drop { kind: ObjectKind::View, name, span, exists, .. } => self.drop_view(&name, span, exists).await,
+            Plan::Drop { kind: ObjectKind::Function, name, span, .. } => self.drop_function(&name, span).await,
+            Plan::Drop { kind, name, span, exists, delete_topic } => {
+                let scope = if delete_topic { DropScope::WithTopic } else { DropScope::Declaration };
+                self.drop_declaration(kind, &name, span, exists, scope).await
+            }
+            Plan::InsertQuery { name, topic, query, schemas } => {
+                self.insert_query(&name, &topic, query, *schemas).await
+            }
+            Plan::Write { is_delete, name, topic, records, schemas, .. } => {
+                self.write(is_delete, name, &topic, records, *schemas).await
+            }
+            Plan::Control { action, name } => self.control(action, &name).await.map(Some),
+            Plan::Rebuild(statement) => self.rebuild(&statement).await,
+            Plan::CancelRebuild(name) => self.cancel_rebuild(&name).await,
+            Plan::AcceptWarnings(declaration) => self.accept_warnings(&declaration).await,
+            Plan::Show(kind) => self.show(kind).await.map(Some),
+            Plan::ShowCreate(kind, name) => self.show_create(kind, name).await.map(Some),
+            Plan::Describe { declaration, .. } => self.describe(&declaration).await.map(Some),
+            Plan::DescribeView(query) => Ok(Some(self.describe_view(&query).await)),
+            Plan::Query(_) | Plan::Change(_) | Plan::Explain(_) | Plan::Set { .. } => {
+                unreachable!("the service runs these itself")
+            }
+        };
+        Ok(answer?.map(|answer| (answer, warnings)))
+    }
+
     fn catalog(&self) -> Catalog<'_> {
         Catalog::new(&self.service.engine, self.who, &self.image)
     }

@@ -23,7 +23,7 @@ impl AggregatePlan {
     }
 
     /// Whether its results are the same for each order of the rows.
-    pub(crate) fn ignores_order(&self) -> bool {
+    pub fn ignores_order(&self) -> bool {
         self.0.input.layout.lists.iter().all(|rule| rule.order != Order::Arrival)
     }
 

@@ -13,12 +13,10 @@ pub fn reads_clock(document: &ProcessorDocument) -> bool {
 }
 
 /// Whether the document has an aggregate whose result depends on the order of its records, such as `LATEST_BY_OFFSET`,
-/// or `ARRAY_AGG` without `ORDER BY`. An aggregator module may, and so may SQL that does not compile.
+/// or `ARRAY_AGG` without `ORDER BY`. An aggregator module does not declare that, and so does not count.
 pub fn depends_on_order(document: &ProcessorDocument) -> bool {
-    let Some(aggregate) = &document.aggregate else { return false };
-    let Some(sql) = &aggregate.sql else { return aggregate.module.is_some() };
-    sql.module.is_some()
-        || !AggregatePlan::of_document(sql, document.window.is_some()).is_ok_and(|plan| plan.ignores_order())
+    let Some(sql) = document.aggregate.as_ref().and_then(|aggregate| aggregate.sql.as_ref()) else { return false };
+    AggregatePlan::of_document(sql, document.window.is_some()).is_ok_and(|plan| !plan.ignores_order())
 }
 
 /// All expressions of a document.

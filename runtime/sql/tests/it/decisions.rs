@@ -63,7 +63,7 @@ fn an_aggregate_depends_on_order_unless_it_sorts_its_values() {
     for (call, expected) in [
         ("LATEST_BY_OFFSET(total)", true),
         ("GROUP_CONCAT(id)", true),
-        ("median(total)", true),
+        ("median(total)", false),
         ("ARRAY_AGG(id ORDER BY total)", false),
         ("ARRAY_AGG(DISTINCT id)", false),
         ("COLLECT_SET(id)", false),
@@ -83,8 +83,6 @@ fn a_bounded_query_keeps_the_order_of_a_join_for_each_aggregate_that_depends_on_
         let text = format!("SELECT {call} FROM orders o JOIN payments p WITHIN 1 HOUR ON o.id = p.order_id");
         if let Ok(query) = try_query(&text, &[], None)
             && any_document(&query, depends_on_order)
-            // The catalog has a module of this name.
-            && function.name != "MEDIAN"
         {
             assert!(any_document(&query, |document| document.join.is_some()), "{call}");
             checked += 1;

@@ -10,7 +10,7 @@ use std::ops::Range;
 use levada_extension::{GroupWindow, ModuleCallError, merge_into_ranges};
 use levada_model::limits::{WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 
-use super::{Input, Planner};
+use super::{Input, Planner, note_order};
 use crate::store::{Bounds, Group, Origin, Part, Slot};
 use crate::types::Emit;
 
@@ -89,7 +89,11 @@ impl Planner<'_> {
             return Err(ModuleCallError::Failed { reason });
         }
         if let Some(deferred) = &mut self.deferred {
-            deferred.add_record(input, first..leaves, self.store.group(slot));
+            let group = self.store.group(slot);
+            if let Some(last) = group.ending_in(first..leaves).next_back() {
+                note_order(self.kind, &mut self.outcome, input, last);
+            }
+            deferred.add_record(input, first..leaves, group);
             return Ok(late);
         }
         let mut covering = Vec::with_capacity(count);

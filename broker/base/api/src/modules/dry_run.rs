@@ -174,6 +174,11 @@ pub struct DryRunFault {
     pub offset: Option<u64>,
     /// The error message of the module, or the reason why it was stopped.
     pub reason: String,
+    /// Only if the module was not called, because an earlier call had used up its time or its memory: the error of that
+    /// call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stopped_by: Option<String>,
 }
 
 /// A result of a dry run.

@@ -141,4 +141,9 @@ pub struct DryRunFailure {
     pub timer: Option<i64>,
     /// The error.
     pub reason: String,
+    /// Only if the module was not called, because an earlier call had used up its time or its memory: the error of that
+    /// call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stopped_by: Option<String>,
 }

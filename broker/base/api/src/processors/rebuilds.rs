@@ -18,6 +18,19 @@ pub struct RebuildStatus {
     pub message: Option<String>,
 }
 
+/// What the last rebuild has done to the rows of a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RebuiltTable {
+    /// The table.
+    pub name: String,
+    /// The number of new keys.
+    pub added: u64,
+    /// The number of keys with another value.
+    pub changed: u64,
+    /// The number of deleted keys. A key that has moved to another partition counts as removed and as added.
+    pub removed: u64,
+}
+
 /// The step of a rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -38,5 +51,16 @@ impl Display for RebuildStatus {
             RebuildPhase::Failed => f.write_str("failed")?,
         }
         self.message.iter().try_for_each(|message| write!(f, ": {message}"))
+    }
+}
+
+impl Display for RebuiltTable {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { name, added, changed, removed } = self;
+        write!(
+            f,
+            "{name}: {added} {} added, {changed} changed, {removed} removed",
+            if *added == 1 { "row" } else { "rows" }
+        )
     }
 }

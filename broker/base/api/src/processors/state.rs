@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::ProcessorDocument;
-use super::RebuildStatus;
+use super::{RebuildStatus, RebuiltTable};
 use crate::WarningDetail;
 use crate::forecast::Forecast;
 use crate::record_schema::ReadRecord;
@@ -40,6 +40,10 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rebuild: Option<RebuildStatus>,
+    /// What its last rebuild has changed, if it writes a table that you may describe.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub last_rebuild: Option<RebuiltTable>,
     /// Its state.
     pub state: ProcessorState,
     /// Why it failed; absent in other states.
@@ -117,6 +121,10 @@ pub enum ProcessorState {
 pub struct ProcessorFailure {
     /// The error.
     pub reason: String,
+    /// Only if the processor continues without a resume: what it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub waits_for: Option<AwaitedFix>,
     /// The topic of the record, if a record caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -133,6 +141,16 @@ pub struct ProcessorFailure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub record: Option<Box<RawValue>>,
+}
+
+/// What a failed processor waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum AwaitedFix {
+    /// Its owner needs a permission again, or the processor needs another owner.
+    Owner,
+    /// A rule in a rules topic needs another value.
+    Rules,
 }
 
 /// A partition that a processor reads, with its position.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::{Problem, WarningDetail};
+use crate::{Problem, RebuiltTable, WarningDetail};
 
 /// A line of a response to SQL. A query's last line is `End` or `Problem`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -86,6 +86,9 @@ pub struct SqlDone {
     /// What `CREATE` or `INSERT … SELECT` has done with its definition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<SqlChange>,
+    /// What a `REBUILD` that has ended has changed in each table.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rebuilt_tables: Vec<RebuiltTable>,
 }
 
 /// What a statement has done with a definition.
@@ -200,6 +203,9 @@ pub struct SqlLineFields {
     /// `done` of `CREATE` and of `INSERT … SELECT`: what has become of the definition.
     #[schema(nullable = false)]
     change: Option<SqlChange>,
+    /// `done` of a `REBUILD` that has ended: what it has changed in each table.
+    #[schema(nullable = false)]
+    rebuilt_tables: Option<Vec<RebuiltTable>>,
     /// `columns`: whether the rows have keys.
     #[schema(nullable = false)]
     kind: Option<SqlKind>,
@@ -294,6 +300,7 @@ impl TryFrom<SqlLineFields> for SqlLine {
                 processors: line.processors.unwrap_or_default(),
                 rows: line.rows,
                 change: line.change,
+                rebuilt_tables: line.rebuilt_tables.unwrap_or_default(),
             }),
             SqlLineType::Columns => Self::Columns(SqlColumns {
                 kind: line.kind.ok_or(MISSING)?,

@@ -168,6 +168,8 @@ features! {
     AcceptedWarnings = 18, "ACCEPT WARNINGS";
     Removals = 18, "which records compaction has removed";
     RowStarts = 18, "tables that get all their rows again after a change of their definition";
+    RebuiltRows = 18, "how many rows a rebuild has added, changed and removed";
+    RefusedTimestamps = 18, "the timestamps of refused records in their dead letters";
     MirrorMigrations = 18, "the migrations of mirrored tables";
 }
 

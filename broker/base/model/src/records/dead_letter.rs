@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::{Header, InletName, NameError, Record, TopicName};
+use crate::{Header, InletName, NameError, Record, Timestamp, TopicName};
 
 /// The dead letters of topic `NAME` are in the topic `NAME.dead-letter`.
 pub const SUFFIX: &str = ".dead-letter";
@@ -84,6 +84,8 @@ pub struct DeadLetter {
 #[derive(Clone, Debug)]
 pub struct RefusedRecord {
     pub record: Record,
+    /// The time that its producer has given it. A redrive keeps that time.
+    pub timestamp: Option<Timestamp>,
     pub reason: String,
     /// What a redrive must know about its request.
     pub origin: Option<RefusedOrigin>,
@@ -184,7 +186,8 @@ pub fn count_header(redrive_count: u32) -> Header {
 /// Whether a dead letter has the headers of a [`RefusedRecord`], which no reader of its topic has got.
 pub fn was_never_stored(headers: &[Header]) -> bool {
     let names = last_added(headers).iter().map(|header| header.name.as_str());
-    names.take_while(|name| ![ORIGINAL_INLET, ORIGINAL_REQUEST].contains(name)).eq([ERROR, ORIGINAL_TOPIC])
+    let names = names.take_while(|name| ![ORIGINAL_INLET, ORIGINAL_REQUEST].contains(name));
+    names.filter(|name| *name != ORIGINAL_TIMESTAMP).eq([ERROR, ORIGINAL_TOPIC])
 }
 
 /// Whether the value of a dead letter is the body of a request, and not a record.

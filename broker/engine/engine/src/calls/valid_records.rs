@@ -17,7 +17,7 @@ use levada_access::QuotaExceeded;
 use levada_engine_errors::{ProduceError, RecordFault, StoreError};
 use levada_extension::ModuleCallError;
 use levada_model::dead_letter::RefusedRecord;
-use levada_model::{ModuleRef, Operation, Principal, Record, Resource, TopicName};
+use levada_model::{ModuleRef, Operation, Principal, Record, Resource, Timestamp, TopicName};
 use levada_schema_registry::Encoding;
 use levada_threads::boxed;
 use tokio::time::sleep;
@@ -68,6 +68,8 @@ pub struct InvalidRecord {
     pub position: usize,
     /// The record, with its bytes as they were sent.
     pub record: Record,
+    /// As it was sent.
+    pub timestamp: Option<Timestamp>,
     pub cause: InvalidCause,
 }
 
@@ -225,7 +227,8 @@ impl StoreRun<'_> {
         for (index, pending) in records.into_iter().enumerate() {
             match causes.remove(&index) {
                 Some(cause) => {
-                    self.invalid.push(InvalidRecord { position: pending.position, record: pending.sent.record, cause });
+                    let ProduceRecord { record, timestamp, .. } = pending.sent;
+                    self.invalid.push(InvalidRecord { position: pending.position, record, timestamp, cause });
                 }
                 None => others.push(pending),
             }

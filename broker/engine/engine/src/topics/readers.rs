@@ -51,7 +51,7 @@ pub(crate) async fn known_readers(
     image: &Image,
     name: &TopicName,
 ) -> Result<BTreeSet<KnownReader>, GroupError> {
-    let mut readers = BTreeSet::new();
+    let mut readers = stored_readers(image, name);
     let Some(topic) = image.topics.get(name) else { return Ok(readers) };
     for group in groups.shards().saved().await?.concat().await? {
         let mut queued = group.queue.iter().flat_map(|queue| &queue.oldest);
@@ -64,6 +64,12 @@ pub(crate) async fn known_readers(
             readers.insert(KnownReader::Group(group.name));
         }
     }
+    Ok(readers)
+}
+
+/// The queries, the processors and the Iceberg table among these, which the metadata alone show.
+pub fn stored_readers(image: &Image, name: &TopicName) -> BTreeSet<KnownReader> {
+    let mut readers = BTreeSet::new();
     for (reader, processor) in &image.processors {
         if processor.spec.source(name).is_some() && !image.is_shadow(reader) {
             readers.insert(match &processor.spec.sql.query {
@@ -72,8 +78,8 @@ pub(crate) async fn known_readers(
             });
         }
     }
-    if image.table(topic.id).is_some() {
+    if image.topics.get(name).is_some_and(|topic| image.table(topic.id).is_some()) {
         readers.insert(KnownReader::IcebergTable(name.clone()));
     }
-    Ok(readers)
+    readers
 }

@@ -316,7 +316,7 @@ fn text(report: &ModuleDryRun) -> String {
         let reason = one_line(verdict.reason.as_deref().unwrap_or_default().as_bytes());
         lines.push(format!("{}: rejected: {reason}", verdict.input + 1));
     }
-    for DryRunFault { input, partition, offset, reason } in &report.failed {
+    for DryRunFault { input, partition, offset, reason, .. } in &report.failed {
         let position =
             partition.zip(*offset).map(|(partition, offset)| format!(" (partition {partition} offset {offset})"));
         let reason = one_line(reason.as_bytes());

@@ -1,5 +1,6 @@
 //! The `*.sql` files of a project. The broker plans them.
 
+use anyhow::bail;
 use levada_api::strict::pointer_token;
 use levada_api::{ApplySql, Assumed, ChangeAction, FieldError, SqlFile, SqlLine, SqlPlan, SqlRequest, Topic};
 use levada_client::{Client, ClientError};
@@ -13,7 +14,7 @@ use super::new_folder::NewFolder;
 use super::plan::{Context, Plan};
 use super::processors::Documents;
 use crate::output::note;
-use crate::rebuild::follow;
+use crate::rebuild::{follow, rebuilt_tables};
 use crate::sql::caret;
 
 /// The files, and the request for them.
@@ -78,7 +79,6 @@ impl<'a> Statements<'a> {
             sql.changes.iter().filter(|change| change.kind == "processor" && change.action == ChangeAction::Rebuild);
         self.request.assume.processors =
             rebuilt.map(|change| (change.name.clone(), processors[&change.name].clone())).collect();
-        let rest = self.request.clone();
         let own = sql.changes.iter().filter(|change| !["schema", "processor"].contains(&change.kind.as_str()));
         for change in own.clone() {
             self.request.accept_repeats |= !change.repeats.is_empty();
@@ -86,14 +86,20 @@ impl<'a> Statements<'a> {
                 self.request.accept_loss.push(change.name.clone());
             }
         }
+        // A result behind a materialized view waits for the rebuild of that view's sources, and so for the next
+        // request.
+        let rebuilds_max = sql.changes.iter().filter(|change| change.action != ChangeAction::Keep).count();
         plan.changes.extend(own.cloned());
         plan.add_work(async move {
-            let Some(query) = self.send(&self.request).await?.rebuilding.into_iter().next() else { return Ok(()) };
-            follow(self.context.client, &query).await?;
-            if let Some(query) = self.send(&rest).await?.rebuilding.first() {
+            for _ in 0..=rebuilds_max {
+                let queries = self.send(&self.request).await?.rebuilding;
+                let Some(query) = queries.first() else { return Ok(()) };
                 follow(self.context.client, query).await?;
+                for table in rebuilt_tables(self.context.client, &queries).await {
+                    note(format!("rebuilt {table}"));
+                }
             }
-            Ok(())
+            bail!("the definitions still differ after their rebuilds: does another apply run at the same time?")
         });
     }
 

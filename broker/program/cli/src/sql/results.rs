@@ -218,11 +218,12 @@ impl Results {
 }
 
 /// Such as `CREATE TABLE totals (created, topic sums, processor totals)`.
-fn describe(SqlDone { statement, name, topic, processors, rows, change }: &SqlDone) -> String {
+fn describe(SqlDone { statement, name, topic, processors, rows, change, rebuilt_tables }: &SqlDone) -> String {
     let topic = topic.iter().filter(|topic| Some(*topic) != name.as_ref()).map(|topic| format!("topic {topic}"));
     let processors = processors.iter().map(|processor| format!("processor {processor}"));
     let change = change.iter().map(|change| change.as_str().to_owned());
     let details: Vec<_> = change.chain(topic).chain(processors).chain(rows.map(|rows| counted(rows, "row"))).collect();
     let details = (!details.is_empty()).then(|| format!("({})", details.join(", ")));
-    [Some(statement), name.as_ref(), details.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(" ")
+    let words: Vec<_> = [Some(statement), name.as_ref(), details.as_ref()].into_iter().flatten().cloned().collect();
+    rebuilt_tables.iter().fold(words.join(" "), |text, table| format!("{text}; {table}"))
 }

@@ -131,8 +131,9 @@ impl Runner {
             }
         }
         // The next statement expects the new rows.
-        if let Some(done) = rebuilt {
+        if let Some(mut done) = rebuilt {
             rebuild::follow(&self.client, done.name.as_deref().unwrap_or_default()).await?;
+            done.rebuilt_tables = rebuild::rebuilt_tables(&self.client, &done.processors).await;
             self.results.print(SqlLine::Done(done))?;
         }
         Ok(())

@@ -3,11 +3,14 @@
 //!
 //! Not here: the rows of the copy (`copy`), and how stored queries stop (`levada_processors`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_metadata::{Command, Image, Migration, MigrationStep, MirrorChange, ResultUpdate};
 use levada_model::{Feature, Offset, PartitionIndex, TopicName};
-use levada_processors::{CatalogEntry, Dependency, dependants, stored_declaration};
+use levada_processors::{
+    CatalogEntry, Dependency, Dependents, ReaderEffects, SourceChange, dependants, stored_declaration,
+};
 use levada_sql::plan::keeps_columns;
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +55,14 @@ pub(super) async fn announce(context: &MirrorContext, tables: &[(&TopicName, &St
     let commands_for = |image: &Image| -> Vec<Command> {
         tables.iter().filter_map(|(name, table)| announcement(context, image, name, table)).collect()
     };
-    let is_changed = !commands_for(&context.engine.image()).is_empty();
+    let image = context.engine.image();
+    let is_changed = !commands_for(&image).is_empty();
     propose(context, &commands_for).await?;
+    for (name, table) in tables {
+        if table.rewrite.is_some() && announcement(context, &image, name, table).is_some() {
+            log_dependents(context, &image, name, table).await;
+        }
+    }
     // Tasks on all nodes decide by their own images. An earlier attempt may have announced a rewrite, and failed here.
     if is_changed || tables.iter().any(|(_, table)| table.rewrite.is_some()) {
         context.engine.catch_up_others().await?;
@@ -64,6 +73,22 @@ pub(super) async fn announce(context: &MirrorContext, tables: &[(&TopicName, &St
 /// Gives a table the declaration of a commit, unless it has it.
 pub(super) async fn declare(context: &MirrorContext, name: &TopicName, table: &StoredTable) -> Result<(), Halt> {
     propose(context, &|image| declaration_commands(context, image, name, table)).await
+}
+
+/// No user confirms a migration, so only the log can name what it affects.
+async fn log_dependents(context: &MirrorContext, image: &Image, name: &TopicName, table: &StoredTable) {
+    let mut after = image.clone();
+    after.declarations.insert(name.clone(), Arc::new(table.declaration.clone()));
+    let dependents = Dependents::find(image, &after, name, SourceChange::Migrated, BTreeSet::new());
+    for query in dependents.affected.keys() {
+        tracing::warn!(mirror = %context.name, table = %name, %query, "a migration stops a query until its REBUILD");
+    }
+    let mut readers = ReaderEffects::default();
+    // Without the groups' coordinators, the migration still runs.
+    _ = dependents.add_repeats(&context.engine, context.owner.principal(), &mut readers).await;
+    for effect in readers.consequences {
+        tracing::warn!(mirror = %context.name, table = %name, %effect, "a migration repeats the jobs of a queue");
+    }
 }
 
 fn announcement(context: &MirrorContext, image: &Image, name: &TopicName, table: &StoredTable) -> Option<Command> {

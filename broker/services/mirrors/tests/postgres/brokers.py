@@ -136,11 +136,11 @@ class Broker:
         assert ended.returncode == code, f"{command} ended with {ended.returncode}: {ended.stdout}"
         return str(ended.stdout)
 
-    def open(self, method: str, path: str, body: Json | None = None, token: str | None = None) -> Any:
+    def open(self, method: str, path: str, body: Json | None = None, token: str | None = None, accept: str = "*/*") -> Any:
         """Sends one request. A relative path begins at /v1/."""
         door = self.door
         url = f"http://{door.address}{path if path.startswith('/') else f'/v1/{path}'}"
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "Accept": accept}
         if token := token or self._operator_token(door):
             headers["Authorization"] = f"Bearer {token}"
         data = None if body is None else json.dumps(body).encode()

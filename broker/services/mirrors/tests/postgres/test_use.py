@@ -65,6 +65,8 @@ def test_a_pause_drops_the_slot_and_the_next_copy_counts_the_differences(mirror:
     mirror.database.run("UPDATE orders SET n = 1 WHERE id = 1; UPDATE orders SET n = 2 WHERE id = 1; INSERT INTO orders VALUES (3, 0)")
     result = broker.sql("SELECT SUM(n) FROM orders")
     assert result.rows == [(0,)] and "paused" in str(result.warnings)
+    with pytest.raises(Problem, match="incomplete-result"):
+        broker.open("POST", "sql", {"sql": "SELECT SUM(n) FROM orders"}, accept="text/csv")
     mirror.act("resume")
     status = mirror.wait_for("following")
     assert (status["copy"]["rows"], status["copy"]["differences"]) == (3, 2)

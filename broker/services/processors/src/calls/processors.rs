@@ -389,6 +389,7 @@ impl ProcessorService {
     /// quote records.
     async fn for_reader(&self, who: &Principal, mut info: ProcessorInfo, freshness: Freshness) -> ProcessorInfo {
         info.rebuild = self.rebuild_status(who, &info.name);
+        info.last_rebuild = self.rebuilt_table(who, &info.name);
         info.result_warnings = self.processor_warnings(who, &info.name, freshness).await;
         let is_restore_accepted = info.result_warnings.iter().all(|warning| warning.code != WarningCode::Restored)
             && !self.engine.image().misfits_of(&info.name).is_empty();

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use levada_api::RebuildStatus;
-use levada_metadata::{Command, Image, RebuildChange, RebuildPhase};
-use levada_model::{Operation, Principal, ProcessorName, Resource, TopicName};
+use levada_api::{RebuildStatus, RebuiltTable};
+use levada_metadata::{Command, Image, RebuildChange, RebuildPhase, RowChanges};
+use levada_model::{Operation, Principal, ProcessorName, Resource};
 use levada_threads::boxed;
 
 use crate::changes::statements::StatementChange;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
 use crate::rebuild::effects::{Confirmations, RebuildEffect};
-use crate::rebuild::readers::repeated_jobs;
 use crate::service::ProcessorService;
 use crate::types::ProcessorInfo;
 
@@ -29,15 +28,8 @@ impl ProcessorService {
         self.processors.assess_rebuild(who, known, changes).await
     }
 
-    /// What it means for the queues and webhooks of a table that it gets all its rows again; none if it has no such
-    /// reader. It names only what `who` may see.
-    #[boxed]
-    pub async fn repeated_jobs(&self, who: &Principal, table: &TopicName) -> Result<Option<String>, ProcessorError> {
-        repeated_jobs(&self.engine, who, table).await.map_err(|halt| ProcessorError::busy(halt.into_reason()))
-    }
-
     /// Stores that rebuild, which then runs by itself. Topics and schemas are created now, and all else at its end.
-    /// Returns false, and changes nothing, if it must be planned again with a newer image.
+    /// Returns its effects, or none, and changes nothing, if it must be planned again with a newer image.
     #[boxed]
     pub async fn start_rebuild(
         &self,
@@ -45,7 +37,7 @@ impl ProcessorService {
         known: Arc<Image>,
         changes: Vec<StatementChange>,
         confirmed: &Confirmations,
-    ) -> Result<bool, ProcessorError> {
+    ) -> Result<Option<Vec<RebuildEffect>>, ProcessorError> {
         self.processors.start_rebuild(who, &known, &changes, confirmed).await
     }
 
@@ -85,6 +77,16 @@ impl ProcessorService {
             percent: rebuild.percent,
             message: if may_read { rebuild.message.clone() } else { None },
         })
+    }
+
+    /// What the last rebuild has changed in the table that a processor writes, if `who` may describe that table.
+    pub fn rebuilt_table(&self, who: &Principal, name: &ProcessorName) -> Option<RebuiltTable> {
+        let image = self.engine.image();
+        let spec = &image.processors.get(name)?.spec;
+        let RowChanges { added, changed, removed } = image.results.get(&spec.sink)?.rebuilt_rows?;
+        self.engine.check_access(who, Operation::Describe, Resource::Topic(&spec.sink)).ok()?;
+        let name = spec.sql.query.as_ref().map_or(&spec.sink, |query| &query.writes).to_string();
+        Some(RebuiltTable { name, added, changed, removed })
     }
 
     /// Describes a processor that a rebuild will create, so that a client can follow a rebuild of only new queries.

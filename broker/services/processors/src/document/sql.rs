@@ -1,8 +1,8 @@
 //! Converts the fields of a document that have SQL, and reads them again. Not here: the field of its operator
 //! (`kinds`).
 
-use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorTime, RowKindWord, SinkRow};
-use levada_metadata::{AfterSpec, DocumentFeature, InputSpec, ProcessorSpec, SqlSpec};
+use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, ProcessorTime, RowKindWord, SinkRow};
+use levada_metadata::{AfterSpec, DocumentFeature, InputSpec, ProcessorSpec, ProcessorStep as StoredStep, SqlSpec};
 use levada_model::{Feature, TopicName};
 
 use crate::fields::Errors;
@@ -145,23 +145,44 @@ pub fn decodes_connect_types(spec: &ProcessorSpec) -> bool {
 }
 
 /// The rows as which a document reads a topic.
-pub(crate) fn rows_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<ProcessorRow> {
+fn rows_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<ProcessorRow> {
+    reads_of(spec, topic).into_iter().map(|(row, _)| row).collect()
+}
+
+/// The same, each with the steps of SQL that come first after it.
+pub(crate) fn reads_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<(ProcessorRow, Vec<ProcessorStep>)> {
     let inputs = spec.sql.inputs.iter().filter(|input| input.topic == *topic);
-    let mut rows: Vec<ProcessorRow> = inputs.filter_map(|input| from_text(&input.row)).collect();
+    let mut reads: Vec<_> =
+        inputs.filter_map(|input| Some((from_text(&input.row)?, first_selects(&input.steps)))).collect();
     match join_of(spec) {
         Some(join) => {
             let sides = [join.left, join.right].into_iter();
-            rows.extend(
-                sides.filter(|side| side.inputs.is_empty() && side.topic == topic.as_str()).map(|side| side.row),
-            );
+            let own = sides.filter(|side| side.inputs.is_empty() && side.topic == topic.as_str());
+            reads.extend(own.map(|side| (side.row, side.steps)));
         }
-        None if rows.is_empty() => rows.extend(spec.sql.row.as_deref().and_then(from_text)),
+        None if reads.is_empty() => {
+            reads.extend(spec.sql.row.as_deref().and_then(from_text).map(|row| (row, first_selects(&spec.steps))));
+        }
         None => {}
     }
-    rows
+    reads
+}
+
+fn first_selects(steps: &[StoredStep]) -> Vec<ProcessorStep> {
+    let selects = steps.iter().map_while(|step| match step {
+        StoredStep::Select(text) => from_text(text).map(ProcessorStep::Select),
+        _ => None,
+    });
+    selects.collect()
 }
 
 /// Whether a column of its rows gives the timestamps of the sink's records.
 pub(crate) fn has_sink_time(spec: &ProcessorSpec) -> bool {
     spec.sql.sink_row.as_deref().and_then(from_text::<SinkRow>).is_some_and(|row| row.timestamp.is_some())
+}
+
+/// Whether a query without state gives each row the timestamp of its source record, and not the time in a column.
+pub(crate) fn keeps_timestamps(spec: &ProcessorSpec) -> bool {
+    let mut rows = spec.sources.iter().flat_map(|source| rows_of(spec, &source.topic));
+    spec.sql.query.is_some() && !has_sink_time(spec) && rows.all(|row| row.timestamp.is_none())
 }

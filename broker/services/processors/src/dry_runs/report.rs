@@ -58,14 +58,14 @@ impl Report {
         history_of: &dyn Fn(usize) -> (usize, &'a History),
     ) {
         let trace = tally.trace.as_mut().expect("a dry run has a trace");
-        for Failure { place, key, timer, reason } in trace.failures.drain(..) {
+        for Failure { place, key, timer, reason, stopped_by } in trace.failures.drain(..) {
             if self.fits(reason.len() + key.as_ref().map_or(0, String::len)) {
                 let (_, History { topic, partition, .. }) = history_of(place.input);
                 let topic = topic.name().to_string();
                 let partition = partition.0;
                 let offset = place.offset.0;
                 let timer = timer.map(|timer| timer.0);
-                self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason });
+                self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason, stopped_by });
             }
         }
         for LateRecord { place, key, time } in trace.late.drain(..) {

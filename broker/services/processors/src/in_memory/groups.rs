@@ -38,6 +38,8 @@ pub(super) struct Groups {
     counts: Option<Box<Counts>>,
     /// Only while the run gives no row for an earlier group without new records.
     changed: Option<Box<ChangedGroups>>,
+    /// Only while the run checks the order: the rows that came after a later row of their group, with their times.
+    overtaken: Option<Vec<(Offset, Timestamp)>>,
 }
 
 /// A row with the key of its group.
@@ -72,6 +74,15 @@ impl Groups {
 
     pub(super) fn has_rows(&self) -> bool {
         self.finished < self.groups.len() || self.changed.as_ref().is_some_and(|changed| !changed.waiting.is_empty())
+    }
+
+    /// Notes the overtaken rows among the next ones, until [`take_overtaken`](Self::take_overtaken).
+    pub(super) fn note_overtaken(&mut self) {
+        self.overtaken = Some(Vec::new());
+    }
+
+    pub(super) fn take_overtaken(&mut self) -> impl Iterator<Item = (Offset, Timestamp)> {
+        self.overtaken.take().into_iter().flatten()
     }
 
     /// The rows get consecutive offsets, from `offset` on. Returns the offsets of those that failed.
@@ -170,6 +181,11 @@ impl Groups {
         let state_bytes = group.state.memory_bytes() - size_of::<GroupState>();
         self.bytes = self.bytes + state_bytes - group.state_bytes;
         group.state_bytes = state_bytes;
+        if let Some(overtaken) = &mut self.overtaken
+            && row.time < group.time
+        {
+            overtaken.push((offset, row.time));
+        }
         group.time = group.time.max(row.time);
         added
     }

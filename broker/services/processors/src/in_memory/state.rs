@@ -20,6 +20,7 @@ use super::types::RunMode;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::operator::compacted_history::CompactedHistory;
+use crate::operator::reordering::OrderCheck;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{BRIEF_BYTES_MAX, SliceSize};
 
@@ -37,6 +38,8 @@ pub(super) struct State {
     pub(super) queues: InputQueues,
     merged: Merged,
     pub(super) history: CompactedHistory,
+    /// Only for an aggregate that depends on order, and that reads a mixed stream.
+    pub(super) order_check: Option<OrderCheck>,
     size: SliceSize,
     pub(super) clock: StageClock<Instant>,
     /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no
@@ -59,6 +62,7 @@ impl State {
         let has_groups = has_groups(&operator_plan, mode);
         Self {
             history: CompactedHistory::new(operator_plan.stream_table()),
+            order_check: None,
             operator_plan,
             aggregator,
             mode,

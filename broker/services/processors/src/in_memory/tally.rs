@@ -52,6 +52,7 @@ pub(crate) struct Failure {
     pub(crate) key: Option<String>,
     pub(crate) timer: Option<Timestamp>,
     pub(crate) reason: String,
+    pub(crate) stopped_by: Option<String>,
 }
 
 /// A record that came too late for a window.
@@ -161,6 +162,7 @@ impl Tally {
                 key: key.map(str::to_owned),
                 timer,
                 reason: rejection.reason.clone(),
+                stopped_by: rejection.stopped_by.clone(),
             });
             return Ok(());
         }

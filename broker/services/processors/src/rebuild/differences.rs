@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf, Bytes};
 use levada_engine::EngineHandle;
+use levada_metadata::RowChanges;
 use levada_model::{Offset, Record, RecordPart, Timestamp};
 use levada_state_file::file_error;
 use levada_streams::FileError;
@@ -13,7 +14,7 @@ use levada_threads::random_id;
 use super::run_file::RunFile;
 use super::sorted_runs::SortedRuns;
 use crate::local_tombstones::make_local;
-use crate::tasks::range_reads::{Row, STEP_BYTES_MAX};
+use crate::range_reads::{Row, STEP_BYTES_MAX};
 use crate::tasks::view::differences::WrittenRows;
 
 /// What a difference takes besides its key and value.
@@ -44,6 +45,8 @@ pub struct Comparison {
 pub struct DifferencePage {
     /// New rows and tombstones. There may be none.
     pub records: Vec<(Timestamp, Record)>,
+    /// How the rows of these keys differ, also those that the page leaves out.
+    pub changes: RowChanges,
     /// After the last page, the next one is the first again.
     pub is_last: bool,
 }
@@ -120,6 +123,7 @@ impl Comparison {
         }
         let mut records = Vec::new();
         let mut pair = Pair::default();
+        let mut changes = RowChanges::default();
         let mut bytes = 0;
         let flow = self.rows.scan(self.file.as_ref(), &mut |key, row| {
             let (side, key) = key.split_last().expect("it ends with its side");
@@ -128,6 +132,7 @@ impl Comparison {
                     return ControlFlow::Break(());
                 }
                 records.extend(pair.difference(tail, written));
+                pair.count(&mut changes);
                 pair.rows.iter_mut().for_each(Vec::clear);
                 key.clone_into(&mut pair.key);
             }
@@ -136,7 +141,8 @@ impl Comparison {
             ControlFlow::Continue(())
         })?;
         records.extend(pair.difference(tail, written));
-        Ok(DifferencePage { records, is_last: flow.is_continue() })
+        pair.count(&mut changes);
+        Ok(DifferencePage { records, changes, is_last: flow.is_continue() })
     }
 
     /// A tombstone has only its place.
@@ -158,6 +164,17 @@ impl Comparison {
 }
 
 impl Pair {
+    fn count(&self, changes: &mut RowChanges) {
+        // A tombstone has only its place.
+        let [old, new] = self.rows.each_ref().map(|row| row.get(PLACE_BYTES..).unwrap_or_default());
+        match (old, new) {
+            _ if old == new => {}
+            ([], _) => changes.added += 1,
+            (_, []) => changes.removed += 1,
+            _ => changes.changed += 1,
+        }
+    }
+
     fn difference(&self, tail: Offset, written: WrittenRows) -> Option<(Timestamp, Record)> {
         let [old, new] = &self.rows;
         if written == WrittenRows::Changed && old.get(PLACE_BYTES..) == new.get(PLACE_BYTES..) {

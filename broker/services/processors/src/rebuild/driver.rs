@@ -16,11 +16,11 @@ use super::publisher::Publisher;
 use crate::changes::commands::finish_deletion;
 use crate::definition::Definition;
 use crate::error::ProcessorError;
+use crate::range_reads::fresh_topic;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::followed;
 use crate::status::writers::WriterWait;
 use crate::task_error::Halt;
-use crate::tasks::range_reads::fresh_topic;
 use crate::types::ProcessorState;
 
 /// The waits between two checks of the shadows.

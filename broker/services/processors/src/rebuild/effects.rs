@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Topic};
-use levada_metadata::{Image, ProcessorSpec, Rebuild, RebuiltResult};
-use levada_model::{Offset, Principal, TopicName};
+use levada_metadata::{Flaw, Image, ProcessorSpec, Rebuild, RebuiltResult, ResultUpdate};
+use levada_model::{Offset, Principal, ProcessorName, TopicName};
 
-use super::readers::{ReaderEffects, Repetition};
+use crate::changes::dependents::{Damage, Dependents, ReaderEffects, SourceChange};
 use crate::error::ProcessorError;
+use crate::range_reads::fresh_topic;
 use crate::task_error::Halt;
-use crate::tasks::range_reads::fresh_topic;
 
 /// The start of the id of each rebuild.
 pub(super) const ID_PREFIX: &str = "__rebuild.";
@@ -33,10 +33,14 @@ pub struct RebuildEffect {
     pub topic: TopicName,
     /// Whether it is a table.
     pub is_table: bool,
-    /// Whether readers get records again: its own, or those of a `LATE_TOPIC`.
+    /// Whether the readers of a stream get records again: its own, or those of a `LATE_TOPIC`.
     pub repeats: bool,
-    /// The known readers of these records, and what happens to them.
+    /// The known readers that get records again, and what happens to them.
     pub readers: ReaderEffects,
+    /// The queries and processors that keep what they have computed from the earlier rows of a table.
+    pub outdated: Vec<ProcessorName>,
+    /// What the end of the rebuild stores about the dependents.
+    pub(super) updates: Vec<(TopicName, ResultUpdate)>,
     /// Why it loses rows; empty if it does not.
     pub losses: Vec<String>,
 }
@@ -56,11 +60,14 @@ impl Confirmations {
         let mut reasons = Vec::new();
         let mut clauses = Vec::new();
         for RebuildEffect { name, readers, is_table, repeats, .. } in effects {
-            if *repeats && !self.repeats {
+            if self.repeats {
+                break;
+            }
+            if *repeats {
                 let what = if *is_table { "the late records of" } else { "the stream" };
                 reasons.push(format!("the readers of {what} {name} get its records again{}", readers.list()));
-                reasons.extend(readers.consequences.iter().cloned());
             }
+            reasons.extend(readers.consequences.iter().cloned());
         }
         if !reasons.is_empty() {
             clauses.push("ACCEPT REPEATS".to_owned());
@@ -80,28 +87,47 @@ impl Confirmations {
 
 impl ResultCheck<'_> {
     /// `specs` has the new documents of all stages of the rebuild.
-    pub(super) async fn effect(self, who: &Principal, specs: &[Arc<ProcessorSpec>]) -> Result<RebuildEffect, Halt> {
+    pub(super) async fn effect(
+        self,
+        who: &Principal,
+        specs: &[Arc<ProcessorSpec>],
+    ) -> Result<RebuildEffect, ProcessorError> {
         let RebuiltResult { name, topic, is_table, .. } = self.result.clone();
-        let mut repeated = Vec::new();
-        if self.used_topic().await?.is_some() {
+        let mut changes = Vec::new();
+        if self.used_topic().await.map_err(busy)?.is_some() {
             let late_topics = self.writers(specs).into_iter().filter_map(ProcessorSpec::late_topic);
-            repeated.extend(late_topics.map(|late| (late, Repetition::Appended)));
-            if !is_table {
-                repeated.push((&self.result.topic, Repetition::Replaced));
-            }
+            changes.extend(late_topics.map(|late| (late, SourceChange::Appended)));
+            changes.push((&self.result.topic, if is_table { SourceChange::Redefined } else { SourceChange::Replaced }));
+        }
+        let repeats = changes.iter().any(|(_, change)| *change != SourceChange::Redefined);
+        let mut after = self.image.clone();
+        for declaration in &self.rebuild.declarations {
+            // The start of the rebuild reports a refusal.
+            _ = after.apply(declaration);
         }
         let mut readers = ReaderEffects::default();
-        for (topic, repetition) in &repeated {
-            self.treat_readers(who, topic, *repetition, &mut readers).await?;
+        let mut outdated = Vec::new();
+        let mut updates = Vec::new();
+        for (topic, change) in changes {
+            let dependents =
+                Dependents::find(self.image, &after, topic, change, self.rebuild.processors().cloned().collect());
+            dependents.add_repeats(self.engine, who, &mut readers).await?;
+            updates.extend(dependents.updates());
+            let affected = dependents.affected.into_iter();
+            outdated.extend(
+                affected
+                    .filter(|(_, damage)| matches!(damage, Damage::Flaw(Flaw::ReplacedSource)))
+                    .map(|(name, _)| name),
+            );
         }
-        let mut losses = self.losses(specs).await?;
+        let mut losses = self.losses(specs).await.map_err(busy)?;
         let dependants: Vec<_> = self.dependants(specs).into_iter().collect();
         if !dependants.is_empty()
             && let Some(last) = losses.last_mut()
         {
             *last = format!("{last} (the loss also reaches {})", dependants.join(", "));
         }
-        Ok(RebuildEffect { name, topic, is_table, repeats: !repeated.is_empty(), readers, losses })
+        Ok(RebuildEffect { name, topic, is_table, repeats, readers, outdated, updates, losses })
     }
 
     /// The result's topic, unless it is new: without a writer, and without a record so far.
@@ -158,4 +184,8 @@ impl ResultCheck<'_> {
 
 pub(super) fn describe_losses(name: &TopicName, losses: &[String]) -> String {
     format!("{name} may lose rows, because {}", losses.join(", and "))
+}
+
+fn busy(halt: Halt) -> ProcessorError {
+    ProcessorError::busy(halt.into_reason())
 }

@@ -9,8 +9,8 @@ use levada_log::BatchHeader;
 use levada_model::{Offset, ProducerId};
 
 use super::effects::{ID_PREFIX, ResultCheck};
+use crate::range_reads::RangeReader;
 use crate::task_error::Halt;
-use crate::tasks::range_reads::RangeReader;
 
 /// With more bytes in the keys that others have written, a table counts as having their rows.
 const FOREIGN_KEYS_BYTES_MAX: usize = 4 << 20;

@@ -6,15 +6,29 @@ use std::sync::Arc;
 
 use levada_engine::{KnownReader, Topic};
 use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPosition, StateLayout};
-use levada_model::{Offset, TopicName};
+use levada_model::{Offset, PartitionIndex, Timestamp, TimestampType, TopicName};
 
 use super::effects::ResultCheck;
 use crate::changes::sources::{contents, describe_way_back, is_shortened};
-use crate::document::{SourceUse, is_table, use_of};
+use crate::document::{SourceUse, is_table, keeps_timestamps, use_of};
 use crate::migrations::migrations_for;
+use crate::range_reads::{RangeReader, fresh_topic};
 use crate::status::lost_rows::raised_starts;
 use crate::task_error::Halt;
-use crate::tasks::range_reads::fresh_topic;
+
+/// Why a stage does not get all records of a source that the old queries got.
+enum SourceLoss {
+    /// The start of the source has moved.
+    FirstRecords(String),
+    Other(String),
+}
+
+impl SourceLoss {
+    fn into_reason(self) -> String {
+        let (Self::FirstRecords(reason) | Self::Other(reason)) = self;
+        reason
+    }
+}
 
 impl<'a> ResultCheck<'a> {
     /// Why the result would lose rows. A new one loses none.
@@ -26,10 +40,8 @@ impl<'a> ResultCheck<'a> {
         let old_sources: BTreeSet<_> =
             old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).collect();
         // An empty stream has nothing to lose, unless the results that are computed from it still have its rows.
-        let has_nothing = !self.result.is_table
-            && !self.has_lasting_readers().await?
-            && !contents(self.engine, self.image, std::slice::from_ref(topic.name())).await.has_records;
-        if has_nothing {
+        let is_leaf_stream = !self.result.is_table && !self.has_lasting_readers().await?;
+        if is_leaf_stream && !contents(self.engine, self.image, std::slice::from_ref(topic.name())).await.has_records {
             return Ok(Vec::new());
         }
         let new_stages = self.own_stages(specs).await?;
@@ -41,17 +53,24 @@ impl<'a> ResultCheck<'a> {
                 if self.computes(&source.topic) {
                     continue;
                 }
-                losses.extend(self.source_loss(spec, source, &read).await);
+                match self.source_loss(spec, source, &read).await {
+                    Some(SourceLoss::FirstRecords(_))
+                        if is_leaf_stream && self.has_aged_with(&topic, &read).await? => {}
+                    loss => losses.extend(loss.map(SourceLoss::into_reason)),
+                }
                 if !old_sources.contains(&source.topic) && self.began_late(&source.topic) {
                     let name = &source.topic;
                     losses.insert(format!("its new source {name} was computed after its own source had lost records"));
                 }
             }
             for name in self.read_histories(specs, spec) {
-                if let Some(read) = fresh_topic(self.engine, name).await?
-                    && self.engine.may_be_compacted(&read).await?
-                {
+                let Some(read) = fresh_topic(self.engine, name).await? else { continue };
+                if self.engine.may_be_compacted(&read).await? {
                     losses.insert(format!("compaction may have removed earlier records of its source {name}"));
+                } else if self.image.awaits_rewrite(name) && self.has_earlier_rows(&read).await? {
+                    losses.insert(format!(
+                        "the replaced view {name} has only its present rows, and old records were joined with earlier ones"
+                    ));
                 }
             }
         }
@@ -77,6 +96,21 @@ impl<'a> ResultCheck<'a> {
         Ok(false)
     }
 
+    /// Whether a row of a materialized view has changed since the view last wrote all its rows.
+    async fn has_earlier_rows(self, view: &Topic) -> Result<bool, Halt> {
+        for partition in view.state_full().partitions() {
+            let offsets = self.image.history_start(view.name(), partition.index())..partition.last_stable_offset();
+            let mut reader = RangeReader { engine: self.engine, topic: view, partition, offsets };
+            let mut keys = BTreeSet::new();
+            while let Some((rows, _)) = reader.next_rows(&self.rebuild.owner).await? {
+                if !rows.into_iter().all(|row| keys.insert(row.record.key)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Why the old queries could not bring back what they have computed from the sources that no new stage reads.
     async fn losses_of_dropped_sources(self, new_stages: &[&ProcessorSpec]) -> Result<Vec<String>, Halt> {
         let mut losses = Vec::new();
@@ -87,7 +121,9 @@ impl<'a> ResultCheck<'a> {
                     continue;
                 }
                 match fresh_topic(self.engine, name).await? {
-                    Some(topic) => losses.extend(self.source_loss(spec, source, &topic).await),
+                    Some(topic) => {
+                        losses.extend(self.source_loss(spec, source, &topic).await.map(SourceLoss::into_reason))
+                    }
                     None => losses.push(format!("its earlier source {name} was deleted")),
                 }
             }
@@ -104,18 +140,17 @@ impl<'a> ResultCheck<'a> {
         }))
     }
 
-    /// Why a stage does not get all records of a source that the old queries got.
-    async fn source_loss(self, spec: &ProcessorSpec, source: &SourceSpec, topic: &Topic) -> Option<String> {
+    async fn source_loss(self, spec: &ProcessorSpec, source: &SourceSpec, topic: &Topic) -> Option<SourceLoss> {
         let name = &source.topic;
         if source.start != StartPosition::Earliest && !is_table(spec, name) {
-            return Some(format!("its query does not start at the first record of {name}"));
+            return Some(SourceLoss::Other(format!("its query does not start at the first record of {name}")));
         }
         let is_migrated = migrations_for(self.image, spec, name).is_some_and(|all| !all.committed.is_empty());
         if is_migrated && use_of(spec, name) == SourceUse::LookUp {
-            return Some(format!("a migration has replaced the earlier rows of its source {name}"));
+            return Some(SourceLoss::Other(format!("a migration has replaced the earlier rows of its source {name}")));
         }
         if self.has_read_other_topic(topic) {
-            return Some(format!("its source {name} was deleted and created again"));
+            return Some(SourceLoss::Other(format!("its source {name} was deleted and created again")));
         }
         let source_use = use_of(spec, name);
         let state = topic.state_full();
@@ -143,10 +178,53 @@ impl<'a> ResultCheck<'a> {
         // The markers of a writer's transactions have offsets too.
         let unit = if self.image.writers_of(name).next().is_some() { "offsets" } else { "records" };
         let result = &self.result.name;
-        Some(format!(
+        Some(SourceLoss::FirstRecords(format!(
             "its source {name} has lost its first records{remedy}: it no longer has {lost} of the {all} {unit} that {result} is \
              computed from"
-        ))
+        )))
+    }
+
+    /// Whether a stream has no row any more that comes from the lost records of a source. That shows if it has lost its
+    /// first rows too, its old query has kept the timestamps, and no row is older than what the source still has.
+    async fn has_aged_with(self, result: &Topic, source: &Topic) -> Result<bool, Halt> {
+        let keeps_times = self.old_stages().iter().all(|spec| !spec.has_state() && keeps_timestamps(spec))
+            && result.state().config.timestamp_type == TimestampType::CreateTime;
+        if !keeps_times
+            || !contents(self.engine, self.image, std::slice::from_ref(result.name())).await.has_lost_records
+        {
+            return Ok(false);
+        }
+        let owner = &self.rebuild.owner;
+        let mut whole_since = Timestamp(0);
+        for (index, _) in raised_starts(source) {
+            let Some(first) = self.time_after_loss(source, index).await? else { return Ok(false) };
+            whole_since = whole_since.max(first);
+        }
+        for partition in result.state_full().partitions() {
+            let offsets = Offset(0)..partition.last_stable_offset();
+            let mut reader = RangeReader { engine: self.engine, topic: result, partition, offsets };
+            while let Some((rows, _)) = reader.next_rows(owner).await? {
+                if rows.iter().any(|row| row.timestamp < whole_since) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// The timestamp of a partition's first record; none if a lost record may be as late. That is so if the start
+    /// divides a batch, whose records often have one time, or if the first records are not sorted.
+    async fn time_after_loss(self, source: &Topic, index: PartitionIndex) -> Result<Option<Timestamp>, Halt> {
+        let Some(partition) = source.state_full().partition(index).cloned() else { return Ok(None) };
+        let start = partition.log_start();
+        let offsets = start..partition.last_stable_offset();
+        let mut reader = RangeReader { engine: self.engine, topic: source, partition: &partition, offsets };
+        let Some(fetched) = reader.next_batches().await? else { return Ok(None) };
+        if fetched.batches.first().is_some_and(|batch| batch.header().base_offset < start) {
+            return Ok(None);
+        }
+        let rows = reader.unpack(&self.rebuild.owner, fetched).await?;
+        Ok(if rows.is_sorted_by_key(|row| row.timestamp) { rows.first().map(|row| row.timestamp) } else { None })
     }
 
     /// Whether a result, or one that it is made from, has never got the first records of a source. Its own log does not

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use levada_engine::{Committed, PartitionHandle, Topic};
 use levada_extension::{TopicPartition, partition_of_key};
-use levada_metadata::{Image, PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, SourcePosition};
+use levada_metadata::{PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, RowChanges, SourcePosition};
 use levada_model::{Feature, GroupName, Offset, Record, Timestamp};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
@@ -22,11 +22,12 @@ use super::effects::ResultCheck;
 use super::foreign_records::Scope;
 use super::start::new_declaration;
 use crate::catalog::stored_declaration;
+use crate::changes::dependents::has_new_columns;
 use crate::definition::{Definition, TaskId};
+use crate::range_reads::{RangeReader, fresh_topic};
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::task_error::Halt;
-use crate::tasks::range_reads::{RangeReader, fresh_topic};
 use crate::tasks::task::commit_session::CommitSession;
 use crate::tasks::view::differences::WrittenRows;
 
@@ -60,6 +61,15 @@ struct Target<'a> {
     progress: Progress,
 }
 
+/// What one pass over a comparison writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Tombstones,
+    Rows(WrittenRows),
+    /// All rows of a partition that has them already.
+    Repetition,
+}
+
 /// How far a partition is published. It is stored as JSON in the metadata of a position of the rebuild's group.
 #[derive(Serialize, Deserialize)]
 struct Progress {
@@ -78,6 +88,9 @@ struct Progress {
     /// Whether a deleted key may be in another partition now, as after the table has got more partitions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_moved_keys: bool,
+    /// The differences of a table that are committed.
+    #[serde(default)]
+    changes: RowChanges,
 }
 
 impl<'a> Publisher<'a> {
@@ -131,8 +144,10 @@ impl<'a> Publisher<'a> {
         }
         let image = engine.image();
         let check = ResultCheck { engine, image: &image, rebuild: self.rebuild, result };
-        let written =
-            if has_new_columns(&image, self.rebuild, result) { WrittenRows::All } else { WrittenRows::Changed };
+        let old = stored_declaration(&image, &result.name);
+        let is_incompatible =
+            new_declaration(self.rebuild, &result.name).is_some_and(|new| has_new_columns(old.as_ref(), &new));
+        let written = if is_incompatible { WrittenRows::All } else { WrittenRows::Changed };
         let mut targets = Vec::new();
         for partition in state.partitions() {
             let progress = self.progress_of(check, topic, partition).await?;
@@ -148,12 +163,19 @@ impl<'a> Publisher<'a> {
                 self.write_rows_again(target).await?;
             }
         }
-        let mut published = PublishedRows { old_ends: Vec::new(), has_foreign_records: false, row_starts: Vec::new() };
-        let has_changed = !result.is_table || targets.iter().any(|target| target.progress.has_differences());
+        let changes = (result.is_table && image.nodes.has(Feature::RebuiltRows)).then(RowChanges::default);
+        let mut published =
+            PublishedRows { old_ends: Vec::new(), has_foreign_records: false, row_starts: Vec::new(), changes };
+        let has_changed = !result.is_table
+            || image.has_old_rows(&result.topic)
+            || targets.iter().any(|target| target.progress.has_differences());
         for Target { partition, progress, .. } in &targets {
             let later = Scope::RecordsFrom(progress.old_end);
             published.has_foreign_records |=
                 progress.lacks_records || check.has_foreign_records(topic, partition, later).await?;
+            if let Some(changes) = &mut published.changes {
+                *changes += progress.changes;
+            }
             if has_changed {
                 published.old_ends.push((partition.index(), progress.old_end));
             }
@@ -189,6 +211,7 @@ impl<'a> Publisher<'a> {
             cuts: Vec::new(),
             row_start: None,
             has_moved_keys: false,
+            changes: RowChanges::default(),
         })
     }
 
@@ -241,12 +264,12 @@ impl<'a> Publisher<'a> {
     ) -> Result<(), Halt> {
         let comparison = self.compare(target, &[Side::Old, Side::New], tail.end).await?;
         // Tombstones come first, because a reader can decode an old and a new key to the same value.
-        let comparison = self.write_pages(target, comparison, tail.start, None).await?;
+        let comparison = self.write_pages(target, comparison, tail.start, Pass::Tombstones).await?;
         if written == WrittenRows::All && target.progress.row_start.is_none() {
             target.partition.refresh().await?;
             target.progress.row_start = Some(target.partition.high_watermark());
         }
-        let comparison = self.write_pages(target, comparison, tail.start, Some(written)).await?;
+        let comparison = self.write_pages(target, comparison, tail.start, Pass::Rows(written)).await?;
         run_blocking(move || drop(comparison)).await;
         Ok(())
     }
@@ -257,7 +280,7 @@ impl<'a> Publisher<'a> {
         target.progress.row_start = Some(target.partition.high_watermark());
         let end = target.progress.next;
         let comparison = self.compare(target, &[Side::New], end).await?;
-        let comparison = self.write_pages(target, comparison, end, Some(WrittenRows::All)).await?;
+        let comparison = self.write_pages(target, comparison, end, Pass::Repetition).await?;
         run_blocking(move || drop(comparison)).await;
         Ok(())
     }
@@ -283,21 +306,31 @@ impl<'a> Publisher<'a> {
         Ok(comparison)
     }
 
-    /// Writes these rows of a comparison, or with none its tombstones.
+    /// Writes a part of a comparison, and counts it.
     async fn write_pages(
         &mut self,
         target: &mut Target<'_>,
         mut comparison: Comparison,
         tail: Offset,
-        rows: Option<WrittenRows>,
+        pass: Pass,
     ) -> Result<Comparison, Halt> {
-        let written = rows.unwrap_or(WrittenRows::Changed);
+        let written = match pass {
+            Pass::Tombstones => WrittenRows::Changed,
+            Pass::Rows(written) => written,
+            Pass::Repetition => WrittenRows::All,
+        };
         loop {
             let mut page;
             (comparison, page) = work_on(comparison, move |comparison| comparison.page(tail, written)).await?;
-            page.records.retain(|(_, record)| record.value.is_some() == rows.is_some());
-            if rows.is_none() {
-                target.progress.has_moved_keys |= page.records.iter().any(|(_, record)| target.is_misplaced(record));
+            page.records.retain(|(_, record)| record.value.is_none() == (pass == Pass::Tombstones));
+            match pass {
+                Pass::Tombstones => {
+                    target.progress.has_moved_keys |=
+                        page.records.iter().any(|(_, record)| target.is_misplaced(record));
+                    target.progress.changes.removed += page.changes.removed;
+                }
+                Pass::Rows(_) => target.progress.changes += RowChanges { removed: 0, ..page.changes },
+                Pass::Repetition => {}
             }
             if !page.records.is_empty() {
                 self.commit(target, page.records).await?;
@@ -385,13 +418,6 @@ impl Progress {
     fn real_offset(&self, cut: Offset) -> Offset {
         self.cuts.iter().rfind(|(hidden, _)| *hidden <= cut).map_or(self.old_end, |(_, real)| *real)
     }
-}
-
-/// Whether the old records of a result may not fit its new declaration.
-fn has_new_columns(image: &Image, rebuild: &Rebuild, result: &RebuiltResult) -> bool {
-    let Some(new) = new_declaration(rebuild, &result.name) else { return false };
-    let old = stored_declaration(image, &result.name);
-    old.is_none_or(|old| (&old.row.columns, old.row.format) != (&new.row.columns, new.row.format))
 }
 
 /// Runs one blocking call of a comparison.

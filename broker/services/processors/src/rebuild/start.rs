@@ -51,7 +51,7 @@ impl Processors {
         let mut effects = Vec::new();
         for result in &rebuild.results {
             let check = ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result };
-            let effect = check.effect(who, &specs).await.map_err(|halt| ProcessorError::busy(halt.into_reason()))?;
+            let effect = check.effect(who, &specs).await?;
             if effect.repeats && !effect.is_table {
                 self.engine.access().authorize(who, Operation::Delete, Resource::Topic(&result.topic))?;
             }
@@ -60,22 +60,22 @@ impl Processors {
         Ok(effects)
     }
 
-    /// Returns false if the changes must be planned again.
+    /// Returns the effects; none if the changes must be planned again.
     pub(crate) async fn start_rebuild(
         self: &Arc<Self>,
         who: &Principal,
         known: &Image,
         changes: &[StatementChange],
         confirmed: &Confirmations,
-    ) -> Result<bool, ProcessorError> {
+    ) -> Result<Option<Vec<RebuildEffect>>, ProcessorError> {
         if !confirmed.errors.is_empty() {
             known.nodes.require(Feature::AcceptedErrors)?;
         }
         let effects = self.assess_rebuild(who, known, changes).await?;
-        confirmed.check(&effects)?;
         if self.wait_for_rewrites(known, changes).await? {
-            return Ok(false);
+            return Ok(None);
         }
+        confirmed.check(&effects)?;
         let mut rebuild = new_rebuild(who, known, changes, confirmed);
         check_room(known, who, &rebuild, self.limit(known))?;
         let new_topics: Vec<_> = changes.iter().filter_map(|change| change.topic.clone()).collect();
@@ -92,12 +92,17 @@ impl Processors {
         let mut after = known.clone();
         commands.iter().try_for_each(|command| self.imagine(who, &mut after, command))?;
         for result in &rebuild.results {
-            let Some(topic) = after.topics.get(&result.topic) else { return Ok(false) };
+            let Some(topic) = after.topics.get(&result.topic) else { return Ok(None) };
             let create = create_hidden(result, topic, &specs);
             self.imagine(who, &mut after, &create)?;
             commands.push(create);
         }
-        let mut updates = updates_of_others(known, &rebuild, &effects);
+        let mut updates = ended_queries(known, &rebuild);
+        for (result, effect) in rebuild.results.iter_mut().zip(&effects) {
+            let stored = if result.is_table { &mut result.dependent_updates } else { &mut updates };
+            stored.extend_from_slice(&effect.updates);
+        }
+        updates.extend(changes.iter().flat_map(|change| change.result_updates.clone()));
         updates.extend(self.start_updates(&after, &rebuild, &specs).await);
         updates.extend(look_up_updates(known, &rebuild, &specs));
         rebuild.declarations.extend(update_commands(known, &updates));
@@ -113,7 +118,7 @@ impl Processors {
                 && check_room(image, who, &rebuild, self.limit(image)).is_ok()
                 && self.engine.are_modules_active(&modules)
         });
-        Ok(proposed.await?.is_some())
+        Ok(proposed.await?.map(|_| effects))
     }
 
     /// Waits until the replaced views among the sources have their new rows, where the shadows must begin. Returns
@@ -277,6 +282,7 @@ fn new_rebuild(who: &Principal, known: &Image, changes: &[StatementChange], conf
                 may_lose_rows: confirmed.losses.contains(name.as_str()),
                 loses_rows: false,
                 may_have_errors: confirmed.errors.contains(name.as_str()),
+                dependent_updates: Vec::new(),
             });
         }
         rebuild.stages.push(RebuiltStage { name: name.clone(), shadow });
@@ -285,12 +291,10 @@ fn new_rebuild(who: &Principal, known: &Image, changes: &[StatementChange], conf
     rebuild
 }
 
-/// What the end of a rebuild does to results that it does not compute: their query ends, or they count a stream twice.
-fn updates_of_others(known: &Image, rebuild: &Rebuild, effects: &[RebuildEffect]) -> Vec<(TopicName, ResultUpdate)> {
-    let doubled = effects.iter().flat_map(|effect| &effect.readers.doubled);
-    let doubled = doubled.map(|topic| (topic.clone(), ResultUpdate::Add(Flaw::DoubledRows)));
+/// The updates for the results whose query the rebuild ends, and that it does not compute.
+fn ended_queries(known: &Image, rebuild: &Rebuild) -> Vec<(TopicName, ResultUpdate)> {
     let ended = rebuild.processors().filter_map(|name| end_update(known, name));
-    ended.chain(doubled).filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
+    ended.filter(|(topic, _)| rebuild.result(topic).is_none()).collect()
 }
 
 /// A rebuilt result keeps [`Flaw::MirrorLookUps`] only if its new queries look up such rows again. Another result gets

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use levada_api::{ProcessorTask, TaskStandby, TaskWaiting};
+use levada_api::{AwaitedFix, ProcessorTask, TaskStandby, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::{AcceptedOfProcessor, ProcessorSpec};
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use super::double_counts::{unclean_elections, unclean_warning, updates_warning};
 use crate::definition::{Definition, TaskId};
+use crate::document::permissions::why_denied;
 use crate::document::wording::{in_words_of, warning_in_words_of};
 use crate::error::ProcessorError;
 use crate::kinds::properties::Wording;
@@ -144,7 +145,7 @@ impl Processors {
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { mut state, waiting, reports, .. } = self.gather(definition).await;
+        let ClusterReport { mut state, waiting, reports, waits_for_rules } = self.gather(definition).await;
         let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
@@ -166,8 +167,14 @@ impl Processors {
         let warnings = warnings.chain(cycle.into_iter().chain(outdated).map(Warning::advice));
         let warnings = warnings.chain(self.record_warnings(definition, accepted, &reported));
         let warnings = warnings.map(|warning| warning_in_words_of(spec, warning)).collect();
+        let mut waits_for = None;
         if let ProcessorState::Failed { reason, .. } = &mut state {
             *reason = in_words_of(spec, reason);
+            if why_denied(&self.engine, &definition.image).is_some() {
+                waits_for = Some(AwaitedFix::Owner);
+            } else if waits_for_rules && spec.view().is_none() {
+                waits_for = Some(AwaitedFix::Rules);
+            }
         }
         let tasks =
             reported.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report));
@@ -183,6 +190,8 @@ impl Processors {
             // They depend on who asks.
             result_warnings: Vec::new(),
             rebuild: None,
+            waits_for,
+            last_rebuild: None,
             tasks: tasks.collect(),
         })
     }

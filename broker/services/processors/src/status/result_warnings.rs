@@ -6,6 +6,7 @@
 //! (`findings`).
 
 mod acceptance;
+mod expired_windows;
 mod join_rules;
 pub(crate) mod rebuilds;
 mod report;
@@ -23,6 +24,7 @@ use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
 
 use self::acceptance::Acceptances;
+use self::expired_windows::drop_expired_windows;
 use self::join_rules::join_doubt;
 use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::report::Report;
@@ -91,7 +93,11 @@ impl Processors {
         let mut findings = Vec::new();
         let mut notes = Vec::new();
         for (definition, answer) in all.iter().zip(answers) {
-            findings.push(answer.findings.map(|committed| accepted.open_findings(definition, &committed)));
+            let mut open = answer.findings.map(|committed| accepted.open_findings(definition, &committed));
+            if let Some(open) = &mut open {
+                drop_expired_windows(&self.engine, definition, &all, open).await;
+            }
+            findings.push(open);
             notes.push(answer.note);
         }
         if let Some(selected) = topic.zip(term) {

@@ -228,7 +228,7 @@ fn key_of(partition: &PartitionHandle) -> PartitionKey {
     (partition.topic_id(), partition.index())
 }
 
-/// Records before the log start need no task.
+/// A task whose position is before the log start is not done: it has yet to count the records that it has lost.
 fn position((_, partition, report): &Reported) -> Offset {
-    report.position.map_or(partition.log_start(), |position| position.next.max(partition.log_start()))
+    report.position.map_or(partition.log_start(), |position| position.next)
 }

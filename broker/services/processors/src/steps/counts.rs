@@ -8,7 +8,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, Warning, Warnin
 use serde::{Deserialize, Serialize};
 
 use super::findings::{Findings, Totals, WarningRule};
-use super::outcome::{BatchOutcome, Flaw};
+use super::outcome::{BatchOutcome, RecordFlaw};
 use crate::views::FlawedValues;
 
 /// The counts of [`ProcessorTask`](levada_api::ProcessorTask). The names are part of the change log's format.
@@ -82,7 +82,7 @@ impl Counts {
         self.skipped += count_within(&judged.skipped, done);
         self.add_steps(judged.passed.iter().map(|passed| count_within(passed, done)));
         self.failed_expressions += count_within(&judged.failed_expressions, done);
-        for Flaw { code, cause, rule, detail, offsets } in judged.flaws.values().chain(&judged.faults) {
+        for RecordFlaw { code, cause, rule, detail, offsets } in judged.flaws.values().chain(&judged.faults) {
             let count = count_within(offsets, done);
             self.findings.count(*code, cause, *rule, count, || (locate(offsets[0]), detail.clone()));
         }
@@ -91,7 +91,7 @@ impl Counts {
     /// Notes the keys of the records that [`add_batch`](Self::add_batch) has counted with a flaw. `batch` has them as
     /// they are stored.
     pub(crate) fn note_keys(&mut self, judged: &BatchOutcome, batch: &CallBatch, done: &Range<Offset>) {
-        for Flaw { code, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
+        for RecordFlaw { code, offsets, .. } in judged.flaws.values().chain(&judged.faults) {
             let mut records = batch.records().flatten().peekable();
             for offset in within(offsets, done, |offset| *offset) {
                 while records.next_if(|record| record.offset < *offset).is_some() {}

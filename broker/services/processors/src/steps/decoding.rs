@@ -12,7 +12,8 @@ use levada_sql::syntax::{ColumnRole, parse_columns};
 use levada_sql::{RoutingColumn, Type};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
-use crate::document::{reads_stored, rows_of};
+use super::renamed_fields::RenamedFields;
+use crate::document::{reads_of, reads_stored};
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
 
@@ -25,14 +26,20 @@ pub(super) struct Decoding {
     wanted: Option<Arc<Wanted>>,
     /// Whether parts that pass unchanged are written with their stored bytes.
     keeps_stored: bool,
+    renamed_fields: Option<Box<RenamedFields>>,
 }
 
 impl Decoding {
     /// None for the rows of an earlier stage. The outputs keep no stored bytes.
     pub(super) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Option<Self> {
+        if topic.is_internal() {
+            return None;
+        }
         let decoded = reads_stored(spec, topic).map(|is_stored| !is_stored);
-        let wanted = rows_of(spec, topic).iter().map(wanted_by_row).reduce(Wanted::and).map(Arc::new);
-        (!topic.is_internal()).then(|| Self { topic: topic.clone(), decoded, wanted, keeps_stored: false })
+        let reads = reads_of(spec, topic);
+        let wanted = reads.iter().map(|(row, _)| wanted_by_row(row)).reduce(Wanted::and).map(Arc::new);
+        let renamed_fields = RenamedFields::new(reads).map(Box::new);
+        Some(Self { topic: topic.clone(), decoded, wanted, keeps_stored: false, renamed_fields })
     }
 
     /// For a topic of which only this column is read.
@@ -40,7 +47,13 @@ impl Decoding {
         let row = column.row();
         let [is_key_stored, is_value_stored] = row.format.reads_stored();
         let decoded = [!is_key_stored, !is_value_stored && column.reads_value()];
-        Self { topic: topic.clone(), decoded, wanted: Some(Arc::new(wanted_by_row(row))), keeps_stored: false }
+        Self {
+            topic: topic.clone(),
+            decoded,
+            wanted: Some(Arc::new(wanted_by_row(row))),
+            keeps_stored: false,
+            renamed_fields: None,
+        }
     }
 
     /// Lets the outputs keep the stored bytes that a task may write.
@@ -69,12 +82,14 @@ impl Decoding {
     /// Runs the steps on the records that decode, and rejects the others.
     pub(super) fn judge(
         &self,
+        engine: &EngineHandle,
         mut decoder: Decoder,
         stored: &CallBatch,
         steps: &dyn Fn(CallBatch) -> Result<BatchOutcome, StepError>,
     ) -> Result<BatchOutcome, StepError> {
         let mut decoded = CallBatch { moment: stored.moment, sections: Vec::new() };
         let mut faults = Vec::new();
+        let mut schemas = Vec::new();
         for section in &stored.sections {
             let mut result = decoder.decode_section(section, limits::MODULE_CALL_BYTES_MAX);
             // The caller continues with smaller batches.
@@ -86,10 +101,14 @@ impl Decoding {
                 decoded.sections.push(section);
             }
             faults.append(&mut result.faults);
+            schemas.append(&mut result.value_schemas);
         }
         let mut judged = steps(decoded.clone())?;
         if self.keeps_stored {
             note_stored(stored, &decoded, &mut judged.outputs)?;
+        }
+        if let Some(renamed_fields) = &self.renamed_fields {
+            renamed_fields.check(engine, &self.topic, &schemas, &mut judged);
         }
         reject(stored, faults, &mut judged);
         Ok(judged)

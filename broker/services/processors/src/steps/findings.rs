@@ -74,6 +74,10 @@ struct Finding {
     /// The position of the task after the last record. Stored from feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     position: Option<Offset>,
+    /// Only for late records: the stream time at which the last of their windows has closed. Stored from feature level
+    /// 18 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    closed_at: Option<Timestamp>,
     /// Whether a user has accepted it, although its count must stay.
     #[serde(skip)]
     is_accepted: bool,
@@ -136,9 +140,36 @@ impl Findings {
                 false => format!("offset {offset} of {topic} partition {partition}: {detail}"),
             };
             let last_at = Timestamp(0);
-            let new = Finding { count, rule, example, last_at, code: Some(code), position: None, is_accepted: false };
+            let new = Finding {
+                count,
+                rule,
+                example,
+                last_at,
+                code: Some(code),
+                position: None,
+                closed_at: None,
+                is_accepted: false,
+            };
             self.causes.insert(cause.to_owned(), new);
         }
+    }
+
+    /// Notes when a window has closed that lacks a record with this cause.
+    pub(crate) fn note_window(&mut self, cause: &str, closed_at: Timestamp) {
+        if let Some(finding) = self.causes.get_mut(cause) {
+            finding.closed_at = finding.closed_at.max(Some(closed_at));
+        }
+    }
+
+    /// The stream time at which the last window has closed that lacks late records.
+    pub(crate) fn last_late_window(&self) -> Option<Timestamp> {
+        self.causes.values().filter_map(|finding| finding.closed_at).max()
+    }
+
+    /// Removes the late records of these windows.
+    pub(crate) fn drop_late_windows(&mut self) {
+        self.causes.retain(|_, finding| finding.closed_at.is_none());
+        self.forget_keys();
     }
 
     /// Notes the key of one record that is counted with this code. Only keys of text are kept.
@@ -190,6 +221,7 @@ impl Findings {
         for finding in self.causes.values_mut() {
             finding.code = None;
             finding.position = None;
+            finding.closed_at = None;
         }
     }
 
@@ -284,6 +316,8 @@ impl Findings {
                     known.count += new.count;
                     known.last_at = known.last_at.max(new.last_at);
                     known.position = known.position.max(new.position);
+                    // An unknown time can be the later one.
+                    known.closed_at = known.closed_at.zip(new.closed_at).map(|(one, other)| one.max(other));
                     known.code = new.code.or(known.code);
                     known.is_accepted &= new.is_accepted;
                 }

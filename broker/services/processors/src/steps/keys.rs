@@ -14,7 +14,7 @@ use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::findings::{LEFT_NULL_GROUP, NULL_GROUP, WarningRule};
-use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
+use super::outcome::{BatchOutcome, InputRecord, Output, RecordFlaw, RecordFlawKind, RowRole};
 use crate::kinds::properties::TimeUse;
 
 /// The key of the one group of an aggregate without `GROUP BY`.
@@ -58,8 +58,8 @@ impl Keying {
         if !time.accept(&mut output.timestamp) {
             let cause = "skipped, because the time is before 1970 or too late";
             let detail = output.timestamp.0;
-            judged.skip(FlawKind::TimeRange, output.offset, || {
-                Flaw::new(WarningCode::Skipped, cause.to_owned(), format!("it is {detail}"))
+            judged.skip(RecordFlawKind::TimeRange, output.offset, || {
+                RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), format!("it is {detail}"))
             });
             return false;
         }
@@ -92,8 +92,8 @@ impl Keying {
         };
         let Some(group) = group else {
             let cause = "skipped, because a row of a table needs a key";
-            judged.skip(FlawKind::NoGroup, output.offset, || {
-                Flaw::new(WarningCode::Skipped, cause.to_owned(), "it has none")
+            judged.skip(RecordFlawKind::NoGroup, output.offset, || {
+                RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), "it has none")
             });
             return false;
         };
@@ -142,9 +142,9 @@ impl Changes {
             if had_old && old.is_none() {
                 // It is never true of all records, so no node shows it as a warning.
                 let rule = WarningRule::AllRead(0);
-                judged.note(FlawKind::LeftNullGroup, offset, || Flaw {
+                judged.note(RecordFlawKind::LeftNullGroup, offset, || RecordFlaw {
                     rule,
-                    ..Flaw::new(WarningCode::Advice, LEFT_NULL_GROUP.to_owned(), "")
+                    ..RecordFlaw::new(WarningCode::Advice, LEFT_NULL_GROUP.to_owned(), "")
                 });
             }
             let stays = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.0 == new.0);
@@ -181,8 +181,8 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
 }
 
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
-    judged.skip(FlawKind::NoGroup, offset, || {
-        Flaw::new(WarningCode::NullGroup, NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows")
+    judged.skip(RecordFlawKind::NoGroup, offset, || {
+        RecordFlaw::new(WarningCode::NullGroup, NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows")
     });
 }
 

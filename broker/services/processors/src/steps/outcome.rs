@@ -25,9 +25,9 @@ pub(crate) struct BatchOutcome {
     /// Records without a valid time, or without the key that the document names.
     pub(crate) skipped: Vec<Offset>,
     /// Why records are skipped, or probably misread.
-    pub(super) flaws: BTreeMap<FlawKind, Flaw>,
+    pub(super) flaws: BTreeMap<RecordFlawKind, RecordFlaw>,
     /// The same for the steps of SQL, with their expressions that failed.
-    pub(super) faults: Vec<Flaw>,
+    pub(super) faults: Vec<RecordFlaw>,
     /// A record for each expression that failed.
     pub(crate) failed_expressions: Vec<Offset>,
     /// For each step, the records that it passed on.
@@ -40,7 +40,7 @@ pub(crate) struct BatchOutcome {
 
 /// What a built-in step cannot use. Each kind has one text for a document.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum FlawKind {
+pub(super) enum RecordFlawKind {
     NoTime,
     OtherUnit,
     CompactDate,
@@ -61,7 +61,7 @@ pub(super) enum FlawKind {
 }
 
 /// The records of a batch with one kind of flaw.
-pub(super) struct Flaw {
+pub(super) struct RecordFlaw {
     pub(crate) code: WarningCode,
     pub(crate) cause: String,
     pub(crate) rule: WarningRule,
@@ -138,6 +138,8 @@ pub(crate) struct Rejection {
     pub(crate) reason: String,
     /// Whether a value of SQL was beyond its limit.
     pub(crate) is_too_large: bool,
+    /// See [`ModuleCallError::stopped_by`](levada_extension::ModuleCallError::stopped_by).
+    pub(crate) stopped_by: Option<String>,
 }
 
 /// Why a batch has no result.
@@ -192,17 +194,17 @@ impl BatchOutcome {
             } else if matches!(code, WarningCode::Skipped | WarningCode::TombstonesSkipped) {
                 self.skipped.extend(&offsets);
             }
-            self.faults.push(Flaw { offsets, ..Flaw::new(code, cause, detail) });
+            self.faults.push(RecordFlaw { offsets, ..RecordFlaw::new(code, cause, detail) });
         }
     }
 
     /// Notes a flaw of a record. Only the first record of a kind is described.
-    pub(super) fn note(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+    pub(super) fn note(&mut self, kind: RecordFlawKind, offset: Offset, describe: impl FnOnce() -> RecordFlaw) {
         self.flaws.entry(kind).or_insert_with(describe).offsets.push(offset);
     }
 
     /// The same for a record that is skipped.
-    pub(super) fn skip(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+    pub(super) fn skip(&mut self, kind: RecordFlawKind, offset: Offset, describe: impl FnOnce() -> RecordFlaw) {
         self.skipped.push(offset);
         self.note(kind, offset, describe);
     }
@@ -223,7 +225,7 @@ impl BatchOutcome {
     }
 }
 
-impl Flaw {
+impl RecordFlaw {
     pub(crate) fn new(code: WarningCode, cause: String, detail: impl Into<String>) -> Self {
         Self { code, cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
     }
@@ -255,7 +257,14 @@ impl Output {
 impl Rejection {
     /// After one attempt, with no step or module as the cause.
     pub(crate) fn new(reason: impl ToString) -> Self {
-        Self { module: None, step: None, attempts: 1, reason: reason.to_string(), is_too_large: false }
+        Self {
+            module: None,
+            step: None,
+            attempts: 1,
+            reason: reason.to_string(),
+            is_too_large: false,
+            stopped_by: None,
+        }
     }
 }
 

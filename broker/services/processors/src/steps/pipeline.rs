@@ -334,9 +334,8 @@ impl Pipeline {
     /// Runs the steps on a whole batch, on this thread. The versions are [with its schemas](Self::with_schemas).
     pub(crate) fn judge(&self, versions: &ModuleVersions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         match self.decoding.as_ref().zip(versions.decoder.as_deref()) {
-            Some((decoding, decoder)) => {
-                decoding.judge(decoder.clone(), &batch, &|decoded| self.judge_decoded(versions, decoded))
-            }
+            Some((decoding, decoder)) => decoding
+                .judge(&versions.engine, decoder.clone(), &batch, &|decoded| self.judge_decoded(versions, decoded)),
             None => self.judge_decoded(versions, batch),
         }
     }

@@ -74,18 +74,12 @@ impl Processors {
     ) -> Result<Offset, FetchError> {
         let offset = self.engine.resolve_position(owner, topic, partition, start).await?;
         let image = self.engine.image();
-        let row_start = image.row_start(topic.id(), partition.index());
-        let reads_rows = match use_of(spec, topic.name()) {
-            SourceUse::CurrentRows => true,
-            // A rebuilt table has the rows of earlier times only before its row start. A view or a mirror has none.
-            SourceUse::LookUp => {
-                image.writers_of(topic.name()).any(|writer| image.is_view(writer))
-                    || image.mirror_of(topic.name()).is_some()
-            }
-            SourceUse::Records => false,
+        let first_row = match use_of(spec, topic.name()) {
+            SourceUse::CurrentRows => image.row_start(topic.id(), partition.index()),
+            SourceUse::LookUp => image.history_start(topic.name(), partition.index()),
+            SourceUse::Records => Offset(0),
         };
-        let skips_old_rows = row_start > offset && start == StartPosition::Earliest && reads_rows;
-        Ok(if skips_old_rows { row_start } else { offset })
+        Ok(if start == StartPosition::Earliest { offset.max(first_row) } else { offset })
     }
 
     /// Commits the first positions after a reset, so that the group shows them before a task runs.

@@ -5,43 +5,82 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use levada_api::{JoinKindWord, RowKindWord};
-use levada_metadata::{Image, ProcessorSpec, StateLayout};
+use levada_metadata::{Image, OperatorKind, ProcessorSpec, StateLayout};
 use levada_model::{ProcessorName, TopicName};
+use levada_sql::plan::{groups_by_key, keeps_keys};
 
 use crate::catalog::CatalogEntry;
 use crate::definition::Definition;
-use crate::document::is_table;
+use crate::document::{is_table, reads_of};
 use crate::kinds::join::join_of;
 use crate::kinds::properties::StreamTime;
 use crate::kinds::properties_of;
+use crate::parts::from_text;
 
-/// Finds out for a running task when one of its sources becomes mixed.
-#[derive(Default)]
+/// Finds out for a running task when one of its sources becomes mixed. It is quick while the metadata do not change.
 pub(super) struct MixingWatch {
-    /// The last image in which none was.
+    /// [`has_mixed_source`] or [`may_reorder_groups`].
+    question: fn(&Image, &ProcessorSpec) -> bool,
+    /// The last image that was checked.
     checked: Weak<Image>,
+    is_mixed: bool,
 }
 
 impl MixingWatch {
-    /// The same as [`has_mixed_source`], but quick while the metadata do not change.
+    pub(super) fn new(question: fn(&Image, &ProcessorSpec) -> bool) -> Self {
+        Self { question, checked: Weak::new(), is_mixed: false }
+    }
+
     pub(super) fn is_mixed(&mut self, image: &Arc<Image>, reader: &Definition) -> bool {
-        if self.checked.as_ptr() != Arc::as_ptr(image)
-            && has_mixed_source(image.as_seen_by_shadow(&reader.name).as_ref().unwrap_or(image), &reader.image.spec)
-        {
-            return true;
+        if self.checked.as_ptr() != Arc::as_ptr(image) {
+            let of_shadow = image.as_seen_by_shadow(&reader.name);
+            self.is_mixed = (self.question)(of_shadow.as_ref().unwrap_or(image), &reader.image.spec);
+            self.checked = Arc::downgrade(image);
         }
-        self.checked = Arc::downgrade(image);
-        false
+        self.is_mixed
     }
 }
 
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    if properties_of(spec)
-        .is_none_or(|properties| properties.stream_time == StreamTime::Unused && !properties.has_rounds)
-    {
+    properties_of(spec).is_some_and(|properties| properties.stream_time != StreamTime::Unused || properties.has_rounds)
+        && reads_mixed_stream(image, spec)
+}
+
+/// Whether the writers of a stream can reorder the records of one group of the SQL aggregate that reads it.
+pub fn may_reorder_groups(image: &Image, spec: &ProcessorSpec) -> bool {
+    reads_mixed_stream(image, spec) && !has_one_task_for_each_group(image, spec)
+}
+
+/// Whether each group has the records of one key, and that key has passed through one task of each earlier query.
+fn has_one_task_for_each_group(image: &Image, spec: &ProcessorSpec) -> bool {
+    let Some(OperatorKind::Sql { text, .. }) = spec.operator.as_ref().map(|operator| &operator.kind) else {
+        return false;
+    };
+    let [source] = &spec.sources[..] else { return false };
+    let [(row, steps)] = &reads_of(spec, &source.topic)[..] else { return false };
+    if steps.len() != spec.steps.len() || !from_text(text).is_some_and(|sql| groups_by_key(row, steps, &sql)) {
         return false;
     }
+    // Processors form no cycle.
+    let mut topic = &source.topic;
+    while !had_query(image, topic) {
+        let writers: Vec<_> = image.writers_of(topic).map(|writer| &image.processors[writer].spec).collect();
+        let [writer] = writers[..] else { return writers.is_empty() };
+        let [source] = &writer.sources[..] else { return false };
+        // A key moves when its topic gets more partitions, and only the version shows that this has not happened.
+        let has_fixed_keys =
+            image.topics.get(&source.topic).is_some_and(|read| read.version == 1 || read.partitions.len() == 1);
+        if writer.has_state() || !has_fixed_keys || !from_text(&writer.document).is_some_and(|stage| keeps_keys(&stage))
+        {
+            return false;
+        }
+        topic = &source.topic;
+    }
+    false
+}
+
+fn reads_mixed_stream(image: &Image, spec: &ProcessorSpec) -> bool {
     let mut readers = vec![spec];
     let mut seen = BTreeSet::new();
     while let Some(reader) = readers.pop() {

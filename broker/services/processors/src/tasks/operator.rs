@@ -25,7 +25,7 @@ use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use super::mixed_sources::MixingWatch;
+use super::mixed_sources::{MixingWatch, has_mixed_source, may_reorder_groups};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
@@ -35,6 +35,7 @@ use crate::definition::TaskId;
 use crate::kinds::properties::OperatorInput;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
+use crate::operator::reordering::OrderCheck;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
 use crate::state::checkpoints::{Load, Rest};
@@ -77,6 +78,8 @@ pub(crate) struct OperatorTask {
     rows_max: usize,
     /// Only a regroup task can hold stream time for a mixed source.
     mixing: MixingWatch,
+    /// Only for an aggregate that depends on order. The check applies while the watch finds a mixed stream.
+    order_check: Option<(OrderCheck, MixingWatch)>,
     /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
     sql_size: SliceSize,
 }
@@ -88,6 +91,10 @@ impl Work for OperatorTask {
         self.store.restore(processors, &self.operator_plan).await?;
         let reads_source = self.store.shared.layout.groups.is_none();
         self.wall_clock = (reads_source && self.operator_plan.has_wall_clock()).then(WallClock::new);
+        if self.operator_plan.depends_on_order() {
+            let check = OrderCheck { began: processors.engine.now() };
+            self.order_check = Some((check, MixingWatch::new(may_reorder_groups)));
+        }
         let committed = self.state().await.position();
         task.begin_at(0, committed).await?;
         let mut state = self.state().await;
@@ -198,7 +205,8 @@ impl OperatorTask {
             wall_clock: None,
             failed_windows,
             attempts: 0,
-            mixing: MixingWatch::default(),
+            mixing: MixingWatch::new(has_mixed_source),
+            order_check: None,
             rows_max: usize::MAX,
             sql_size: SliceSize::FIRST,
         }

@@ -27,7 +27,7 @@ use levada_streams::{DELAY_STEP, HOLD_STEP, RoundClock, RoundOrder, TaskClock};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
 
-use super::mixed_sources::MixingWatch;
+use super::mixed_sources::{MixingWatch, has_mixed_source};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
@@ -106,7 +106,7 @@ impl RegroupTask {
             rounds,
             clock: TaskClock::default(),
             round_wait: None,
-            mixing: MixingWatch::default(),
+            mixing: MixingWatch::new(has_mixed_source),
             writer_check: WriterCheck::default(),
             wall_clock: None,
             history: None,

@@ -28,14 +28,22 @@ FITTING_CODES = {
     Cause.BAD_RECORDS: {"late", "skipped", "failed", "dead-lettered", "module-failed", "null-value", "null-group"},
     Cause.ADVICE: {"advice", "processor-waiting"},
     Cause.PAUSE: {"writer-behind", "stale-view"},
-    Cause.REPLACEMENT: {"mixed-definitions", "missing-column", "old-keys", "source-changed", "stale-view", "writer-behind"},
-    Cause.MIGRATION: {"source-changed", "stale-view", "writer-behind"},
-    Cause.RENAMED_FIELD: {"source-changed"},
+    Cause.REPLACEMENT: {
+        "mixed-definitions",
+        "missing-column",
+        "old-keys",
+        "source-changed",
+        "doubtful-query",
+        "stale-view",
+        "writer-behind",
+    },
+    Cause.MIGRATION: {"source-changed", "doubtful-query", "stale-view", "writer-behind"},
+    Cause.RENAMED_FIELD: {"renamed-field"},
     Cause.RETENTION: {"lost"},
     Cause.COMPACTION: {"history-compacted", "tombstones-expired"},
     Cause.LAGGING_TABLE: {"mirror-lookup", "doubtful-query"},
     Cause.REBUILT_TABLE: {"rebuilt-lookup"},
-    Cause.MIXED_ORDER: {"doubtful-query"},
+    Cause.MIXED_ORDER: {"out-of-order"},
 }
 
 

@@ -7,12 +7,11 @@ use std::fmt::Display;
 use levada_api::{KeyFormatWord, ProcessorDocument, ProcessorRow, SchemaBreak, SchemaBreakKind};
 use levada_engine::{Schema, Shape, Topic, column_takes};
 use levada_model::{RecordPart, Resource, Subject, TableConfig, TopicName};
+use levada_processors::{FieldMisfit, compare_column, compare_field, find_field, type_of};
 use levada_sql::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use levada_sql::{Type, read_columns, source_rows};
 
 use crate::catalog::Catalog;
-use crate::misfits::{Misfit, compare, compare_field, find_field};
-use crate::shapes::type_of;
 
 const VANISHES: &str =
     "the schema has no such field, so the column would be NULL: keep the field, or stop using the column first";
@@ -104,7 +103,7 @@ impl Change {
             let mut broken = Vec::new();
             for ColumnDefinition { name, sql_type, .. } in columns.iter().filter(|column| self.is_in_part(column)) {
                 match is_whole {
-                    true => compare(&name.text, sql_type, &whole, &mut broken),
+                    true => compare_column(&name.text, sql_type, &whole, &mut broken),
                     false => compare_field("", name, sql_type, &whole, &mut broken),
                 }
             }
@@ -163,7 +162,7 @@ fn add(kind: SchemaBreakKind, name: &str, broken: Vec<Broken>, breaks: &mut Vec<
     }
 }
 
-fn describe(Misfit { path, types }: Misfit) -> Broken {
+fn describe(FieldMisfit { path, types }: FieldMisfit) -> Broken {
     (path, types.map_or_else(|| VANISHES.to_owned(), |[field, column]| misfit(&field, &column)))
 }
 

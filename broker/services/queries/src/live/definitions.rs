@@ -18,4 +18,11 @@ pub(super) fn have_changed(prepared: &PreparedQuery, new: &Image) -> bool {
             let [old, new] = [old, new].map(|image| image.topics.get(name).map(|topic| (topic.id, &topic.config)));
             old != new
         })
+        || prepared.topics.iter().any(|name| {
+            // A join then reads another part of the history.
+            let [old, new] = [old, new].map(|image| image.results.get(name));
+            let [old, new] =
+                [old, new].map(|result| result.map(|result| (&result.row_starts[..], result.has_old_rows)));
+            old.unwrap_or_default() != new.unwrap_or_default()
+        })
 }

@@ -189,12 +189,15 @@ impl Attempt<'_> {
     ) -> Result<(), SqlError> {
         let has_moved =
             old.topic != new.topic || old.row.format != new.row.format || old.row.windowed != new.row.windowed;
+        let strands_queries = has_moved && !self.has_planned_dependents;
         let topic = user_topic(&old.topic, span)?;
         for query in dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::Writes(name.as_str())]) {
             let operation = if query.writes == *name { Operation::Write } else { Operation::Read };
             let relation = match is_own(query, name) {
                 true if !has_query => "writes",
-                false if has_moved && self.may_still(query, operation, &topic) => "uses the topic and the formats of",
+                false if strands_queries && self.may_still(query, operation, &topic) => {
+                    "uses the topic and the formats of"
+                }
                 _ => continue,
             };
             return Err(self.in_the_way(query, &format!("{relation} {name}"), span));

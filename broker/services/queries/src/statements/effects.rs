@@ -5,7 +5,7 @@ use levada_api::SqlChange;
 use levada_metadata::{Command, Flaw, Image, QuerySpec, ResultUpdate};
 use levada_model::{Operation, Resource, TopicName, Warning, WarningCode};
 use levada_processors::{
-    Dependency, StatementChange, column_faults, declared_by, dependants, flaw_warnings, gives_same_rows,
+    Dependency, SourceChange, StatementChange, declared_by, dependants, flaw_warnings, gives_same_rows,
     is_same_definition, is_same_plan, shortened_warnings, statement_updates, stored_declaration,
 };
 use levada_sql::plan::{Declaration, IfExists, Plan};
@@ -67,13 +67,21 @@ impl Attempt<'_> {
             if declared.is_none() {
                 changed_views.extend(views);
             }
-            for view in changed_views {
-                warnings.extend(self.treat_view_dependents(view, &after, change).await);
+            let mut changed: Vec<_> = changed_views
+                .into_iter()
+                .map(|view| (self.image.processors[view.name()].spec.sink.clone(), SourceChange::Redefined))
+                .collect();
+            if changed.is_empty()
+                && let Some(topic) = declared.as_ref().and_then(|declared| TopicName::new(&declared.topic).ok())
+            {
+                changed.push((topic, SourceChange::Declared));
+            }
+            for (topic, source_change) in changed {
+                warnings.extend(self.treat_dependents(&topic, source_change, &after, change).await);
             }
             for reader in readers {
                 let sink = self.image.processors[reader.name()].spec.sink.clone();
                 change.result_updates.push((sink, ResultUpdate::Outdated(reader.name().clone())));
-                warnings.extend(self.reader_warnings(reader, &after));
             }
             if let Some((writer, flaw)) = declared.and_then(|declared| self.renamed_for_inserts(&declared)) {
                 let name = &writer.writes;
@@ -182,20 +190,6 @@ impl Attempt<'_> {
         let old = stored_declaration(&self.image, &name)?;
         old.column_missing_in(new)?;
         Some((writer, Flaw::MissingColumn(new.column_missing_in(&old)?)))
-    }
-
-    /// About the columns that a query loses with the declarations of `after`.
-    fn reader_warnings(&self, reader: &QuerySpec, after: &Image) -> Vec<Warning> {
-        let known = column_faults(&self.image, reader);
-        let is_visible = self.catalog().sees(Resource::Processor(reader.name()));
-        let faults = column_faults(after, reader).into_iter().filter(|fault| !known.contains(fault));
-        let warnings = faults.map(|fault| match is_visible {
-            true => fault.about(&reader.writes, format!("{} may be wrong", reader.writes)),
-            false => fault.without_details(
-                "a query that you may not see reads a column that is removed or changed; its readers are warned",
-            ),
-        });
-        warnings.collect()
     }
 
     /// The queries with the sources and the target of a new one, except those whose owners may no longer write there.

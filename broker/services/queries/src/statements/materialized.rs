@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use levada_metadata::{Flaw, Image, ProcessorSpec, QuerySpec, ViewSpec};
-use levada_model::{Feature, Operation, Resource, TopicName, Warning};
+use levada_metadata::{ProcessorSpec, QuerySpec, ViewSpec};
+use levada_model::{Feature, Operation, Resource, TopicName};
 use levada_processors::{
-    Dependency, ProcessorError, StatementChange, ViewDependents, declared_by, dependants, has_had_records,
-    stored_declaration, to_spec,
+    Dependency, ProcessorError, StatementChange, declared_by, dependants, has_had_records, stored_declaration, to_spec,
 };
 use levada_sql::plan::{Declaration, MaterializedPlan, Stage};
 use levada_sql::syntax::have_same_query;
@@ -90,41 +89,6 @@ impl Attempt<'_> {
             && change.declaration.as_ref().and_then(declared_by).map(|new| new.row)
                 == stored_declaration(&self.image, &old.writes).map(|old| old.row);
         (!has_same_rows && new.sink == self.image.processors[name].spec.sink).then_some(old)
-    }
-
-    /// Gives a change its effects on the dependents of a view that gets other rows, and returns the warnings about
-    /// them. `after` has the new declarations.
-    pub(super) async fn treat_view_dependents(
-        &self,
-        view: &QuerySpec,
-        after: &Image,
-        change: &mut StatementChange,
-    ) -> Vec<Warning> {
-        // Older nodes know neither the flaw nor the mark.
-        if !self.image.nodes.has(Feature::RowStarts) {
-            return Vec::new();
-        }
-        let dependents = ViewDependents::find(&self.image, after, view);
-        change.result_updates.extend(dependents.updates());
-        let flaw = Flaw::ReplacedSource;
-        let mut warnings = Vec::new();
-        for (query, _) in &dependents.affected {
-            let name = &query.writes;
-            warnings.push(match self.catalog().sees(Resource::Processor(query.name())) {
-                true => Warning::new(flaw.code(), flaw.advice(name)).about(name, format!("{name} {}", flaw.effect())),
-                false => Warning::new(
-                    flaw.code(),
-                    "a query that you may not see is computed from the earlier rows; its readers are warned",
-                ),
-            });
-        }
-        for topic in dependents.rewritten {
-            // Without the groups' coordinators, the statement still runs.
-            if let Ok(Some(jobs)) = self.service.processors.repeated_jobs(self.who, topic).await {
-                warnings.push(Warning::advice(jobs));
-            }
-        }
-        warnings
     }
 
     /// Whether a stored query is that of a materialized view.

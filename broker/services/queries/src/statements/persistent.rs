@@ -11,6 +11,7 @@ use levada_model::{Feature, Operation, ProcessorName, Resource, TopicName, Warni
 use levada_processors::{ProcessorError, StatementChange, decodes_connect_types, is_same_plan, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
 use levada_sql::syntax::Name;
+use levada_sql::syntax::has_name;
 use levada_sql::{Span, SqlError};
 use serde_json::json;
 
@@ -368,7 +369,9 @@ fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec)
                 join.right.row.decodes_payload &= old.right.row.decodes_payload;
             }
         }
-        (Some(_), _, Some(row)) if old.sql.query.as_ref().is_some_and(|query| names_payload(&query.statement)) => {
+        (Some(_), _, Some(row))
+            if old.sql.query.as_ref().is_some_and(|query| has_name(&query.statement, "payload")) =>
+        {
             let old = old.sql.row.as_deref().and_then(|text| serde_json::from_str::<ProcessorRow>(text).ok());
             row.decodes_payload &= old.is_some_and(|old| old.decodes_payload);
         }
@@ -383,8 +386,4 @@ fn keep_form_of_connect_types(stages: &mut [Stage], old: &[&ProcessorSpec]) {
             row.decodes_connect_types = false;
         }
     }
-}
-
-fn names_payload(statement: &str) -> bool {
-    statement.to_ascii_lowercase().contains("payload")
 }

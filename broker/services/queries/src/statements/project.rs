@@ -24,13 +24,14 @@ use std::collections::BTreeSet;
 
 use levada_api::{ApplySql, SqlDone, SqlPlan};
 use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultUpdate};
-use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName};
-use levada_processors::{Confirmations, ProcessorError, StatementChange};
+use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName, Warning};
+use levada_processors::{Confirmations, Dependents, ProcessorError, ReaderEffects, SourceChange, StatementChange};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
 use self::comparison::Comparison;
 use self::definitions::Definition;
+use self::imagined::imagine_change;
 use self::phases::Phase;
 use self::step::{Outcome, Step};
 use super::Attempt;
@@ -110,38 +111,51 @@ impl<'a> Attempt<'a> {
         Ok(comparison.rebuild_changes(&steps))
     }
 
-    /// Plans the stored text of a materialized view again, which then computes its rows.
+    /// Plans the stored text of a materialized view again, which then computes its rows. It also writes them all again
+    /// if its history has rows of an earlier definition. Returns the warnings about its dependents.
     #[boxed]
-    pub(super) async fn replace_with_itself(&self, view: &QuerySpec) -> Result<(), QueryCause> {
-        let definition = Definition::of_text(view.name().as_str(), &statement_of(&self.image, view));
-        let replaced = self.run_definition(&definition.map_err(|error| error.at(self.span))?).await;
-        replaced.map_err(|cause| match cause {
-            QueryCause::Sql(error) => error.at(self.span).into(),
-            cause => cause,
-        })
+    pub(super) async fn replace_with_itself(
+        &self,
+        view: &QuerySpec,
+        accepts_repeats: bool,
+    ) -> Result<Vec<Warning>, QueryCause> {
+        let definition = Definition::of_text(view.name().as_str(), &statement_of(&self.image, view))?;
+        let change = self.draft(&self.image, &definition).await?.change;
+        let topic = &self.image.processors[view.name()].spec.sink;
+        let source_change = match (self.image.has_old_rows(topic), self.replaced_view(&change)) {
+            (true, _) => SourceChange::Rewritten,
+            (false, Some(_)) => SourceChange::Redefined,
+            (false, None) => SourceChange::Declared,
+        };
+        self.authorize(Operation::Alter, Resource::Processor(view.name()))?;
+        let mut after = Image::clone(&self.image);
+        imagine_change(&mut after, &change)?;
+        let dependents = Dependents::find(&self.image, &after, topic, source_change, BTreeSet::new());
+        let mut readers = ReaderEffects::default();
+        dependents.add_repeats(&self.service.engine, self.who, &mut readers).await?;
+        if readers.repeats_jobs && !accepts_repeats {
+            let reason = format!("{}: to confirm that, add ACCEPT REPEATS", readers.consequences.join("; "));
+            return Err(ProcessorError::Rebuild(reason).into());
+        }
+        self.run_definition(&definition).await?;
+        if source_change == SourceChange::Rewritten {
+            self.update_results(dependents.updates()).await?;
+        }
+        Ok(self.damage_warnings(&dependents))
     }
 
     /// Without a statement, and with all that any node has changed before the call.
     async fn at_present(service: &'a QueryService, who: &'a Principal) -> Result<Self, QueryCause> {
         service.engine.catch_up().await?;
-        Ok(Self {
-            service,
-            who,
-            image: service.engine.image(),
-            used_names: BTreeSet::new(),
-            text: "",
-            span: Span::default(),
-        })
+        Ok(Self::new(service, who, service.engine.image(), "", Span::default()))
     }
 
     /// Runs an ordinary statement.
     async fn run_definition(&self, definition: &Definition) -> Result<(), QueryCause> {
         loop {
             let planned = self.plan_in(&self.service.engine.image(), definition).await?;
-            if super::run(self.service, self.who, planned, definition.own_text(), definition.statement.span)
-                .await?
-                .is_some()
-            {
+            let attempt = Attempt { used_names: planned.used_names, ..self.of_definition(planned.image, definition) };
+            if attempt.run(planned.plan).await?.is_some() {
                 return Ok(());
             }
         }
@@ -203,6 +217,7 @@ impl Comparison<'_> {
         let phases = self.phases(&steps);
         let accepted = self.accepted_losses(&steps);
         let mut remaining = Vec::new();
+        let mut deferred = BTreeSet::new();
         for (step, phase) in steps.into_iter().zip(phases) {
             match phase {
                 Phase::AtOnce => {
@@ -213,12 +228,13 @@ impl Comparison<'_> {
                     }
                 }
                 Phase::InRebuild => remaining.push(step.definition),
+                Phase::AfterRebuild if step.is_rebuilt() => deferred.extend(step.sink().cloned()),
                 Phase::Never | Phase::AfterRebuild => {}
             }
         }
         self.real.update_results(accepted).await?;
         if has_rebuild {
-            return self.start_rebuild(remaining).await;
+            return self.start_rebuild(remaining, &deferred).await;
         }
         let dropped: Vec<_> = self.pruned.iter().copied().filter(|text| !self.is_converted(text)).collect();
         self.real.drop_all(&dropped).await?;
@@ -230,12 +246,23 @@ impl Comparison<'_> {
         if !step.definition.is_function() && self.converted.contains(step.definition.name()) {
             self.real.convert(&step.definition).await
         } else {
-            self.real.run_definition(&step.definition).await
+            let real = Attempt {
+                image: self.real.image.clone(),
+                used_names: BTreeSet::new(),
+                has_planned_dependents: true,
+                ..*self.real
+            };
+            real.run_definition(&step.definition).await
         }
     }
 
-    /// Plans the definitions again, because new schemas and the code of functions get their numbers only now.
-    async fn start_rebuild(&self, definitions: Vec<Definition>) -> Result<Vec<String>, ApplyError> {
+    /// Plans the definitions again, because new schemas and the code of functions get their numbers only now. The
+    /// `deferred` results get a flaw, which warns their readers, and for which the next request rebuilds them.
+    async fn start_rebuild(
+        &self,
+        definitions: Vec<Definition>,
+        deferred: &BTreeSet<TopicName>,
+    ) -> Result<Vec<String>, ApplyError> {
         let Attempt { service, who, .. } = *self.real;
         let confirmed = Confirmations {
             repeats: self.request.accept_repeats,
@@ -248,7 +275,8 @@ impl Comparison<'_> {
             let mut comparison = Comparison {
                 pruned: self.pruned.clone(),
                 projects: self.projects.clone(),
-                rebuilt: self.rebuilt.clone(),
+                rebuilt: &self.rebuilt - deferred,
+                deferred: deferred.clone(),
                 processors: self.processors.clone(),
                 stores_code: true,
                 ..Comparison::new(&real, self.request, &stored)
@@ -258,13 +286,12 @@ impl Comparison<'_> {
             if !has_same_modules(&steps, &real.image, &service.engine.image()) {
                 continue;
             }
-            let started = service.processors.start_rebuild(
-                who,
-                real.image.clone(),
-                comparison.rebuild_changes(&steps),
-                &confirmed,
-            );
-            if started.await.map_err(QueryCause::from)? {
+            let mut changes = comparison.rebuild_changes(&steps);
+            let existing = deferred.iter().filter(|sink| real.image.writers_of(sink).next().is_some());
+            let flaws = existing.map(|sink| (sink.clone(), ResultUpdate::Add(Flaw::ReplacedSource)));
+            changes.push(StatementChange { result_updates: flaws.collect(), ..StatementChange::default() });
+            let started = service.processors.start_rebuild(who, real.image.clone(), changes, &confirmed);
+            if started.await.map_err(QueryCause::from)?.is_some() {
                 let queries =
                     steps.iter().filter(|step| step.is_rebuilt()).filter_map(Step::query).map(QuerySpec::name);
                 let mut names: Vec<_> = queries.chain(self.rebuilt_processors().map(|(name, _)| name)).collect();

@@ -5,6 +5,7 @@ use std::iter;
 use std::time::Duration;
 
 use levada_api::{RebuildPhase, SqlDone};
+use levada_metadata::Flaw;
 use levada_model::{Operation, ProcessorName, Resource, TopicName, Warning, WarningCode};
 use levada_processors::{Confirmations, ProcessorError};
 use levada_sql::syntax::{Name, RebuildStatement};
@@ -23,13 +24,17 @@ impl Attempt<'_> {
     pub(super) async fn rebuild(&self, statement: &RebuildStatement) -> Attempted {
         let name = self.find_writer(&statement.name)?;
         if let Some(query) = self.image.query_of(name).filter(|query| self.is_materialized(query)) {
-            self.replace_with_itself(query).await?;
-            let processors = vec![name.to_string()];
-            return Ok(Some(Answer::Done(SqlDone { processors, ..done("REBUILD", name.as_str()) })));
+            let warnings =
+                self.replace_with_itself(query, statement.accepts_repeats).await.map_err(|cause| match cause {
+                    QueryCause::Sql(error) => error.at(self.span).into(),
+                    cause => cause,
+                })?;
+            let done = SqlDone { processors: vec![name.to_string()], ..done("REBUILD", name.as_str()) };
+            return Ok(Some(Answer::Warned(done, warnings)));
         }
         let changes = self.replan(name).await?;
         let stages: Vec<_> = changes.iter().flat_map(|change| &change.stages).collect();
-        let processors = stages.iter().map(|(name, _)| name.to_string()).collect();
+        let processors: Vec<_> = stages.iter().map(|(name, _)| name.clone()).collect();
         let mut results = BTreeSet::new();
         for (_, spec) in stages {
             match &spec.sql.query {
@@ -43,21 +48,32 @@ impl Attempt<'_> {
             losses: find_results(&statement.accepted_losses, &results)?,
             errors: find_results(&statement.accepted_errors, &results)?,
         };
-        if !self.service.processors.start_rebuild(self.who, self.image.clone(), changes, &confirmed).await? {
-            return Ok(None);
-        }
+        let started = self.service.processors.start_rebuild(self.who, self.image.clone(), changes, &confirmed);
+        let Some(effects) = started.await? else { return Ok(None) };
         // After the wait, the status says how far it is.
         let _ =
             timeout(END_WAIT_MAX, self.service.engine.wait_for_image(|image| image.rebuild_of(name).is_none())).await;
-        let mut warnings = Vec::new();
+        let now = self.service.engine.image();
+        // A table whose rows have not changed leaves its dependents alone.
+        let outdated = effects.iter().flat_map(|effect| &effect.outdated).filter(|dependent| {
+            let sink = now.processors.get(*dependent).map(|last| &last.spec.sink);
+            now.rebuild_of(name).is_some()
+                || sink.is_some_and(|sink| now.flaws_of(sink).any(|flaw| *flaw == Flaw::ReplacedSource))
+        });
+        let mut warnings: Vec<_> = outdated.map(|name| self.dependent_warning(name, &Flaw::ReplacedSource)).collect();
+        let mut rebuilt_tables = Vec::new();
         if let Some(status) = self.service.processors.rebuild_status(self.who, name) {
             if status.phase == RebuildPhase::Failed {
                 return Err(ProcessorError::Rebuild(format!("the rebuild of {name} has {status}")).into());
             }
             let cause = format!("the rebuild of {name} continues, and SHOW QUERIES has its progress: {status}");
             warnings.push(Warning::new(WarningCode::Rebuilding, cause));
+        } else {
+            rebuilt_tables
+                .extend(processors.iter().filter_map(|name| self.service.processors.rebuilt_table(self.who, name)));
         }
-        Ok(Some(Answer::Warned(SqlDone { processors, ..done("REBUILD", name.as_str()) }, warnings)))
+        let processors = processors.iter().map(ToString::to_string).collect();
+        Ok(Some(Answer::Warned(SqlDone { processors, rebuilt_tables, ..done("REBUILD", name.as_str()) }, warnings)))
     }
 
     pub(super) async fn cancel_rebuild(&self, name: &Name) -> Attempted {

@@ -3,13 +3,12 @@
 use levada_engine::{Message, NewSchema, PreparedSchemas, RegistryError, Schema, Shape};
 use levada_model::{Compatibility, DecodedSchemas, Feature, RecordPart, SchemaId, SchemaType, Subject, TopicName};
 use levada_processors::ProcessorError;
+use levada_processors::{misfits, shape_of, type_of};
 use levada_sql::plan::{self, PersistentQuery, WrittenSchema, WrittenSchemas, copied_path};
 use levada_sql::{SqlError, Type};
 
 use super::Attempt;
 use crate::error::QueryCause;
-use crate::misfits::misfits;
-use crate::shapes::{shape_of, type_of};
 
 impl Attempt<'_> {
     /// Gives each schema an id that the topic decodes after the statement, also in the sink of the query.

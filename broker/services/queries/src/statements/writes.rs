@@ -25,7 +25,7 @@ impl QueryService {
         span: Span,
     ) -> Vec<String> {
         let image = planned.image.clone();
-        let attempt = Attempt { service: self, who, image, used_names: planned.used_names.clone(), text, span };
+        let attempt = Attempt { used_names: planned.used_names.clone(), ..Attempt::new(self, who, image, text, span) };
         attempt.warnings(&planned.plan).await
     }
 }

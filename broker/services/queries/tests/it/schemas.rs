@@ -270,6 +270,46 @@ fn a_statement_warns_of_a_used_column_that_another_version_has_under_another_nam
 }
 
 #[test]
+fn a_stored_result_counts_the_records_whose_version_has_renamed_its_field() {
+    on_one_node(async |node| {
+        node.create_stream("t", 1).await;
+        let version = async |field: &str| {
+            let fields = json!([{"name": field, "type": ["null", "int"], "default": null}]);
+            let schema = json!({"type": "record", "name": "R", "fields": fields}).to_string();
+            [None, Some(register(&node, "t-value", SchemaType::Avro, &schema).await)]
+        };
+        let old = version("km").await;
+        node.sql(
+            "CREATE STREAM t (km INT, distance INT);
+             CREATE TABLE total AS SELECT SUM(km) AS km FROM t;
+             CREATE TABLE both_names AS SELECT SUM(COALESCE(km, distance)) AS km FROM t;
+             CREATE MATERIALIZED VIEW shown AS SELECT SUM(km) AS km FROM t",
+        )
+        .await;
+        let new = version("distance").await;
+        encode(&node, "t", old, &[("", r#"{"km":1}"#)]).await;
+        assert_eq!(warnings_of(&node.sql("SELECT * FROM total").await), [""; 0], "no record has the new version");
+        encode(&node, "t", new, &[("", r#"{"distance":2}"#), ("", r#"{"distance":4}"#)]).await;
+        for result in ["total", "shown"] {
+            let text = warnings_of(&node.sql(&format!("SELECT * FROM {result}")).await).concat();
+            assert!(
+                text.contains("2 records with a schema that has no field km") && text.contains("has distance"),
+                "{text}"
+            );
+        }
+        let lines = node.sql("SELECT km FROM both_names").await;
+        assert_eq!((rows_of(&lines), warnings_of(&lines).len()), (vec![json!({"km": 7})], 0));
+
+        let fields = ["distance", "stops"].map(|name| json!({"name": name, "type": ["null", "int"], "default": null}));
+        let schema = json!({"type": "record", "name": "R", "fields": fields}).to_string();
+        let wider = [None, Some(register(&node, "t-value", SchemaType::Avro, &schema).await)];
+        encode(&node, "t", wider, &[("", r#"{"distance":8,"stops":1}"#)]).await;
+        let lines = node.sql("SELECT km FROM both_names").await;
+        assert_eq!((rows_of(&lines), warnings_of(&lines).len()), (vec![json!({"km": 15})], 0));
+    });
+}
+
+#[test]
 fn a_query_warns_if_the_records_have_another_message_than_the_first_one() {
     on_one_node(async |node| {
         let messages = r#"syntax = "proto3"; message Addr { string city = 1; } message Order { int32 n = 1; }"#;

@@ -1,6 +1,6 @@
 //! Follows a column of a stored result back to the source of its query.
 
-use levada_api::{ProcessorAggregate, ProcessorDocument, ProcessorStep, SqlAggregate};
+use levada_api::{KeyFormatWord, ProcessorAggregate, ProcessorDocument, ProcessorRow, ProcessorStep, SqlAggregate};
 
 use crate::plan::reads::equalities::{input_column, named_item};
 use crate::rows::{RoutingColumn, RoutingTerm};
@@ -21,6 +21,34 @@ impl RoutingColumn {
 pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<RoutingTerm> {
     let name = parse_expression(&term.column.to_string()).ok()?.as_column()?.clone();
     term.moved_to(&stage.row.clone().unwrap_or_default(), name_at_source(name, stage)?)
+}
+
+/// Whether two rows of a stage without state have the same key only if their records have the same key.
+pub fn keeps_keys(stage: &ProcessorDocument) -> bool {
+    let Some(row) = &stage.row else { return false };
+    let sink = stage.sink.row.clone().unwrap_or_default();
+    if sink.format.key == KeyFormatWord::None || !stage.inputs.is_empty() {
+        return false;
+    }
+    let passed = sink.key.iter().filter_map(|name| name_at_source(Name::exact(name), stage));
+    sink.key.is_empty() || has_whole_key(row, &passed.collect::<Vec<_>>())
+}
+
+/// Whether the records of each group have one key. `steps` are all steps between `row` and the aggregate.
+pub fn groups_by_key(row: &ProcessorRow, steps: &[ProcessorStep], aggregate: &SqlAggregate) -> bool {
+    let input = parse_columns(&aggregate.input).unwrap_or_default();
+    let mut passed = Vec::new();
+    for key in input.into_iter().filter(|column| column.role.is_key()) {
+        passed.extend(group_elements(&key.name, steps).into_iter().flatten().flatten());
+        passed.extend(before_steps(key.name, steps));
+    }
+    has_whole_key(row, &passed)
+}
+
+fn has_whole_key(row: &ProcessorRow, names: &[Name]) -> bool {
+    let columns = row.columns.as_deref().and_then(|text| parse_columns(text).ok()).unwrap_or_default();
+    let mut key = columns.iter().filter(|column| column.role.is_key()).peekable();
+    key.peek().is_some() && key.all(|column| names.iter().any(|name| name.find([&*column.name.text]) == Ok(Some(0))))
 }
 
 /// It is the same column only if it has the same type.
@@ -63,11 +91,16 @@ fn element_of_group(name: &Name, aggregate: &SqlAggregate, steps: &[ProcessorSte
     let results = parse_select_list(aggregate.columns.as_deref()?).ok()?;
     let ExprKind::Index { value, index } = &without_cast(named_item(&results, name)?, None).kind else { return None };
     let key = value.as_column().filter(|key| is_group_key(key, aggregate))?;
+    group_elements(key, steps)?.into_iter().nth(index.to_string().parse::<usize>().ok()?.checked_sub(1)?)?
+}
+
+/// For such a key, the column of the source that each element passes unchanged.
+fn group_elements(key: &Name, steps: &[ProcessorStep]) -> Option<Vec<Option<Name>>> {
     let (ProcessorStep::Select(last), earlier) = steps.split_last()? else { return None };
     let inputs = parse_select_list(last.columns.as_deref()?).ok()?;
     let ExprKind::Array(elements) = &named_item(&inputs, key)?.kind else { return None };
-    let element = elements.get(index.to_string().parse::<usize>().ok()?.checked_sub(1)?)?;
-    before_steps(without_cast(element, Some(&Type::Json)).as_column()?.clone(), earlier)
+    let columns = elements.iter().map(|element| without_cast(element, Some(&Type::Json)).as_column());
+    Some(columns.map(|column| before_steps(column?.clone(), earlier)).collect())
 }
 
 /// With `only`, a cast to any other type stays.

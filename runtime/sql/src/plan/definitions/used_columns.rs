@@ -40,13 +40,13 @@ pub fn normalize_columns(document: &mut ProcessorDocument) {
 }
 
 /// The columns that a document uses, and that a source now lacks, or has with another type or in another place.
-pub fn lost_columns(mut document: ProcessorDocument, source: &Declaration) -> Vec<String> {
+pub fn lost_columns(mut document: ProcessorDocument, source: &Declaration) -> Vec<ColumnDefinition> {
     let declared = columns_of(&source.row);
     let mut lost = Vec::new();
     for read in reads_of(&mut document).iter().filter(|read| read.topic == source.topic && !declared.is_empty()) {
         let known = columns_of(read.row);
         let changed = read.used_columns().into_iter().filter(|column| !survives(column, &known, &declared, source));
-        lost.extend(changed.map(|column| column.name.text));
+        lost.extend(changed);
     }
     lost
 }

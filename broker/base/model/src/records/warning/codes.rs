@@ -80,6 +80,8 @@ codes! {
         "A module has failed on records of a one-time, push or live query.";
     NullValue = "null-value", Wrong, RecordError, "A column or an expression could not be computed, and is NULL.";
     NullGroup = "null-group", Missing, RecordError, "Rows were skipped, because a column of `GROUP BY` is NULL.";
+    RenamedField = "renamed-field", Wrong, RecordError,
+        "A column is NULL in records whose schema seems to have another name for its field.";
     TombstonesSkipped = "tombstones-skipped", Advice, PastEvent, "A stream or an aggregate has ignored tombstones.";
     FieldMissing = "field-missing", Advice, PastEvent,
         "A built-in step or aggregate of a processor does not find its field. The name may be misspelled.";
@@ -87,6 +89,8 @@ codes! {
         "A stream has looked up rows of a time for which compaction may have removed them from the table.";
     TombstonesExpired = "tombstones-expired", Missing, PastEvent,
         "Tombstones of a table expired before a stored query read them, so the result may still have deleted rows.";
+    OutOfOrder = "out-of-order", Wrong, PastEvent,
+        "An aggregate that depends on order got records out of order, from a stream that several tasks write.";
     Unsorted = "unsorted", Advice, PastEvent, "A stateful module got records out of order, although it wants them sorted.";
 
     DefaultRetention = "default-retention", Missing, PastEvent,
@@ -104,7 +108,8 @@ codes! {
     TopicRecreated = "topic-recreated", Missing, PastEvent, "The topic of the result was deleted and created again.";
     SourceChanged = "source-changed", Wrong, PastEvent,
         "A source was replaced, or has lost or changed a column that the query reads.";
-    RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent, "A stream has looked up rows from before the rebuild of a table.";
+    RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent,
+        "A stream has looked up rows from before the rebuild of a table, or the replacement of a view.";
     MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream has looked up rows in a table that was mirrored then.";
 
     DoubtfulQuery = "doubtful-query", Wrong, Definition,

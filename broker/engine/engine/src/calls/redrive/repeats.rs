@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_access_control::TallyKind;
 use levada_engine_errors::{RedriveError, TopicError};
 use levada_membership::MetadataError;
-use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition};
+use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition, StartPosition};
 use levada_model::dead_letter::{is_whole_request, reset_epoch, was_never_stored};
 use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
@@ -113,8 +113,9 @@ impl Run<'_> {
             }
             Some(Original::Removed) | None => false,
         };
-        let has_first_copy = !is_new_topic && !matches!(original, Some(Original::Removed));
         let image = self.engine.parts.context.metadata.image();
+        let is_removed = matches!(original, Some(Original::Removed)) && !was_rebuilt_since(&image, to, letter);
+        let has_first_copy = !is_new_topic && !is_removed;
         let readers = self.readers_of(to).await?;
         let rejecter = readers.iter().find(|reader| has_rejected(&image, reader, letter));
         let has_missed = if is_new_topic { began_in_present_topic } else { began_after };
@@ -258,12 +259,24 @@ fn has_rejected(image: &Image, reader: &KnownReader, letter: &Letter) -> bool {
     }
 }
 
+/// Whether a rebuild has replaced the first copy, and so has computed it again at another offset.
+fn was_rebuilt_since(image: &Image, source: &TopicName, letter: &Letter) -> bool {
+    let place = image.topics.get(source).zip(letter.original_place());
+    place.is_some_and(|(topic, (partition, offset))| offset < image.first_offset(topic.id, partition))
+}
+
 /// Whether the reader is known to have begun after the first copy. Only processors store where they have begun.
 fn began_after(image: &Image, reader: &KnownReader, source: &TopicName, letter: &Letter) -> bool {
     let Some((topic, (partition, offset))) = image.topics.get(source).zip(letter.original_place()) else {
         return false;
     };
     let stages = stages_of(image, reader);
+    // A query that was rebuilt with its source has read the records from a hidden topic, and stores their end as its
+    // start.
+    let mut reads = stages.iter().filter_map(|stage| image.processors.get(stage)?.spec.source(source));
+    if image.rebuilds_of(source) > 0 && reads.any(|read| read.start == StartPosition::Earliest) {
+        return false;
+    }
     let starts = stages.iter().filter_map(|stage| {
         let of_state = image.states.get(stage).map(|state| &state.layout.positions);
         let positions = of_state.or(image.resets.get(stage).map(|reset| &reset.positions))?;

@@ -2,7 +2,7 @@
 
 use levada_access::Quota;
 use levada_model::dead_letter::{RefusedOrigin, RefusedRecord};
-use levada_model::{Header, Principal, TopicName, dead_letter, limits};
+use levada_model::{Feature, Header, Principal, TopicName, dead_letter, limits};
 
 use super::{DeadLetterError, DeadLetters};
 use crate::write::produce::{Acks, Idempotence, ProduceRecord, ProduceRequest, Produced, check_replicas};
@@ -13,7 +13,7 @@ impl DeadLetters {
         &self,
         who: &Principal,
         source: &TopicName,
-        letters: Vec<RefusedRecord>,
+        mut letters: Vec<RefusedRecord>,
         once: Idempotence,
     ) -> Result<Produced, DeadLetterError> {
         // A wrong name must not create a topic.
@@ -30,6 +30,9 @@ impl DeadLetters {
         }
         // The records themselves have counted with their request.
         self.context.access.meter(who).charge(Quota::BytesIn, letters.iter().map(|refused| refused.reason.len()).sum());
+        if !self.context.metadata.image().nodes.has(Feature::RefusedTimestamps) {
+            letters.iter_mut().for_each(|refused| refused.timestamp = None);
+        }
         let records = letters.into_iter().map(|refused| letter(refused, source)).collect();
         let once = if matches!(once, Idempotence::Key { .. }) { once } else { Idempotence::No };
         let request = ProduceRequest { records, once, ..ProduceRequest::default() };
@@ -41,9 +44,10 @@ impl DeadLetters {
     }
 }
 
-fn letter(RefusedRecord { mut record, reason, origin }: RefusedRecord, source: &TopicName) -> ProduceRecord {
+fn letter(RefusedRecord { mut record, timestamp, reason, origin }: RefusedRecord, source: &TopicName) -> ProduceRecord {
     record.headers.truncate(limits::RECORD_HEADERS_MAX);
     let added = [(dead_letter::ERROR, reason), (dead_letter::ORIGINAL_TOPIC, source.to_string())];
+    let added = added.into_iter().chain(timestamp.map(|time| (dead_letter::ORIGINAL_TIMESTAMP, time.0.to_string())));
     record.headers.extend(added.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) }));
     record.headers.extend(origin.into_iter().flat_map(RefusedOrigin::into_headers));
     ProduceRecord { record, timestamp: None, partition: None }

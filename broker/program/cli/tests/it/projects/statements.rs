@@ -203,3 +203,20 @@ fn a_team_changes_its_own_queries_and_learns_nothing_of_others() {
 fn with_insert() -> String {
     PIPELINE.replace("paid AS SELECT", "paid (shop STRING, total INT);\nINSERT INTO paid SELECT")
 }
+
+#[test]
+fn one_apply_rebuilds_a_table_and_then_the_join_behind_its_view() {
+    let joined = "CREATE MATERIALIZED VIEW shown AS SELECT shop, total FROM sums;
+        CREATE STREAM joined AS SELECT p.shop AS shop, s.total FROM sales p JOIN shown s ON p.shop = s.shop";
+    let project = Project::running(PIPELINE);
+    project.write("b.sql", joined);
+    project.apply("");
+    project.server.select("* FROM joined");
+    project.edit("a.sql", "SUM(total)", "SUM(total) + 1");
+    project.assert_fails("", "add --yes");
+    let ended = project.levada("apply . --yes");
+    assert_has(&ended.err, "rebuilt sums: 0 rows added, 2 changed, 0 removed");
+    assert_has(&ended.ok(), "it reads a materialized view over sums, which is rebuilt");
+    project.levada("apply . --check").ok();
+    assert_eq!(project.server.select("DISTINCT total FROM joined WHERE shop = 'a'"), ["11"]);
+}

@@ -160,7 +160,13 @@ fn response(world: WorldWord, report: DryRunReport) -> ModuleDryRun {
 fn side(records: &[DryRunRecord], side: levada_processors::DryRunSide) -> DryRunSide {
     let failed = side.faults.iter().map(|(input, fault)| {
         let (partition, offset) = position(&records[*input]);
-        DryRunFault { input: *input as u64, partition, offset, reason: fault.to_string() }
+        DryRunFault {
+            input: *input as u64,
+            partition,
+            offset,
+            reason: fault.to_string(),
+            stopped_by: fault.stopped_by(),
+        }
     });
     let failed: Vec<_> = failed.collect();
     let mut fault = failed.first().map(|failure| failure.reason.clone());

@@ -21,6 +21,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         levada_processors::ProcessorState::Failed { reason, at } => {
             let failure = ProcessorFailure {
                 reason,
+                waits_for: info.waits_for,
                 topic: at.as_ref().map(|at| at.topic.to_string()),
                 partition: at.as_ref().map(|at| at.partition.0),
                 offset: at.as_ref().map(|at| at.offset.0),
@@ -52,6 +53,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         restore_warning,
         paused_by_restore,
         rebuild: info.rebuild,
+        last_rebuild: info.last_rebuild,
         omissions,
         warning_details,
         tasks: info.tasks,

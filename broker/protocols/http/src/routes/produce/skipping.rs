@@ -90,7 +90,12 @@ impl OnError {
 impl Unreadable {
     /// Adds the record at this position of the request.
     pub(crate) fn push(&mut self, position: usize, record: Record, problem: Problem) {
-        self.records.push(InvalidRecord { position, record, cause: InvalidCause::Unreadable(problem.detail.clone()) });
+        self.records.push(InvalidRecord {
+            position,
+            record,
+            timestamp: None,
+            cause: InvalidCause::Unreadable(problem.detail.clone()),
+        });
         if self.problems.len() < LISTED_INVALID_RECORDS_MAX {
             self.problems.push(problem);
         }
@@ -129,7 +134,8 @@ impl StorePlanner for OneAppend {
 
 /// The dead letter of a record.
 pub(crate) fn letter_of(invalid: &InvalidRecord, origin: Option<RefusedOrigin>) -> RefusedRecord {
-    RefusedRecord { record: invalid.record.clone(), reason: produce::invalid(invalid.cause.clone()).detail, origin }
+    let reason = produce::invalid(invalid.cause.clone()).detail;
+    RefusedRecord { record: invalid.record.clone(), timestamp: invalid.timestamp, reason, origin }
 }
 
 /// The memory of an unreadable record, beside the bytes of its key, its value and its headers.

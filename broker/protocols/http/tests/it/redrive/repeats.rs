@@ -196,3 +196,40 @@ async fn a_refused_record_that_can_replace_a_newer_row_has_a_warning() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_refused_record_returns_with_its_timestamp() {
+    let harness = start().await;
+    put_transform(&harness, "check", json!({})).await;
+    harness
+        .json(Method::PATCH, "/v1/topics/t", &json!({ "config": { "validator": "module:check" } }))
+        .await
+        .expect(200);
+    let records = json!({ "records": [{ "value": { "state": "reject" }, "timestamp": 1_700_000_000_000_i64 }] });
+    harness.json(Method::POST, "/v1/topics/t/records?on_error=dead-letter", &records).await.expect(200);
+    harness.json(Method::PATCH, "/v1/topics/t", &json!({ "config": { "validator": null } })).await.expect(200);
+    let report = redrive(&harness, "t.dead-letter", json!({})).await.expect(200).json();
+    assert_eq!(outcomes(&report), ["sent"]);
+    let back = &read(&harness, "t", 0, "").await["records"][0];
+    assert_eq!(
+        (&back["timestamp"], &back["headers"]),
+        (&records["records"][0]["timestamp"], &json!([["redrive_count", "1"]]))
+    );
+}
+
+#[tokio::test]
+async fn a_query_that_was_rebuilt_with_its_source_gets_the_copy_twice() {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("raw").await;
+    crate::sql::produce(&harness, "raw", json!([{ "value": { "n": 100 } }])).await;
+    lines(run(&harness, "CREATE STREAM t AS SELECT CAST(n AS BIGINT) AS n FROM raw").await);
+    lines(run(&harness, "CREATE TABLE total AS SELECT SUM(n) AS amount FROM t").await);
+    assert!(!is_marked(&harness, "total").await);
+    put(&harness, "mail", "t", json!({})).await.expect(201);
+    let jobs = receive(&harness, "mail", 1).await;
+    post(&harness, "mail/acknowledge", json!({ "reject": [jobs[0]["receipt"]] })).await.expect(200);
+    patiently("the letter is stored", async || harness.get("/v1/queues/mail").await.json()["lag"] == 0).await;
+    rebuild(&harness, "t ACCEPT REPEATS").await;
+    assert_eq!(send_back(&harness, json!({})).await["readers"], json!(["query total"]));
+    assert!(is_marked(&harness, "total").await);
+}

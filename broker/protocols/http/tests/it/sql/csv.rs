@@ -61,3 +61,19 @@ async fn a_result_that_lacks_records_fails_or_breaks_off_unless_the_request_allo
         assert_eq!(String::from_utf8_lossy(&answer.body).lines().count(), 31);
     }
 }
+
+#[tokio::test]
+async fn the_code_of_a_warning_decides_whether_the_result_is_incomplete() {
+    let harness = Harness::start(|_| {}).await;
+    run(&harness, "CREATE STREAM t (n INT); CREATE STREAM copied AS SELECT n FROM t").await.expect(200);
+    produce(&harness, "t", json!([{ "value": { "n": 1 } }, { "key": "gone", "value": null }])).await;
+    for source in ["t", "copied"] {
+        assert_eq!(get(&harness, &path(&format!("SELECT n FROM {source}"))).await.expect(200).body, "n\n1\n");
+    }
+    produce(&harness, "t", json!([{ "value": { "n": "n/a" } }])).await;
+    get(&harness, &path("SELECT n FROM copied")).await.expect(422);
+    let processor = harness.get("/v1/processors/copied").await.expect(200).json();
+    let details = processor["warning_details"].as_array().expect("a list");
+    let of_value = details.iter().find(|warning| warning["code"] == "null-value").expect("a warning");
+    assert!(of_value["acceptable"] == true && of_value["last_at"].is_i64(), "{of_value}");
+}

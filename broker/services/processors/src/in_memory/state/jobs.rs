@@ -15,6 +15,8 @@ use crate::in_memory::groups::Groups;
 use crate::in_memory::tally::{LateRecord, Tally};
 use crate::in_memory::types::{RunError, RunMode};
 use crate::kinds::properties::{OperatorInput, Routing};
+use crate::operator::reordering::overtaken;
+use crate::steps::counts::Counts;
 use crate::steps::outcome::{BatchOutcome, Output};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::SLICE;
@@ -178,6 +180,9 @@ impl State {
         );
         let locate = |output: &Output| tally.locate(merged.place_of(output.offset));
         self.history.count_doubtful(&outputs[..outcome.used], &locate, &mut counts.findings);
+        if let Some(check) = self.order_check {
+            check.count_reordered(overtaken(outputs, &outcome), calls.moment.time, locate, &mut counts.findings);
+        }
         tally.counts.add(&counts);
         if let Some(trace) = &mut tally.trace {
             let late = outcome.late.iter().filter(|late| !late.windows.is_empty()).map(|late| &outputs[late.index]);
@@ -213,6 +218,9 @@ impl State {
         let waiting = &merged.origins[merged.used..];
         let first = Offset(merged.before + merged.used as u64);
         let count = self.size.0.min(waiting.len());
+        if self.order_check.is_some() {
+            groups.note_overtaken();
+        }
         let mut failed = if groups.is_expiring() {
             outcome.used = count;
             let records = waiting.iter().map(|(record, _)| *record);
@@ -224,6 +232,12 @@ impl State {
             groups.change(sql, queues.take(&waiting[..count.min(rows_max)]), first, &mut faults, &mut outcome)
         };
         queues.release();
+        if let Some(check) = self.order_check {
+            let mut counts = Counts::default();
+            let locate = |offset| tally.locate(merged.place_of(offset));
+            check.count_reordered(groups.take_overtaken(), moment.time, locate, &mut counts.findings);
+            tally.counts.add(&counts);
+        }
         let mut bytes = 0;
         while outcome.used == 0 && outcome.rows.len() < rows_max && bytes < limits::WINDOW_PLAN_BYTES_MAX {
             match groups.next_row(sql, &mut faults) {

@@ -93,6 +93,7 @@ impl State {
 pub(super) fn rejection(operator_plan: &OperatorPlan, error: &ModuleCallError, reason: String) -> Rejection {
     Rejection {
         module: operator_plan.module().cloned(),
+        stopped_by: error.stopped_by(),
         is_too_large: SqlAggregator::is_too_large(error),
         ..Rejection::new(reason)
     }

@@ -1,29 +1,25 @@
 //! What the readers of a result learn of rebuilds.
 
-use levada_api::RowKindWord;
 use levada_metadata::{Image, ProcessorSpec, SourcePosition};
-use levada_model::{Offset, TopicName, Warning, WarningCode};
+use levada_model::{TopicName, Warning, WarningCode};
 
-use crate::kinds::join::join_of;
-
-/// The warning for a stream's look-up in a table whose history has rows from before a rebuild. The document began at
+/// The warning for a stream's look-up in a table whose history has rows of an earlier definition. The document began at
 /// `starts`.
 pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePosition]) -> Option<Warning> {
-    let table =
-        spec.sources.iter().map(|source| &source.topic).filter(|topic| image.rebuilds_of(topic) > 0).find(|topic| {
-            join_of(spec).is_some_and(|join| {
-                join.right.topic == topic.as_str()
-                    && join.right.row.kind == RowKindWord::Table
-                    && join.left.row.kind != RowKindWord::Table
+    let mut changed = spec.sources.iter().map(|source| &source.topic).filter(|table| {
+        let Some((topic, result)) = image.topics.get(table).zip(image.results.get(table)) else { return false };
+        result.has_old_rows
+            || result.old_ends.iter().any(|(partition, end)| {
+                let start = SourcePosition::find(starts, topic.id, *partition);
+                start.map_or_else(|| image.history_start(table, *partition), |start| start.next) < *end
             })
-        })?;
-    let id = image.topics.get(table)?.id;
-    let reads_old_rows = image.results.get(table)?.old_ends.iter().any(|(partition, end)| {
-        SourcePosition::find(starts, id, *partition).map_or(Offset(0), |start| start.next) < *end
     });
-    let cause = "a stream looks up rows in a rebuilt table, so its older records can get rows from before the rebuild: a \
-         persistent query gets the new ones if you REBUILD that table";
-    reads_old_rows.then(|| Warning::new(WarningCode::RebuiltLookup, cause))
+    let cause = "a stream looks up rows in a rebuilt table or a replaced view, so its older records can get rows from \
+         before the rebuild or replacement: a persistent query gets the new ones if you REBUILD that table, or that view and \
+         then the query";
+    changed
+        .any(|table| spec.looked_up_topics().contains(table))
+        .then(|| Warning::new(WarningCode::RebuiltLookup, cause))
 }
 
 /// The progress, while a rebuild computes the result in this topic.

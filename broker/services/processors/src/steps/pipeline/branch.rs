@@ -172,7 +172,7 @@ impl ModuleStep {
     fn error(&self, fault: ModuleCallError) -> StepError {
         match fault {
             ModuleCallError::Busy(busy) => StepError::Busy(busy.reason),
-            fault => StepError::Failed(self.rejection(fault)),
+            fault => StepError::Failed(Rejection { stopped_by: fault.stopped_by(), ..self.rejection(fault) }),
         }
     }
 

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
 use crate::steps::findings::{WarningRule, excerpt};
-use crate::steps::outcome::{BatchOutcome, Flaw, FlawKind, Rejection};
+use crate::steps::outcome::{BatchOutcome, RecordFlaw, RecordFlawKind, Rejection};
 
 impl Scan {
     /// Rejects a record in which a field of the document finds nothing because its value is not JSON, if the scan needs
@@ -32,16 +32,21 @@ impl Scan {
         judged: &mut BatchOutcome,
     ) {
         let pointer = self.pointers.get(at);
-        judged.skip(FlawKind::NoTime, record.offset, || {
+        judged.skip(RecordFlawKind::NoTime, record.offset, || {
             let detail = error.map_or_else(|| describe_field(pointer, record.value), |error| error.to_string());
-            Flaw::new(WarningCode::Skipped, format!("skipped, because timestamp finds no time at {pointer}"), detail)
+            RecordFlaw::new(
+                WarningCode::Skipped,
+                format!("skipped, because timestamp finds no time at {pointer}"),
+                detail,
+            )
         });
     }
 
     /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be
     /// meant.
     pub(super) fn note_unit(&self, record: &CallRecord<'_>, at: usize, doubt: TimeDoubt, judged: &mut BatchOutcome) {
-        let kind = if doubt == TimeDoubt::CompactDate { FlawKind::CompactDate } else { FlawKind::OtherUnit };
+        let kind =
+            if doubt == TimeDoubt::CompactDate { RecordFlawKind::CompactDate } else { RecordFlawKind::OtherUnit };
         judged.note(kind, record.offset, || {
             let remedy = match doubt {
                 TimeDoubt::Unit(unit) => format!(r#"set "unit":"{unit}" in timestamp"#),
@@ -53,29 +58,29 @@ impl Scan {
             let unit = self.time_unit.unwrap_or_default().name();
             let cause =
                 format!("with a time at {pointer} that is read as {unit}, but looks like {}: {remedy}", doubt.name());
-            Flaw::new(WarningCode::Misread, cause, describe_field(pointer, record.value))
+            RecordFlaw::new(WarningCode::Misread, cause, describe_field(pointer, record.value))
         });
     }
 
     /// Notes a record that a filter drops because of the kind of its field, and not because of its value.
     pub(super) fn note_filtered(&self, record: &CallRecord<'_>, step: usize, at: usize, judged: &mut BatchOutcome) {
-        judged.note(FlawKind::Filter(step), record.offset, || {
+        judged.note(RecordFlawKind::Filter(step), record.offset, || {
             let pointer = self.pointers.get(at);
             let cause = format!(
                 "dropped by the filter of step {step}, which has passed none, and finds no value of the tested type at {pointer}"
             );
-            Flaw { rule: WarningRule::NonePassed(step), ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value)) }
+            RecordFlaw { rule: WarningRule::NonePassed(step), ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value)) }
         });
     }
 
     /// Notes a record that passes a filter only because it lacks the field.
     pub(super) fn note_untested(&self, record: &CallRecord<'_>, step: usize, at: usize, judged: &mut BatchOutcome) {
-        judged.note(FlawKind::Untested(step), record.offset, || {
+        judged.note(RecordFlawKind::Untested(step), record.offset, || {
             let pointer = self.pointers.get(at);
             let cause = format!("passed by the filter of step {step}, which finds a value at {pointer} in none");
-            Flaw {
+            RecordFlaw {
                 rule: WarningRule::AllRead(step),
-                ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
+                ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
             }
         });
     }
@@ -92,7 +97,7 @@ impl KeyFields {
     ) {
         let document = if self.is_of_key { key } else { record.value };
         let is_tombstone = document.is_none() && !self.is_of_key;
-        judged.skip(FlawKind::NoKey { step, is_tombstone }, record.offset, || {
+        judged.skip(RecordFlawKind::NoKey { step, is_tombstone }, record.offset, || {
             let reader = step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"));
             let pointers: Vec<_> = self.pointers.iter().map(ToString::to_string).collect();
             let pointers = pointers.join(" and ");
@@ -100,13 +105,17 @@ impl KeyFields {
             let cause = format!("skipped, because {reader} finds no key at {pointers} of the {part}");
             if is_tombstone {
                 let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;
-                return Flaw::new(WarningCode::Skipped, format!("{cause} of a tombstone: {remedy}"), "it has no value");
+                return RecordFlaw::new(
+                    WarningCode::Skipped,
+                    format!("{cause} of a tombstone: {remedy}"),
+                    "it has no value",
+                );
             }
             let mut all = self.pointers.iter();
             let missing = all
                 .find(|pointer| document.and_then(|document| pointer.find(document)).is_none_or(|json| json == "null"));
             let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
-            Flaw::new(WarningCode::Skipped, cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
+            RecordFlaw::new(WarningCode::Skipped, cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });
     }
 }
@@ -118,27 +127,27 @@ pub(super) fn note_unmapped(
     pointer: &JsonPointer,
     judged: &mut BatchOutcome,
 ) {
-    judged.note(FlawKind::Unmapped(step, field), record.offset, || {
+    judged.note(RecordFlawKind::Unmapped(step, field), record.offset, || {
         let cause = format!("changed by the map of step {step}, which finds a value at {pointer} in none");
-        Flaw {
+        RecordFlaw {
             rule: WarningRule::AllPassed(step),
-            ..Flaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
+            ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
         }
     });
 }
 
 /// Skips a record whose own key is no group key.
 pub(super) fn skip_group(record: &CallRecord<'_>, has_key: bool, judged: &mut BatchOutcome) {
-    judged.skip(FlawKind::NoGroup, record.offset, || {
+    judged.skip(RecordFlawKind::NoGroup, record.offset, || {
         let cause = r#"skipped, because the group is the record's key, which must be text: produce with a key, or add "group_by""#;
-        Flaw::new(WarningCode::Skipped, cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
+        RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
     });
 }
 
 /// Skips a record whose time no window can have.
 pub(super) fn skip_range(record: &CallRecord<'_>, time: Timestamp, judged: &mut BatchOutcome) {
-    judged.skip(FlawKind::TimeRange, record.offset, || {
-        Flaw::new(
+    judged.skip(RecordFlawKind::TimeRange, record.offset, || {
+        RecordFlaw::new(
             WarningCode::Skipped,
             "skipped, because the time is before 1970 or too large".to_owned(),
             format!("it is {time} ms"),

@@ -11,6 +11,7 @@ use super::output::{OperatorOutput, source_location};
 use super::result_output::ResultOutput;
 use super::{OperatorTask, RESULTS_BYTES_MAX};
 use crate::kinds::properties::OperatorInput;
+use crate::operator::reordering::overtaken;
 use crate::registry::processors::Processors;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::slices::{BATCH_TIME, work_clock};
@@ -47,6 +48,9 @@ impl OperatorTask {
         let inputs = outputs.clone();
         let first_input = range.start;
         let counted = aggregator.clone();
+        let order_check = self.order_check.as_mut().and_then(|(check, mixing)| {
+            mixing.is_mixed(&processors.engine.image(), &plan.definition).then_some(*check)
+        });
         let position = task.sources[0].position.next;
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         // Each event has a seed of its own. Groups and results have no position, so only their calls tell them apart.
@@ -66,7 +70,12 @@ impl OperatorTask {
             let results = output.needs_steps().then(|| operator_plan.results(&output.outcome, calls));
             let used = &outputs[..output.outcome.used];
             let last = (calls.topic.clone(), calls.partition, position);
-            counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
+            let locate = &|output: &Output| source_location(output, calls);
+            counted.count_faults(used, &last, locate, &mut output.unused);
+            if let Some(check) = order_check {
+                let records = overtaken(used, &output.outcome);
+                check.count_reordered(records, calls.moment.time, locate, &mut output.unused.findings);
+            }
             Ok((output, results, work_clock() - began))
         });
         let module = self.operator_plan.module().cloned();

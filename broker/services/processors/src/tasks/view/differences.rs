@@ -13,8 +13,8 @@ use levada_model::{Header, Offset, PartitionIndex, Principal, Record, RequiredSc
 use levada_threads::{CpuWork, run_for};
 
 use crate::local_tombstones::make_local;
+use crate::range_reads::{RangeReader, Row};
 use crate::task_error::Halt;
-use crate::tasks::range_reads::{RangeReader, Row};
 use crate::tasks::task::Plan;
 use crate::views::RowHasher;
 

@@ -56,7 +56,17 @@ impl Sources {
             }
             // The scan is all that a bounded query reads of a table.
             Begin::CurrentRows | Begin::LookedUpRows if self.options.kind == QueryKind::Bounded => Vec::new(),
-            Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows | Begin::History => {
+            Begin::History => {
+                let new = self.new_partitions(index);
+                refresh_marks(&new).await?;
+                let image = self.service.engine.image();
+                let readers = new.iter().map(|partition| {
+                    let start = image.history_start(topic.name(), partition.index());
+                    Reader::new(topic, partition, start.max(partition.log_start()))
+                });
+                readers.collect()
+            }
+            Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows => {
                 let new = self.new_partitions(index);
                 refresh_marks(&new).await?;
                 new.iter().map(|partition| Reader::new(topic, partition, partition.log_start())).collect()

@@ -16,6 +16,7 @@ use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
 use super::definitions::Definition;
+use super::dependants::ViewCause;
 use super::imagined::{Draft, imagine_change};
 use super::members::member_of;
 use super::processors::NamedSpec;
@@ -42,8 +43,10 @@ pub(super) struct Comparison<'a> {
     pub(super) base: Arc<Image>,
     /// The topics whose rows are computed again.
     pub(super) rebuilt: BTreeSet<TopicName>,
-    /// The results that are rebuilt because a materialized view is replaced, each with the name of that view.
-    pub(super) after_views: BTreeMap<TopicName, String>,
+    /// The results that are rebuilt because a materialized view gets other rows.
+    pub(super) after_views: BTreeMap<TopicName, ViewCause>,
+    /// The results that this rebuild leaves to a later request.
+    pub(super) deferred: BTreeSet<TopicName>,
     /// The processors without a query that are computed again if their sinks are.
     pub(super) processors: Vec<NamedSpec>,
     /// Whether a reader that the caller may not alter stops a rebuild. Otherwise it continues if its plan stays, and
@@ -67,6 +70,7 @@ impl<'a> Comparison<'a> {
             base,
             rebuilt: BTreeSet::new(),
             after_views: BTreeMap::new(),
+            deferred: BTreeSet::new(),
             processors: Vec::new(),
             needs_all_readers: false,
             stores_code: false,
@@ -87,7 +91,7 @@ impl<'a> Comparison<'a> {
                     .map_err(|cause| definition.failure(cause))?;
                 let step = self.step(&mut image, definition.clone(), needs).await;
                 let mut step = step.map_err(|cause| definition.failure(cause))?;
-                self.follow_view(&mut step, &steps, &image);
+                self.follow_views(&mut step, &definitions, &image);
                 steps.push(step);
             }
             self.follow_streams(&image);
@@ -148,16 +152,8 @@ impl<'a> Comparison<'a> {
         let renames_column = self
             .declarations(image, &draft.change)
             .is_some_and(|(old, new)| old.column_missing_in(&new).is_some() && new.column_missing_in(&old).is_some());
-        let mut step = Step {
-            definition,
-            needs,
-            draft,
-            outcome: Outcome::Created,
-            cause: None,
-            renames_column,
-            rewritten: Vec::new(),
-            precedes_rebuild: false,
-        };
+        let mut step =
+            Step { definition, needs, draft, outcome: Outcome::Created, cause: None, renames_column, dependents: None };
         if let Some(old) = old.filter(|old| old.query.is_some() || step.query().is_none()) {
             if let (Some(query), None) = (&old.query, step.query()) {
                 let span = step.definition.outline.name.span;
@@ -171,12 +167,6 @@ impl<'a> Comparison<'a> {
             step.outcome = Outcome::Replaced;
         }
         self.decide_query(&mut step).await;
-        let declarations = self.declarations(image, &step.draft.change);
-        if step.outcome == Outcome::Rebuilt
-            && declarations.is_some_and(|(old, new)| new.is_table() && old.row != new.row)
-        {
-            step.rewritten = step.sink().cloned().into_iter().collect();
-        }
         if let Some(other) = other_kind {
             step.cause = Some(format!("it takes the place of the {} with its name", kind_word(other.kind)));
         } else if old.is_some_and(|old| self.has_stale_text(old, &step)) {
@@ -304,8 +294,8 @@ impl<'a> Comparison<'a> {
         {
             return Some(format!("{sink} has the records of the deleted query {}", query.name()));
         }
-        if let Some(view) = self.after_views.get(sink) {
-            return Some(format!("the materialized view {view} is replaced"));
+        if let Some(cause) = self.after_views.get(sink) {
+            return Some(cause.to_string());
         }
         step.definition.file?;
         if let Some(outdated) = self.outdated_aggregate(step) {

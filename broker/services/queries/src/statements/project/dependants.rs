@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
 use levada_model::{Feature, Operation, Resource};
-use levada_processors::{Dependency, ViewDependents, dependants};
+use levada_processors::{Dependency, Dependents, SourceChange, dependants};
 use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
+use thiserror::Error;
 
 use super::comparison::{Comparison, documents};
 use super::conflict;
@@ -15,6 +16,15 @@ use super::step::{Outcome, Step};
 use crate::error::{ApplyError, QueryCause};
 use crate::statements::Attempt;
 use crate::statements::texts::statement_of;
+
+/// Why a query is rebuilt that reads a materialized view.
+#[derive(Clone, Debug, Error)]
+pub(super) enum ViewCause {
+    #[error("the materialized view {0} is replaced")]
+    Replaced(String),
+    #[error("it reads a materialized view over {0}, which is rebuilt")]
+    RebuiltSource(String),
+}
 
 impl Comparison<'_> {
     /// Those without a step that use what the steps change. `after` has the effects of the steps.
@@ -32,7 +42,9 @@ impl Comparison<'_> {
             // A view follows a rebuild by itself. The plan has checked its text, and its new one comes after the
             // rebuild.
             let is_materialized = self.real.is_materialized(query);
-            if is_materialized && self.stores_code {
+            if (is_materialized && self.stores_code)
+                || self.sink_of(query).is_some_and(|sink| self.deferred.contains(sink))
+            {
                 continue;
             }
             let text = self.stored.iter().find(|text| text.query.as_ref() == Some(query));
@@ -67,25 +79,45 @@ impl Comparison<'_> {
             .collect()
     }
 
-    /// Lets the rebuild compute the queries that the new definition of a materialized view affects. `after` has the
-    /// effect of the step. A view that itself waits for a rebuild is replaced by the next request, which then does
-    /// this.
-    pub(super) fn follow_view(&mut self, step: &mut Step, earlier: &[Step], after: &Image) {
+    /// Lets a rebuild compute the queries that get the rows of a step through a materialized view, and that ordinary
+    /// updates do not correct. `after` has the effect of the step.
+    pub(super) fn follow_views(&mut self, step: &mut Step, definitions: &[Definition], after: &Image) {
         let real = self.real;
-        let Some(view) = real.replaced_view(&step.draft.change) else { return };
-        if step.outcome != Outcome::Replaced || !real.image.nodes.has(Feature::RowStarts) {
+        let Some(sink) = step.sink().cloned() else { return };
+        if !real.image.nodes.has(Feature::RowStarts) {
             return;
         }
-        let ViewDependents { rewritten, affected } = ViewDependents::find(&real.image, after, view);
-        step.rewritten = rewritten.into_iter().cloned().collect();
-        if self.request.keep_state || needs_rebuilt_step(step, earlier) {
-            return;
+        let name = step.definition.name().to_owned();
+        if step.outcome == Outcome::Replaced && real.replaced_view(&step.draft.change).is_some() {
+            let dependents = Dependents::find(&real.image, after, &sink, SourceChange::Redefined, BTreeSet::new());
+            for query in dependents.affected.keys().filter_map(|name| real.image.query_of(name)) {
+                self.rebuild_dependent(query, ViewCause::Replaced(name.clone()));
+            }
+            step.dependents = Some(Box::new(dependents));
+        } else if step.outcome == Outcome::Rebuilt {
+            // The rebuild has all readers of its own results.
+            let readers = real.image.processors.keys().cloned().collect();
+            let dependents = Dependents::find(&real.image, after, &sink, SourceChange::Redefined, readers);
+            for query in dependents.affected.keys().filter_map(|name| real.image.query_of(name)) {
+                // The next request looks for flaws only in the results of the files.
+                let text = self.stored.iter().find(|text| text.query.as_ref() == Some(query));
+                let mut in_files = definitions.iter().filter(|definition| definition.file.is_some());
+                if text.is_some_and(|text| in_files.any(|definition| definition.replaces(text))) {
+                    self.rebuild_dependent(query, ViewCause::RebuiltSource(name.clone()));
+                }
+            }
         }
-        for (query, sink) in affected {
-            if self.may_alter(query) && !self.is_pruned(query) {
-                self.rebuilt.insert(sink.clone());
-                self.after_views.insert(sink.clone(), view.writes.to_string());
-                step.precedes_rebuild = true;
+    }
+
+    fn rebuild_dependent(&mut self, query: &QuerySpec, cause: ViewCause) {
+        if self.may_alter(query)
+            && !self.is_pruned(query)
+            && let Some(sink) = self.sink_of(query).cloned()
+        {
+            self.rebuilt.insert(sink.clone());
+            // That cause makes the query wait for the next request.
+            if !matches!(self.after_views.get(&sink), Some(ViewCause::RebuiltSource(_))) {
+                self.after_views.insert(sink, cause);
             }
         }
     }
@@ -121,16 +153,4 @@ impl Comparison<'_> {
         }
         Ok(plans[0] == plans[1])
     }
-}
-
-/// Also through other steps. Each step needs only earlier ones, so one pass from the last step finds all.
-fn needs_rebuilt_step(step: &Step, earlier: &[Step]) -> bool {
-    let mut needed: BTreeSet<usize> = step.needs.iter().copied().collect();
-    while let Some(index) = needed.pop_last() {
-        if earlier[index].is_rebuilt() {
-            return true;
-        }
-        needed.extend(&earlier[index].needs);
-    }
-    false
 }

@@ -1,10 +1,10 @@
 //! The plan as its client gets it: causes, warnings, and what needs a confirmation.
 
 use levada_api::{ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocument, RowKindWord, SqlPlan};
-use levada_metadata::ProcessorSpec;
+use levada_metadata::{Command, Flaw, Image, ProcessorSpec, ResultUpdate};
 use levada_model::{ProcessorName, Resource};
-use levada_processors::{RebuildEffect, shortened_warnings};
-use levada_sql::plan::{ObjectKind, reads_clock};
+use levada_processors::{ReaderEffects, RebuildEffect, is_table_topic, may_reorder_groups, shortened_warnings};
+use levada_sql::plan::{ObjectKind, depends_on_order, reads_clock};
 
 use super::comparison::Comparison;
 use super::members::member_of;
@@ -16,12 +16,18 @@ use crate::statements::texts::kind_word;
 impl Comparison<'_> {
     pub(super) async fn report(&self, steps: &[Step], plan: &mut SqlPlan) -> Result<(), QueryCause> {
         let real = self.real;
-        for step in steps {
+        for (step, is_deferred) in steps.iter().zip(self.deferred_steps(steps)) {
             if step.definition.file.is_some() || step.outcome != Outcome::Kept {
                 let mut change = self.describe(step);
                 change.notes.extend(self.shortened_notes(step).await);
-                for table in &step.rewritten {
-                    change.repeats.extend(real.service.processors.repeated_jobs(real.who, table).await?);
+                if is_deferred && step.outcome == Outcome::Rebuilt {
+                    change.notes.push(self.describe_wait(step));
+                }
+                if let Some(dependents) = &step.dependents {
+                    let mut readers = ReaderEffects::default();
+                    dependents.add_repeats(&real.service.engine, real.who, &mut readers).await?;
+                    change.repeats.extend(readers.consequences);
+                    change.notes.extend(self.outdated_notes(dependents.affected.keys()));
                 }
                 plan.changes.push(change);
             }
@@ -46,11 +52,23 @@ impl Comparison<'_> {
         self.add_used(steps, plan);
         let changes = self.rebuild_changes(steps);
         if !changes.is_empty() && plan.rebuilding.is_empty() {
-            for effect in real.service.processors.assess_rebuild(real.who, &real.image, &changes).await? {
+            let image = with_awaited_rewrites(&real.image, steps);
+            for effect in real.service.processors.assess_rebuild(real.who, &image, &changes).await? {
                 self.add_effect(effect, steps, plan);
             }
         }
         Ok(())
+    }
+
+    fn describe_wait(&self, step: &Step) -> String {
+        let mut sources = step.query().into_iter().flat_map(|query| &query.topics);
+        let wait = "it is rebuilt in a later step, when its materialized view has the new rows";
+        match sources.find(|topic| self.rebuilt.contains(*topic) && !is_table_topic(&self.real.image, topic)) {
+            Some(stream) => {
+                format!("{wait}; its old query may get the records of {stream} again until then, and pass them on")
+            }
+            None => wait.to_owned(),
+        }
     }
 
     /// The stored streams whose first records a new query cannot read.
@@ -69,7 +87,7 @@ impl Comparison<'_> {
     }
 
     fn add_effect(&self, effect: RebuildEffect, steps: &[Step], plan: &mut SqlPlan) {
-        let RebuildEffect { name, topic, is_table, repeats, readers, losses } = effect;
+        let RebuildEffect { name, topic, is_table, repeats, readers, outdated, losses, .. } = effect;
         let change = change_of(plan, if is_table { "table" } else { "stream" }, name.as_str());
         // A result that only `INSERT` queries or processors write.
         if change.action == ChangeAction::Keep {
@@ -77,8 +95,9 @@ impl Comparison<'_> {
         }
         if repeats {
             change.repeats.push(format!("its readers get records again{}", readers.list()));
-            change.repeats.extend(readers.consequences);
         }
+        change.repeats.extend(readers.consequences);
+        change.notes.extend(self.outdated_notes(outdated.iter()));
         let mut edited = steps.iter().filter(|step| step.outcome == Outcome::Rebuilt && !self.follows_source(step));
         if readers.repeats_jobs && edited.clone().next().is_some() && edited.all(|step| self.can_keep_state(step)) {
             change.notes.push("with --keep-state, no queue or webhook gets a record again".to_owned());
@@ -90,6 +109,15 @@ impl Comparison<'_> {
             ));
         }
         change.losses = losses;
+    }
+
+    /// The warnings about the affected dependents of a change that no rebuild of the plan corrects.
+    fn outdated_notes<'n>(&self, affected: impl Iterator<Item = &'n ProcessorName>) -> Vec<String> {
+        let left = affected.filter(|name| {
+            self.real.image.processors.get(*name).is_some_and(|last| !self.after_views.contains_key(&last.spec.sink))
+        });
+        let left = left.filter(|name| self.real.image.query_of(name).is_none_or(|query| !self.is_pruned(query)));
+        left.map(|name| format!("warning: {}", self.real.dependent_warning(name, &Flaw::ReplacedSource))).collect()
     }
 
     fn follows_source(&self, step: &Step) -> bool {
@@ -111,7 +139,7 @@ impl Comparison<'_> {
             _ => None,
         };
         change.notes.extend(offer.map(str::to_owned));
-        let mut causes: Vec<_> = step.specs().flat_map(time_dependencies).collect();
+        let mut causes: Vec<_> = step.specs().flat_map(|spec| time_dependencies(&self.real.image, spec)).collect();
         causes.sort_unstable();
         causes.dedup();
         if !causes.is_empty() {
@@ -218,7 +246,7 @@ pub(super) fn change_of<'a>(plan: &'a mut SqlPlan, kind: &str, name: &str) -> &'
     &mut plan.changes[index]
 }
 
-fn time_dependencies(spec: &ProcessorSpec) -> Vec<&'static str> {
+fn time_dependencies(image: &Image, spec: &ProcessorSpec) -> Vec<&'static str> {
     let document: ProcessorDocument = serde_json::from_str(&spec.document).unwrap_or_default();
     let sides = document.join.as_ref().map(|join| [join.left.row.kind, join.right.row.kind]);
     let mut starts = document.sources.iter().map(|source| source.start.as_str());
@@ -231,6 +259,22 @@ fn time_dependencies(spec: &ProcessorSpec) -> Vec<&'static str> {
             "late records",
         ),
         (sides.is_some_and(|[left, right]| left != right), "a look-up in a compacted table"),
+        (
+            depends_on_order(&document) && may_reorder_groups(image, spec),
+            "the order of a stream that several tasks write",
+        ),
     ];
     causes.into_iter().filter(|(applies, _)| *applies).map(|(_, cause)| cause).collect()
+}
+
+/// The metadata in which the views that these steps replace have yet to write their rows again.
+fn with_awaited_rewrites(image: &Image, steps: &[Step]) -> Image {
+    let mut image = image.clone();
+    for (topic, update) in steps.iter().flat_map(|step| &step.dependents).flat_map(|dependents| dependents.updates()) {
+        if update == ResultUpdate::Rewrite {
+            let command = Command::MarkResult { topic, update };
+            image.apply(&command).expect("an update of a result is never refused");
+        }
+    }
+    image
 }

@@ -4,6 +4,7 @@
 use levada_api::ChangeAction;
 use levada_metadata::{ProcessorSpec, QuerySpec};
 use levada_model::TopicName;
+use levada_processors::Dependents;
 use levada_sql::plan::ObjectKind;
 
 use super::definitions::Definition;
@@ -19,10 +20,8 @@ pub(super) struct Step {
     pub(super) cause: Option<String>,
     /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
     pub(super) renames_column: bool,
-    /// The tables that get all their rows again because of it: its own, and those of materialized views.
-    pub(super) rewritten: Vec<TopicName>,
-    /// Whether it is a materialized view whose dependents are rebuilt, so that it must have its rows before them.
-    pub(super) precedes_rebuild: bool,
+    /// Only for a materialized view that gets other rows.
+    pub(super) dependents: Option<Box<Dependents>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +61,11 @@ impl Step {
 
     pub(super) fn keeps_state(&self) -> bool {
         self.outcome == Outcome::Replaced && self.query().is_some() && !self.is_materialized()
+    }
+
+    /// Whether it creates or replaces a materialized view.
+    pub(super) fn changes_view(&self) -> bool {
+        self.is_materialized() && self.outcome != Outcome::Kept
     }
 
     /// A materialized view is never a part of a rebuild. It computes all its rows with each change.

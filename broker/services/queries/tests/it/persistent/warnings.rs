@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, StartPosition};
-use levada_harness::{me, name, pass, simulate};
-use levada_model::Feature;
+use levada_harness::{me, name, p, pass, simulate};
+use levada_model::{Feature, Offset};
 use levada_processors::ProcessorReset;
 use serde_json::{Value, json};
 
-use super::{called, info, results};
+use super::{called, info, results, stored};
 use crate::statements::permissions::principal;
 use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
 
@@ -282,7 +282,127 @@ fn live_and_push_queries_warn_while_a_running_writer_makes_no_progress() {
     });
 }
 
+#[test]
+fn a_paused_query_warns_also_after_retention_has_removed_its_unread_records() {
+    on_one_node(async |node| {
+        node.sql(&format!("{PIPELINE}; PAUSE clean")).await;
+        node.write("trips", &[("k", GOOD, 1)]).await;
+        node.truncate_topic(&me(), &name("trips"), vec![(p(0), Offset(1))]).await.expect("it is truncated");
+        assert_eq!(codes(&node, "total").await, ["writer-behind"]);
+        node.sql("RESUME clean").await;
+        assert_eq!(codes(&node, "total").await, ["lost"]);
+    });
+}
+
+#[test]
+fn the_warning_of_a_late_record_ends_with_its_window_except_for_a_total_that_has_read_it() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql(
+            "CREATE STREAM s (k STRING);
+             CREATE TABLE minutes AS SELECT k, COUNT(*) AS n FROM s
+               WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS, RETENTION 7 DAYS) GROUP BY k;
+             CREATE TABLE total AS SELECT k, SUM(n) AS n FROM minutes GROUP BY k",
+        )
+        .await;
+        let mut ends = Vec::new();
+        for time in [1_000, 600_000, 2_000] {
+            node.write("s", &[("k", r#"{"k":"a"}"#, time)]).await;
+            results(&node, "total").await;
+            ends.push(stored(&node, "minutes").await.len());
+            pass(Duration::from_secs(10)).await;
+        }
+        assert_eq!(ends, [1, 2, 2]);
+        assert_eq!(codes(&node, "minutes").await, ["late"]);
+        node.truncate_topic(&me(), &name("minutes"), vec![(p(0), Offset(1))]).await.expect("it is truncated");
+        assert_eq!(codes(&node, "minutes").await, NONE);
+        assert_eq!(codes(&node, "total").await, ["late"]);
+    });
+}
+
+/// Each vehicle reports 1, and after the source has got more partitions 2. The first partition has a long backlog.
+async fn report_twice(node: &Node) {
+    let padded = format!(r#"{{"odo":0,"padding":"{}"}}"#, "x".repeat(500_000));
+    for _ in 0..20 {
+        node.write("pings", &[("a", &padded, 1)]).await;
+    }
+    for odo in [1, 2] {
+        for vehicle in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+            node.write("pings", &[(vehicle, &format!(r#"{{"odo":{odo}}}"#), odo * 1_000)]).await;
+        }
+        let growth = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
+        node.alter_topic(&me(), &name("pings"), growth).await.expect("it is altered");
+    }
+}
+
+#[test]
+fn the_last_value_of_a_key_is_right_or_warns_after_several_tasks_have_forwarded_a_backlog() {
+    let last = "SELECT vehicle, LATEST_BY_OFFSET(odo) AS odo FROM moving GROUP BY vehicle";
+    let mut wrong_runs = 0;
+    for seed in 1..=2 {
+        wrong_runs += simulate(seed, async {
+            let node = Cluster::start(1).await.node(1);
+            node.create_stream("pings", 1).await;
+            node.sql(&format!(
+                "CREATE STREAM pings (vehicle STRING KEY, odo INT);
+                 CREATE STREAM moving AS SELECT vehicle, odo FROM pings;
+                 CREATE TABLE last AS {last}; CREATE TABLE most AS {}; PAUSE moving",
+                last.replace("LATEST_BY_OFFSET", "MAX")
+            ))
+            .await;
+            report_twice(&node).await;
+            node.sql("RESUME moving").await;
+            assert_eq!(codes(&node, "most").await, NONE);
+            let mut is_wrong = false;
+            for reader in ["last".to_owned(), format!("({last}) q")] {
+                is_wrong = node.rows(&format!("SELECT odo FROM {reader}")).await.contains(&json!({"odo": 1}));
+                assert_eq!(codes(&node, &reader).await, if is_wrong { &["out-of-order"][..] } else { &[] }, "{reader}");
+            }
+            usize::from(is_wrong)
+        });
+    }
+    assert!(wrong_runs > 0, "no seed has reordered the records");
+}
+
+#[test]
+fn an_old_event_is_no_reordering_if_its_key_passes_through_one_task() {
+    on_one_node(async |node| {
+        node.create_stream("pings", 3).await;
+        let last = "SELECT vehicle, LATEST_BY_OFFSET(odo) AS odo FROM moving GROUP BY vehicle";
+        node.sql(&format!(
+            "CREATE STREAM pings (vehicle STRING KEY, odo INT); CREATE STREAM moving AS SELECT vehicle, odo FROM pings;
+             CREATE TABLE last AS {last}"
+        ))
+        .await;
+        node.write("pings", &[("a", r#"{"odo":2}"#, 2_000), ("a", r#"{"odo":1}"#, 1_000)]).await;
+        for reader in ["last".to_owned(), format!("({last}) q")] {
+            assert_eq!(codes(&node, &reader).await, NONE, "{reader}");
+        }
+    });
+}
+
 async fn set_min_replicas(node: &Node, topic: &str, count: u32) {
     let config = [("min.insync.replicas".to_owned(), Some(json!(count)))].into();
     node.alter_topic(&me(), &name(topic), AlterTopic { config, ..AlterTopic::default() }).await.expect("it is altered");
+}
+
+#[test]
+fn an_acceptance_survives_more_partitions() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql(
+            "CREATE STREAM s (k STRING KEY, km INT); CREATE TABLE sums AS SELECT k, SUM(km) AS km FROM s GROUP BY k",
+        )
+        .await;
+        node.write("s", &[("k", GOOD, 1), ("k", BAD, 2)]).await;
+        assert_eq!(codes(&node, "sums").await, ["null-value"]);
+        node.sql("ACCEPT WARNINGS OF sums").await;
+        let wider = AlterTopic { partitions: Some(3), ..AlterTopic::default() };
+        node.alter_topic(&me(), &name("s"), wider).await.expect("it grows");
+        pass(Duration::from_secs(30)).await;
+        node.write("s", &[("k", GOOD, 3)]).await;
+        assert_eq!(codes(&node, "sums").await, NONE);
+        node.write("s", &[("k", BAD, 4)]).await;
+        assert_eq!(codes(&node, "sums").await, ["null-value"]);
+    });
 }

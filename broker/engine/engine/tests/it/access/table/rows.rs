@@ -434,7 +434,7 @@ fn rejection() -> RejectRecords {
 }
 
 fn refused() -> RefusedRecord {
-    RefusedRecord { record: record("k", "v").record, reason: "why".into(), origin: None }
+    RefusedRecord { record: record("k", "v").record, timestamp: None, reason: "why".into(), origin: None }
 }
 
 fn redrive(dry_run: bool) -> Redrive {

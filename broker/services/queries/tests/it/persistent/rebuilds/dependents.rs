@@ -1,6 +1,9 @@
 //! What a changed definition does to the results that are computed from it, above all a materialized view.
 
+use levada_harness::pass;
+
 use super::*;
+use crate::support::Cluster;
 
 const SOURCES: &str = "CREATE STREAM trips (vehicle STRING, day INT, km INT);
     CREATE TABLE cars (id STRING PRIMARY KEY, region STRING, country STRING)";
@@ -96,7 +99,7 @@ fn a_plain_replacement_names_and_marks_the_dependent_until_its_rebuild() {
         start_project(&node, &format!("{BY_VEHICLE}; {TOTAL}"), "total").await;
         let lines = node.sql(&BY_DAY.replace("CREATE", "CREATE OR REPLACE")).await;
         assert_says(warnings_of(&lines).concat(), "REBUILD total");
-        assert_says(column(&node, "km", "total").await.1, "total may be wrong: a materialized view");
+        assert_says(column(&node, "km", "total").await.1, "total may be wrong: a table or view");
         node.sql("REBUILD total").await;
         until_ended(&node).await;
         assert_eq!(column(&node, "km", "total").await, (json!([15]), String::new()));
@@ -153,5 +156,196 @@ fn the_schema_of_a_reverted_definition_warns_nobody() {
         change_project(&node, &copy.replace("SELECT km", "SELECT CAST(km AS DOUBLE) AS km")).await;
         change_project(&node, copy).await;
         assert_eq!(column(&node, "km", "copied").await, (json!([5, 10]), String::new()));
+    });
+}
+
+/// `fleet` is a view over the stored table `named`.
+fn behind_rebuilt_table(column: &str) -> String {
+    format!("CREATE TABLE named AS SELECT id, {column} FROM cars; {}; {LOOK_UP}", FLEET.replace("cars", "named"))
+}
+
+/// Sends the files as often as `levada apply` does, and returns the number of rebuilds.
+async fn apply_until_done(node: &Node, files: &str) -> usize {
+    let mut rebuilds = 0;
+    while !node.queries.apply(&me(), apply_request(files)).await.expect("it is applied").rebuilding.is_empty() {
+        until_ended(node).await;
+        rebuilds += 1;
+        assert!(rebuilds < 5, "the files still differ");
+    }
+    rebuilds
+}
+
+#[test]
+fn the_first_plan_names_a_join_that_waits_for_the_rebuild_behind_its_view() {
+    on_one_node(async |node| {
+        start_project(&node, &behind_rebuilt_table("region"), "joined").await;
+        let files = format!("{SOURCES}; {}", behind_rebuilt_table("country AS region"));
+        assert_eq!(changes(&node, &files).await, ["rebuild named", "rebuild joined"]);
+        apply(&node, &files).await;
+        until_ended(&node).await;
+        assert_says(column(&node, "region", "joined").await.1, "joined may be wrong");
+        assert_eq!(apply_until_done(&node, &files).await, 1);
+        assert_eq!(column(&node, "region", "joined").await, (json!(["PT", "PT"]), String::new()));
+    });
+}
+
+#[test]
+fn a_new_column_passes_a_rebuilt_table_and_a_view_to_their_dependents() {
+    on_one_node(async |node| {
+        start_project(&node, &behind_rebuilt_table("region"), "joined").await;
+        let files = format!("{SOURCES}; {}", behind_rebuilt_table("region"))
+            .replace("id, region", "id, region, country")
+            .replace("f.region", "f.country");
+        assert_eq!(changes(&node, &files).await, ["rebuild named", "replace fleet", "rebuild joined"]);
+        assert_eq!(apply_until_done(&node, &files).await, 2);
+        assert_eq!(column(&node, "country", "joined").await, (json!(["PT", "PT"]), String::new()));
+    });
+}
+
+#[test]
+fn a_rebuild_names_and_marks_the_join_behind_a_view() {
+    on_one_node(async |node| {
+        start_project(&node, &behind_rebuilt_table("region"), "joined").await;
+        assert_eq!(warnings_of(&node.sql("REBUILD named").await), [""; 0], "no row changes");
+        assert_eq!(column(&node, "region", "joined").await.1, "");
+        node.sql("CREATE OR REPLACE TABLE named AS SELECT id, country AS region FROM cars").await;
+        assert_says(warnings_of(&node.sql("REBUILD named").await).concat(), "REBUILD joined");
+        until_ended(&node).await;
+        assert_says(column(&node, "region", "joined").await.1, "joined may be wrong");
+        node.sql("REBUILD joined ACCEPT REPEATS").await;
+        until_ended(&node).await;
+        assert_eq!(column(&node, "region", "joined").await, (json!(["PT", "PT"]), String::new()));
+    });
+}
+
+const AS_OF: &str =
+    "SELECT t.day, f.region FROM trips t JOIN fleet f FOR SYSTEM_TIME AS OF t.ROWTIME ON t.vehicle = f.id";
+
+#[test]
+fn a_view_that_joins_a_replaced_view_as_of_a_time_gets_its_new_rows() {
+    on_one_node(async |node| {
+        let joined = format!("CREATE MATERIALIZED VIEW joined AS {AS_OF}");
+        start_project(&node, &format!("{FLEET}; {joined}"), "joined").await;
+        change_project(&node, &format!("{}; {joined}", FLEET.replace("region", "country AS region"))).await;
+        node.processors.engine().wait_for_image(|image| !image.awaits_rewrite(&name("fleet"))).await;
+        assert_eq!(column(&node, "region", "joined").await, (json!(["PT", "PT"]), String::new()));
+    });
+}
+
+#[test]
+fn a_later_join_warns_of_the_earlier_rows_of_a_replaced_view_until_its_rebuild() {
+    on_one_node(async |node| {
+        start_project(&node, FLEET, "fleet").await;
+        change_project(&node, &FLEET.replace("region", "country AS region")).await;
+        assert_eq!(column(&node, "region", "fleet").await, (json!(["PT"]), String::new()));
+        assert_says(warnings_of(&node.sql(AS_OF).await).concat(), "a replaced view");
+        node.sql("REBUILD fleet").await;
+        node.processors.engine().wait_for_image(|image| !image.awaits_rewrite(&name("fleet"))).await;
+        assert_eq!(column(&node, "region", &format!("({AS_OF}) j")).await, (json!(["PT", "PT"]), String::new()));
+    });
+}
+
+#[test]
+fn a_view_writes_all_its_new_rows_although_nodes_are_killed_meanwhile() {
+    for seed in 1..=3 {
+        simulate(seed, async {
+            let cluster = Cluster::start(3).await;
+            start_project(&cluster.node(1), &format!("{BY_VEHICLE}; {TOTAL}"), "total").await;
+            cluster.node(1).sql(&BY_DAY.replace("CREATE", "CREATE OR REPLACE")).await;
+            for node in 1..=3 {
+                pass(Duration::from_millis(seed * 3)).await;
+                cluster.kill(node);
+                cluster.restart(node).await;
+                cluster.in_sync().await;
+            }
+            let node = cluster.node(2);
+            node.sql("REBUILD total").await;
+            until_ended(&node).await;
+            assert_eq!(column(&node, "km", "total").await, (json!([15]), String::new()));
+        });
+    }
+}
+
+#[test]
+fn a_rebuild_says_how_many_rows_it_has_added_changed_and_removed() {
+    on_one_node(async |node| {
+        let sums = "CREATE OR REPLACE TABLE sums AS SELECT shop, SUM(total) AS total FROM orders";
+        node.sql(&format!("{ORDERS}; INSERT INTO orders VALUES ('d', 7, 'new'), ('e', 8, 'new')")).await;
+        node.sql(&format!("{sums} WHERE status <> 'new' GROUP BY shop")).await;
+        results(&node, "sums").await;
+        node.sql(&format!("{sums} WHERE status <> 'test' GROUP BY shop")).await;
+        for [added, changed, removed] in [[2, 1, 1], [0, 0, 0]] {
+            let lines = node.sql("REBUILD sums").await;
+            let expected = json!([{"name": "sums", "added": added, "changed": changed, "removed": removed}]);
+            assert_eq!(lines.last().expect("done")["rebuilt_tables"], expected);
+        }
+    });
+}
+
+#[test]
+fn a_filter_needs_no_consent_once_it_has_lost_the_same_records_as_its_source() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql("CREATE STREAM s (n INT); CREATE STREAM odd AS SELECT n FROM s WHERE n % 2 = 1").await;
+        let records: Vec<_> = (1..=5).map(|n| (format!(r#"{{"n":{n}}}"#), n * 1_000)).collect();
+        for (value, time) in &records {
+            node.write("s", &[("k", value, *time)]).await;
+        }
+        results(&node, "odd").await;
+        node.truncate_topic(&me(), &name("s"), vec![(p(0), Offset(2))]).await.expect("it is truncated");
+        assert_says(node.error("REBUILD odd ACCEPT REPEATS").await, "ACCEPT LOSS OF odd");
+        node.truncate_topic(&me(), &name("odd"), vec![(p(0), Offset(1))]).await.expect("it is truncated");
+        node.sql("REBUILD odd ACCEPT REPEATS").await;
+        assert_eq!(column(&node, "n", "odd").await, (json!([3, 5]), String::new()));
+    });
+}
+
+#[test]
+fn a_plan_can_change_the_format_of_a_view_that_has_dependents() {
+    on_one_node(async |node| {
+        start_project(&node, &format!("{BY_VEHICLE}; {TOTAL}"), "total").await;
+        let avro = BY_VEHICLE.replace("VIEW v", "VIEW v WITH (VALUE_FORMAT='AVRO')");
+        assert_says(node.error(&avro.replace("CREATE", "CREATE OR REPLACE")).await, "TERMINATE it first");
+        change_project(&node, &format!("{avro}; {TOTAL}")).await;
+        assert_eq!(column(&node, "km", "total").await, (json!([15]), String::new()));
+    });
+}
+
+#[test]
+fn records_with_one_timestamp_do_not_hide_the_loss_of_a_filter() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql("CREATE STREAM s (n INT); CREATE STREAM copied AS SELECT n FROM s").await;
+        node.write("s", &[("k", r#"{"n":1}"#, 1_000); 6]).await;
+        results(&node, "copied").await;
+        for (topic, start) in [("s", 4), ("copied", 1)] {
+            node.truncate_topic(&me(), &name(topic), vec![(p(0), Offset(start))]).await.expect("it is truncated");
+            assert_says(node.error("REBUILD copied ACCEPT REPEATS").await, "ACCEPT LOSS OF copied");
+        }
+    });
+}
+
+#[test]
+fn a_join_needs_consent_if_its_replaced_view_had_other_rows_earlier() {
+    on_one_node(async |node| {
+        let definitions = format!("{FLEET}; {LOOK_UP}");
+        start_project(&node, &definitions, "joined").await;
+        node.sql("INSERT INTO cars VALUES ('a', 'south', 'PT')").await;
+        assert_eq!(column(&node, "region", "fleet").await.0, json!(["south"]));
+        let files = format!("{SOURCES}; {}", definitions.replace("id, region", "id, UCASE(region) AS region"));
+        let error = node.queries.apply(&me(), apply_request(&files)).await.expect_err("it needs consent");
+        assert_says(format!("{error:?}"), "fleet has only its present rows");
+        assert_eq!(column(&node, "region", "fleet").await.0, json!(["south"]));
+    });
+}
+
+#[test]
+fn a_lost_key_cannot_be_accepted() {
+    on_one_node(async |node| {
+        let join = "CREATE STREAM joined AS SELECT t.day, v.km FROM trips t JOIN v ON t.vehicle = v.vehicle";
+        start_project(&node, &format!("{BY_VEHICLE}; {join}"), "joined").await;
+        node.sql(&BY_DAY.replace("CREATE", "CREATE OR REPLACE")).await;
+        node.sql("ACCEPT WARNINGS OF joined").await;
+        assert_says(column(&node, "day", "joined").await.1, "its query reads vehicle of v");
     });
 }

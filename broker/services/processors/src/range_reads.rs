@@ -75,3 +75,26 @@ pub(crate) async fn fresh_topic(engine: &EngineHandle, name: &TopicName) -> Resu
     refresh_marks(topic.state_full().partitions()).await?;
     Ok(Some(topic))
 }
+
+/// The timestamp of the first committed record of a partition; none without such a record.
+pub(crate) async fn first_time(
+    engine: &EngineHandle,
+    who: &Principal,
+    topic: &Topic,
+    partition: &Arc<PartitionHandle>,
+) -> Result<Option<Timestamp>, Halt> {
+    let end = partition.last_stable_offset();
+    let mut from = partition.log_start();
+    while from < end {
+        let fetched = engine.read(topic, partition, from, 1, 1).await?;
+        if fetched.next_offset == from {
+            return Err(Halt::Backoff(format!("{} has an open transaction", topic.name())));
+        }
+        let reader = RangeReader { engine, topic, partition, offsets: from..end };
+        from = fetched.next_offset;
+        if let Some(first) = reader.unpack(who, fetched).await?.first() {
+            return Ok(Some(first.timestamp));
+        }
+    }
+    Ok(None)
+}

@@ -9,12 +9,12 @@ use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX};
 const DIGITS_MAX: u32 = 28;
 
 /// What no type of SQL can hold is `JSON`.
-pub(crate) fn type_of(shape: &Shape) -> Type {
+pub fn type_of(shape: &Shape) -> Type {
     // An expression may wrap the type.
     type_within(shape, SQL_DEPTH_MAX / 2)
 }
 
-pub(crate) fn shape_of(sql_type: &Type) -> Shape {
+pub fn shape_of(sql_type: &Type) -> Shape {
     match sql_type {
         Type::Boolean => Shape::Boolean,
         Type::Int => Shape::Int,
@@ -34,7 +34,7 @@ pub(crate) fn shape_of(sql_type: &Type) -> Shape {
 }
 
 /// The fields of a record that have a time of Debezium in microseconds or nanoseconds.
-pub(crate) fn fine_times(shape: &Shape) -> Vec<String> {
+pub fn fine_times(shape: &Shape) -> Vec<String> {
     let Shape::Struct(fields) = shape else { return Vec::new() };
     fields.iter().filter(|field| has_fine_time(&field.1)).map(|field| field.0.clone()).collect()
 }

@@ -6,38 +6,38 @@ use levada_sql::syntax::Name;
 
 /// A column, or a field in one, that the values do not give.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Misfit {
+pub struct FieldMisfit {
     /// Such as `place->city`.
-    pub(crate) path: String,
+    pub path: String,
     /// The types of the field and of the column; none if there is no such field.
-    pub(crate) types: Option<[Type; 2]>,
+    pub types: Option<[Type; 2]>,
 }
 
 /// The fields of the type `columns` that do not fit.
-pub(crate) fn misfits(columns: &Type, values: &Type) -> Vec<Misfit> {
+pub fn misfits(columns: &Type, values: &Type) -> Vec<FieldMisfit> {
     let mut found = Vec::new();
-    compare("", columns, values, &mut found);
+    compare_column("", columns, values, &mut found);
     found
 }
 
 /// Adds the misfits of a column, or of a field in the column `parent`, that is read from a field of `record`.
-pub(crate) fn compare_field(parent: &str, name: &Name, column: &Type, record: &Type, found: &mut Vec<Misfit>) {
+pub fn compare_field(parent: &str, name: &Name, column: &Type, record: &Type, found: &mut Vec<FieldMisfit>) {
     let path = if parent.is_empty() { name.text.clone() } else { format!("{parent}->{}", name.text) };
     match record {
         Type::Json => {}
-        Type::Map(field) => compare(&path, column, field, found),
+        Type::Map(field) => compare_column(&path, column, field, found),
         Type::Struct(fields) if let Some(field) = find_field(fields, &name.text, name.is_quoted) => {
-            compare(&path, column, field, found);
+            compare_column(&path, column, field, found);
         }
-        _ => found.push(Misfit { path, types: None }),
+        _ => found.push(FieldMisfit { path, types: None }),
     }
 }
 
 /// Adds the misfits of a column that is read from values of the type `field`.
-pub(crate) fn compare(path: &str, column: &Type, field: &Type, found: &mut Vec<Misfit>) {
+pub fn compare_column(path: &str, column: &Type, field: &Type, found: &mut Vec<FieldMisfit>) {
     match (column, field) {
         (Type::Array(column), Type::Array(field)) | (Type::Map(column), Type::Map(field)) => {
-            compare(path, column, field, found);
+            compare_column(path, column, field, found);
         }
         (Type::Struct(columns), Type::Struct(_) | Type::Map(_)) => {
             for (name, column) in columns.iter() {
@@ -45,11 +45,11 @@ pub(crate) fn compare(path: &str, column: &Type, field: &Type, found: &mut Vec<M
             }
         }
         _ if takes(column, field) => {}
-        _ => found.push(Misfit { path: path.to_owned(), types: Some([field.clone(), column.clone()]) }),
+        _ => found.push(FieldMisfit { path: path.to_owned(), types: Some([field.clone(), column.clone()]) }),
     }
 }
 
-pub(crate) fn find_field<'a, T>(fields: &'a [(String, T)], name: &str, is_exact: bool) -> Option<&'a T> {
+pub fn find_field<'a, T>(fields: &'a [(String, T)], name: &str, is_exact: bool) -> Option<&'a T> {
     let name = Name { is_quoted: is_exact, ..Name::exact(name) };
     Some(&fields[name.find(fields.iter().map(|field| &*field.0)).ok()??].1)
 }
