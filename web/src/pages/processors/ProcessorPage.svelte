@@ -42,7 +42,7 @@
     {const { document, failure, tasks } = $derived(processor)}
     {const lag = $derived(sum(tasks, (task) => task.lag))}
     {const waiting = $derived(tasks.find((task) => task.waiting)?.waiting?.reason)}
-    {const waitsForOwner = $derived(failure?.reason.startsWith('its owner '))}
+    {const waitsForOwner = $derived(failure?.waits_for === 'owner')}
     {const results = $derived(document.window ? 'Windows' : document.aggregate ? 'Values' : 'Output')}
     {const next = $derived(nextStage(processor))}
     {#if router.query('edit') && !processor.query}
@@ -89,7 +89,7 @@
                 </a>{/if}
             {:else if processor.query?.materialized}
               The last version stays. The view tries again after each change of its sources, and with Resume.
-            {:else if failure.reason.startsWith('the rules in ')}
+            {:else if failure.waits_for === 'rules'}
               Write a new value or a tombstone for the rule. The processor needs no resume.
             {:else}
               Fix the module or the {processor.query ? 'query' : 'document'}, then resume.

@@ -37,7 +37,7 @@ export interface ScriptInputs extends DryRunInputs {
 }
 
 /** A record or a timer that has failed. */
-export type Failure = Pick<Schemas['DryRunFailure'], 'reason' | 'timer'> &
+export type Failure = Pick<Schemas['DryRunFailure'], 'reason' | 'timer' | 'stopped_by'> &
   Partial<Pick<Schemas['DryRunFailure'], 'topic' | 'partition' | 'offset'>>;
 
 export type Picture =
@@ -76,8 +76,6 @@ export interface ScriptRun {
 }
 
 const WORLD = /(?<![.\w])(partitioner|assignor|aggregator|stateful)\s*(?:\(|as\b)/;
-/** The reason of the records after one that was too slow, or needed too much memory. */
-const NOT_CALLED = /not called, because an earlier call has ended the dry run: /;
 const NO_RECORDS = { title: 'The script has no records' };
 
 /** The world for which the text calls the SDK. The broker rejects a wrong guess. */
@@ -227,7 +225,7 @@ async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRu
   const atEnd = await runProcessor(name, inputs);
   if (atEnd.records_in === 0) return NO_RECORDS;
   const until = clock ?? (atEnd.failed.length === 0 ? timersOf(atEnd).at(-1) : undefined);
-  const wasStopped = atEnd.failed.some(({ reason }) => NOT_CALLED.test(reason));
+  const wasStopped = atEnd.failed.some(({ stopped_by }) => stopped_by !== undefined);
   const later = until === undefined || wasStopped ? undefined : await runProcessor(name, inputs, until);
   const shown = (clock === undefined ? undefined : later) ?? atEnd;
   const keys = shown.state ? `, and keeps ${plural(shown.state.length, 'key')}` : '';
@@ -257,11 +255,11 @@ function runProcessor(name: string, inputs: ScriptInputs, until?: number) {
 function judge(title: string, all: Failure[], records: number): ScriptRun {
   const [first] = all;
   if (!first) return { title };
-  const stop = all.findIndex(({ reason }) => NOT_CALLED.test(reason));
-  if (stop >= 0) {
+  const stop = all.findIndex(({ stopped_by }) => stopped_by !== undefined);
+  const error = all[stop]?.stopped_by;
+  if (error !== undefined) {
     // The broker may have repeated the call that it has stopped. Then that record counts as not called too.
-    const error = all[stop]?.reason.split(NOT_CALLED).at(-1) ?? '';
-    const stopped = all.slice(0, stop + 1).find(({ reason }) => reason.endsWith(error)) ?? first;
+    const stopped = all.slice(0, stop).find(({ reason }) => reason === error) ?? all[stop] ?? first;
     return { title: 'The script was stopped', error, failures: [{ ...stopped, reason: error }] };
   }
   const timers = all.filter(({ timer }) => typeof timer === 'number').length;
