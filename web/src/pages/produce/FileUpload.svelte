@@ -59,7 +59,8 @@
     const given = Object.fromEntries(options.map(([name]) => [name, values[name] || undefined]));
     const start = chosen.start || (await readStart(file, given.encoding));
     await sender.sendFile({ topic, file, start, format, options: given });
-    showsAll ||= options.some(([name]) => sender.error?.problem?.detail.includes(`?${name}=`));
+    // The broker's error often names an option as its remedy.
+    showsAll ||= Boolean(sender.error?.problem);
   }
 </script>
 
