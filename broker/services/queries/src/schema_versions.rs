@@ -146,11 +146,11 @@ impl Reading {
         for version in &versions.all {
             for FieldMisfit { path, types } in &version.misfits {
                 levada_model::cancellation_point();
-                if versions.fitting(path).is_none() || paths.contains(&path) {
+                if paths.contains(&path) {
                     continue;
                 }
                 let cause = match types {
-                    Some([field, column]) => format!(
+                    Some([field, column]) if versions.has_fitting(path) => format!(
                         "gives {field} for {path}, which is {column}, so its records can be NULL or wrong there: declare the \
                          column as JSON, and cast it"
                     ),
@@ -158,7 +158,7 @@ impl Reading {
                         "has {old} and no {path}, so its records are NULL there: if the field was renamed, declare both, and \
                          use COALESCE"
                     ),
-                    None => continue,
+                    Some(_) | None => continue,
                 };
                 warnings.push(format!("version {} of {} {cause}", version.number, versions.subject));
                 paths.push(path);

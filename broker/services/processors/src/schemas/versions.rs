@@ -47,26 +47,26 @@ impl SchemaVersions {
         Self { all: all.collect(), subject }
     }
 
-    /// The newest version that gives a column, or a field in one.
-    pub fn fitting(&self, path: &str) -> Option<&SchemaVersion> {
-        self.all.iter().find(|version| version.misfits.iter().all(|misfit| misfit.path != path))
+    /// Whether some version gives a column, or a field in one, with a type that fits.
+    pub fn has_fitting(&self, path: &str) -> bool {
+        self.all.iter().any(|version| version.misfits.iter().all(|misfit| misfit.path != path))
     }
 
-    /// The name that a missing field probably has in a version: a field of a similar type beside it, which a fitting
-    /// version lacks, and which the statement does not read.
+    /// The name that a missing field probably has in a version: a field of a similar type beside it, which the newest
+    /// version with the missing field lacks, and which the statement does not read. The column's own type does not
+    /// matter: an `INT` reads the integers of JSON Schema, although these could be larger.
     pub fn other_name(&self, version: &SchemaVersion, missing: &str) -> Option<String> {
-        let fitting = self.fitting(missing)?;
-        let wanted = type_at(&fitting.values, missing)?;
+        let (complete, wanted) = self.all.iter().find_map(|other| Some((other, type_at(&other.values, missing)?)))?;
         let is_candidate = |other: &str| {
             parent(other) == parent(missing)
                 && type_at(&version.values, other)
                     .is_some_and(|own| own == wanted || (own.is_number() && wanted.is_number()))
         };
-        let only_there = misfits(&version.values, &fitting.values).into_iter().filter(|misfit| misfit.types.is_none());
+        let only_there = misfits(&version.values, &complete.values).into_iter().filter(|misfit| misfit.types.is_none());
         let (read, unread): (Vec<_>, Vec<_>) = only_there
             .map(|misfit| misfit.path)
             .filter(|other| is_candidate(other))
-            .partition(|other| fitting.misfits.iter().any(|read| read.path.eq_ignore_ascii_case(other)));
+            .partition(|other| complete.misfits.iter().any(|read| read.path.eq_ignore_ascii_case(other)));
         // If the statement reads a new name for each missing field, the other fields are just new.
         let lacking =
             version.misfits.iter().filter(|misfit| misfit.types.is_none() && parent(&misfit.path) == parent(missing));

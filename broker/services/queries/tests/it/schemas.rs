@@ -270,6 +270,25 @@ fn a_statement_warns_of_a_used_column_that_another_version_has_under_another_nam
 }
 
 #[test]
+fn a_renamed_field_is_found_although_its_column_has_a_narrower_type() {
+    on_one_node(async |node| {
+        node.create_stream("t", 1).await;
+        let version = async |field: &str| {
+            let fields = json!([{"name": field, "type": ["null", "long"], "default": null}]);
+            let schema = json!({"type": "record", "name": "R", "fields": fields}).to_string();
+            [None, Some(register(&node, "t-value", SchemaType::Avro, &schema).await)]
+        };
+        version("km").await;
+        node.sql("CREATE STREAM t (km INT); CREATE TABLE total AS SELECT SUM(km) AS km FROM t").await;
+        encode(&node, "t", version("distance").await, &[("", r#"{"distance":2}"#)]).await;
+        for source in ["t", "total"] {
+            let text = warnings_of(&node.sql(&format!("SELECT km FROM {source}")).await).concat();
+            assert!(text.contains("has distance"), "{source}: {text}");
+        }
+    });
+}
+
+#[test]
 fn a_stored_result_counts_the_records_whose_version_has_renamed_its_field() {
     on_one_node(async |node| {
         node.create_stream("t", 1).await;
