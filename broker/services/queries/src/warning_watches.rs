@@ -37,6 +37,8 @@ type Topics = Arc<[TopicName]>;
 struct Watch {
     sender: watch::Sender<()>,
     stalled_writer: Option<WriterLag>,
+    /// Whether a live run has come to another result about the writers since the last check.
+    is_disputed: bool,
     /// The keys of the warnings about mirrors that live runs have found since the last check.
     warned: BTreeSet<WarningKey>,
 }
@@ -53,7 +55,8 @@ impl WarningWatches {
             return watch.sender.subscribe();
         }
         let (sender, receiver) = watch::channel(());
-        watches.insert(topics.clone(), Watch { sender: sender.clone(), stalled_writer: None, warned: BTreeSet::new() });
+        let watch = Watch { sender: sender.clone(), stalled_writer: None, is_disputed: false, warned: BTreeSet::new() };
+        watches.insert(topics.clone(), watch);
         spawn_task(&Handle::current(), self.clone().run(topics.clone(), sender));
         receiver
     }
@@ -61,6 +64,14 @@ impl WarningWatches {
     /// The writer that had records to process at the last check of watched topics, and made no progress.
     pub(crate) fn stalled_writer(&self, topics: &Topics) -> Option<WriterLag> {
         self.0.watches.lock().get(topics)?.stalled_writer.clone()
+    }
+
+    /// Notes what a live run has found by itself. A writer can continue and stop again between two checks, and a run
+    /// that has seen it continue must then ask again.
+    pub(crate) fn note_writers(&self, topics: &Topics, are_behind: bool) {
+        if let Some(watch) = self.0.watches.lock().get_mut(topics) {
+            watch.is_disputed |= watch.stalled_writer.is_some() != are_behind;
+        }
     }
 
     /// Lets the watch also report the end of these warnings if it comes before the next check.
@@ -95,13 +106,22 @@ impl WarningWatches {
             let minutes = (began.elapsed().as_secs() / AGE_INTERVAL.as_secs()) as usize;
             causes.extend(of_mirrors.into_iter().map(|warning| (warning.key(), minutes)));
             let stalled_writer = processors.find_stalled_writer(&topics, &mut stalls).await;
+            let has_writer_news = self.replace_stalled_writer(&topics, stalled_writer);
             // A node that does not answer is a cause too. So the queries also ask when it answers again.
-            if causes != known || has_ended || stalled_writer != self.stalled_writer(&topics) {
+            if causes != known || has_ended || has_writer_news {
                 known = causes;
-                watches.lock().get_mut(&topics).expect("only this task removes it").stalled_writer = stalled_writer;
                 sender.send_replace(());
             }
         }
+    }
+
+    /// Returns whether a query may have another result about the writers.
+    fn replace_stalled_writer(&self, topics: &Topics, stalled_writer: Option<WriterLag>) -> bool {
+        let mut watches = self.0.watches.lock();
+        let watch = watches.get_mut(topics).expect("only the caller's task removes it");
+        let has_news = take(&mut watch.is_disputed) || watch.stalled_writer != stalled_writer;
+        watch.stalled_writer = stalled_writer;
+        has_news
     }
 
     /// Returns false if a new query has begun to watch.

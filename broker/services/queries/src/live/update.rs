@@ -156,6 +156,7 @@ impl LiveQuery {
             Some(lag) if !lag.is_stopped && !has_arrival => Some(lag),
             _ => self.service.processors.wait_for_writers(&self.topics, self.prepared.wait).await.err(),
         };
+        self.service.warning_watches.note_writers(&self.topics, lag.is_some());
         if lag != self.writer_lag {
             self.writer_lag = lag;
             self.alarm.set();

@@ -283,6 +283,23 @@ fn live_and_push_queries_warn_while_a_running_writer_makes_no_progress() {
 }
 
 #[test]
+fn a_live_query_warns_of_a_second_pause_that_follows_the_first_one_at_once() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM t (w STRING); CREATE TABLE r AS SELECT w, COUNT(*) AS c FROM t GROUP BY w").await;
+        let mut live = node.subscribe(&me(), sql_request("LIVE SELECT c FROM r")).await;
+        for _ in 0..3 {
+            node.sql("PAUSE r; INSERT INTO t VALUES ('a')").await;
+            pass(Duration::from_secs(3)).await;
+            let lines = live.lines_within(100).await;
+            let last = lines.iter().rfind(|line| line["type"] == "caught_up").expect("a version");
+            assert!(last.to_string().contains("writer-behind"), "{lines:?}");
+            node.sql("RESUME r; SELECT * FROM r").await;
+            pass(Duration::from_millis(100)).await;
+        }
+    });
+}
+
+#[test]
 fn a_paused_query_warns_also_after_retention_has_removed_its_unread_records() {
     on_one_node(async |node| {
         node.sql(&format!("{PIPELINE}; PAUSE clean")).await;
