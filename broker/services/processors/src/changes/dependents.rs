@@ -160,8 +160,8 @@ impl Dependents {
             // A view plans its text again, and fails without a column that it uses.
             (KnownReader::Query(view), Declared | Migrated) if self.before.is_view(view) => Impact::None,
             (KnownReader::Query(view), Redefined | Rewritten | Replaced) if self.before.is_view(view) => {
- if self.has_marks() { Impact::Follows } else { Impact::None }
-}
+                if self.has_marks() { Impact::Follows } else { Impact::None }
+            }
             (KnownReader::Query(name), Declared | Migrated) => self.impact_of_columns(name),
             (KnownReader::Query(name) | KnownReader::Processor(name), Redefined | Rewritten | Replaced)
                 if self.rebuilt.contains(name) && self.is_rebuilt(topic) =>

@@ -173,7 +173,7 @@ impl Attempt<'_> {
     }
 
     /// The queries that use what a command replaces.
-    fn readers_of(&self, replacement: &Command) -> Vec<&QuerySpec> {
+    pub(super) fn readers_of(&self, replacement: &Command) -> Vec<&QuerySpec> {
         match replacement {
             Command::Declare { name, .. } => {
                 dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::Inserts(name.as_str())])

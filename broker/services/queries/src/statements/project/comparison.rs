@@ -94,6 +94,7 @@ impl<'a> Comparison<'a> {
                 self.follow_views(&mut step, &definitions, &image);
                 steps.push(step);
             }
+            self.follow_used_definitions(&mut steps, &image);
             self.follow_streams(&image);
             definitions.extend(self.affected(&steps, &image).await?);
             if known == (self.rebuilt.len(), definitions.len()) {
@@ -152,8 +153,15 @@ impl<'a> Comparison<'a> {
         let renames_column = self
             .declarations(image, &draft.change)
             .is_some_and(|(old, new)| old.column_missing_in(&new).is_some() && new.column_missing_in(&old).is_some());
-        let mut step =
-            Step { definition, needs, draft, outcome: Outcome::Created, cause: None, renames_column, dependents: None };
+        let mut step = Step {
+            definition,
+            needs,
+            draft,
+            outcome: Outcome::Created,
+            cause: None,
+            renames_column,
+            dependents: Vec::new(),
+        };
         if let Some(old) = old.filter(|old| old.query.is_some() || step.query().is_none()) {
             if let (Some(query), None) = (&old.query, step.query()) {
                 let span = step.definition.outline.name.span;

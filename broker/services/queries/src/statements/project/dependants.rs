@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{Feature, Operation, Resource};
+use levada_model::{Feature, Operation, Resource, TopicName};
 use levada_processors::{Dependency, Dependents, SourceChange, dependants};
 use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
@@ -22,6 +22,8 @@ use crate::statements::texts::statement_of;
 pub(super) enum ViewCause {
     #[error("the materialized view {0} is replaced")]
     Replaced(String),
+    #[error("the materialized view {view} uses {definition}, which is replaced")]
+    UsedDefinition { view: String, definition: String },
     #[error("it reads a materialized view over {0}, which is rebuilt")]
     RebuiltSource(String),
 }
@@ -89,11 +91,7 @@ impl Comparison<'_> {
         }
         let name = step.definition.name().to_owned();
         if step.outcome == Outcome::Replaced && real.replaced_view(&step.draft.change).is_some() {
-            let dependents = Dependents::find(&real.image, after, &sink, SourceChange::Redefined, BTreeSet::new());
-            for query in dependents.affected.keys().filter_map(|name| real.image.query_of(name)) {
-                self.rebuild_dependent(query, ViewCause::Replaced(name.clone()));
-            }
-            step.dependents = Some(Box::new(dependents));
+            step.dependents.push(self.follow_view(&sink, &ViewCause::Replaced(name), after));
         } else if step.outcome == Outcome::Rebuilt {
             // The rebuild has all readers of its own results.
             let readers = real.image.processors.keys().cloned().collect();
@@ -107,6 +105,42 @@ impl Comparison<'_> {
                 }
             }
         }
+    }
+
+    /// The same for the materialized views that keep their texts, and get other rows from a replaced function or plain
+    /// view. `after` has the effects of all steps.
+    pub(super) fn follow_used_definitions(&mut self, steps: &mut [Step], after: &Image) {
+        let real = self.real;
+        if !real.image.nodes.has(Feature::RowStarts) {
+            return;
+        }
+        let changed: BTreeSet<_> =
+            steps.iter().filter(|step| step.changes_view()).filter_map(Step::sink).cloned().collect();
+        for step in steps.iter_mut().filter(|step| step.outcome == Outcome::Replaced) {
+            let name = step.definition.name();
+            let is_view = step.definition.outline.kind == Some(ObjectKind::View) && !self.converted.contains(name);
+            if !is_view && !step.definition.is_function() {
+                continue;
+            }
+            for view in step.draft.change.declaration.iter().flat_map(|declaration| real.readers_of(declaration)) {
+                let sink = &real.image.processors[view.name()].spec.sink;
+                if real.is_materialized(view) && !self.is_pruned(view) && !changed.contains(sink) {
+                    let cause =
+                        ViewCause::UsedDefinition { view: view.name().to_string(), definition: name.to_owned() };
+                    step.dependents.push(self.follow_view(sink, &cause, after));
+                }
+            }
+        }
+    }
+
+    /// Rebuilds the affected dependents of the materialized view in this topic.
+    fn follow_view(&mut self, view: &TopicName, cause: &ViewCause, after: &Image) -> Dependents {
+        let image = &self.real.image;
+        let dependents = Dependents::find(image, after, view, SourceChange::Redefined, BTreeSet::new());
+        for query in dependents.affected.keys().filter_map(|name| image.query_of(name)) {
+            self.rebuild_dependent(query, cause.clone());
+        }
+        dependents
     }
 
     fn rebuild_dependent(&mut self, query: &QuerySpec, cause: ViewCause) {

@@ -29,8 +29,11 @@ impl Comparison<'_> {
         let has_rebuild = self.has_rebuild(steps);
         let in_rebuild = self.in_rebuild(steps);
         let is_deferred = self.deferred_steps(steps);
+        let needs_rebuild = with_dependents(steps, &Step::is_rebuilt);
         let is_early = with_dependencies(steps, &|index, step| {
-            !has_rebuild || (!is_deferred[index] && (step.keeps_state() || step.changes_view()))
+            // The rebuild of a materialized view's dependents needs the view's new rows.
+            let feeds_view = !step.dependents.is_empty() && !needs_rebuild[index];
+            !has_rebuild || (!is_deferred[index] && (step.keeps_state() || step.changes_view() || feeds_view))
         });
         let phases = steps.iter().enumerate().map(|(index, step)| match step.outcome {
             Outcome::Kept => Phase::Never,

@@ -23,7 +23,7 @@ impl Comparison<'_> {
                 if is_deferred && step.outcome == Outcome::Rebuilt {
                     change.notes.push(self.describe_wait(step));
                 }
-                if let Some(dependents) = &step.dependents {
+                for dependents in &step.dependents {
                     let mut readers = ReaderEffects::default();
                     dependents.add_repeats(&real.service.engine, real.who, &mut readers).await?;
                     change.repeats.extend(readers.consequences);

@@ -20,8 +20,8 @@ pub(super) struct Step {
     pub(super) cause: Option<String>,
     /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
     pub(super) renames_column: bool,
-    /// Only for a materialized view that gets other rows.
-    pub(super) dependents: Option<Box<Dependents>>,
+    /// Those of each materialized view that gets other rows by this step.
+    pub(super) dependents: Vec<Dependents>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
