@@ -128,6 +128,18 @@ impl<'a> ResultCheck<'a> {
                 }
             }
         }
+        // `CREATE OR REPLACE` has kept the rows that an earlier text computed from these sources.
+        let stages = [&self.old_stages()[..], new_stages].concat();
+        let earlier = self.image.results.get(&self.result.topic).into_iter().flat_map(|old| old.source_starts.keys());
+        for name in earlier.filter(|name| !self.computes(name) && stages.iter().all(|spec| spec.source(name).is_none()))
+        {
+            match fresh_topic(self.engine, name).await? {
+                Some(topic) => {
+                    losses.extend(self.lost_records(&topic, SourceUse::Records).await.map(SourceLoss::into_reason))
+                }
+                None => losses.push(format!("its earlier source {name} was deleted")),
+            }
+        }
         Ok(losses)
     }
 
@@ -149,10 +161,15 @@ impl<'a> ResultCheck<'a> {
         if is_migrated && use_of(spec, name) == SourceUse::LookUp {
             return Some(SourceLoss::Other(format!("a migration has replaced the earlier rows of its source {name}")));
         }
+        self.lost_records(topic, use_of(spec, name)).await
+    }
+
+    /// What a source has lost since the old queries began to read it.
+    async fn lost_records(self, topic: &Topic, source_use: SourceUse) -> Option<SourceLoss> {
+        let name = topic.name();
         if self.has_read_other_topic(topic) {
             return Some(SourceLoss::Other(format!("its source {name} was deleted and created again")));
         }
-        let source_use = use_of(spec, name);
         let state = topic.state_full();
         let starts = raised_starts(topic);
         let mut lost = 0;
