@@ -77,8 +77,11 @@ class Writers:
             self.site.postgres(f"ALTER TABLE {old.name} ALTER {new.v_name} TYPE {POSTGRES_TYPES[new.v_type]} USING {conversion}")
             self.oracle.append(increased(record, CONVERSION_INCREASE) for record in records)
         if old.has_w != new.has_w:
-            self.site.postgres(f"ALTER TABLE {old.name} {f'ADD w int DEFAULT {NEW_COLUMN_DEFAULT}' if new.has_w else 'DROP w'}")
-            self.oracle.append(replace(record, w=NEW_COLUMN_DEFAULT) for record in records if new.has_w)
+            # A default updates each row, and the oracle relies on the rows of such a table never changing.
+            w = None if old.changes == "new keys" else NEW_COLUMN_DEFAULT
+            default = "NULL" if w is None else w
+            self.site.postgres(f"ALTER TABLE {old.name} {f'ADD w int DEFAULT {default}' if new.has_w else 'DROP w'}")
+            self.oracle.append(replace(record, w=w) for record in records if new.has_w)
 
     def redrive(self) -> None:
         for (name, offset), record in list(self.letters.items()):
