@@ -95,7 +95,7 @@ pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::lost_rows::lost_rows;
 pub use status::repeated_records::{adds_records, repeat_warning};
-pub use status::result_warnings::rebuilds::old_rows_warning;
+pub use status::result_warnings::rebuilds::{migrated_rows_warning, old_rows_warning};
 pub use status::result_warnings::{Freshness, ResultWarnings};
 pub use status::stalls::StallWatch;
 pub use status::writers::WriterLag;

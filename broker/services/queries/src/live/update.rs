@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use levada_api::HolderLine;
 use levada_engine::Permit;
-use levada_model::{Timestamp, Warning};
+use levada_model::{Timestamp, Warning, WarningCode};
+use levada_processors::FlawedValues;
 use levada_threads::boxed;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -228,6 +229,7 @@ impl LiveQuery {
             self.counts.computations += 1;
             let sources = self.end_computation(std::slice::from_mut(&mut computation))?;
             self.warn_of_mirrors(&commits).await;
+            self.warn_of_old_rows();
             // This computation has found the holder's rows after the earlier one had read their partners.
             let is_confirmed =
                 withheld.is_some() && computation.rows.changes_from(withheld, &self.context.who).await.list.is_empty();
@@ -261,6 +263,16 @@ impl LiveQuery {
             self.service.warning_watches.note_warned(&self.topics, &warnings);
             self.warnings.extend(warnings);
             self.warnings.extend(self.prepared.column_warnings(&self.context.who, commits));
+        }
+    }
+
+    /// The readers of a materialized view do not plan its query, so its versions carry this warning of the plan.
+    fn warn_of_old_rows(&mut self) {
+        if self.audience == Audience::Topic
+            && let Some(warning) = self.prepared.slips.iter().find(|slip| slip.code == WarningCode::RebuiltLookup)
+        {
+            self.warnings.push(warning.clone());
+            self.flawed_values = FlawedValues::default();
         }
     }
 

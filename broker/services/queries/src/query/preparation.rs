@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use levada_metadata::Image;
 use levada_model::{Principal, TopicName};
-use levada_processors::{ProcessorSpec, old_rows_warning};
+use levada_processors::{ProcessorSpec, migrated_rows_warning, old_rows_warning};
 use levada_sql::limits::SQL_LISTED_TEXT_CHARS_MAX;
 use levada_sql::plan::{Plan, QueryPlan};
 use levada_sql::syntax::Statement;
@@ -76,7 +76,11 @@ async fn prepare_now(
         prepared.memberships.push(Arc::new(inner));
     }
     if !context.who.acts_for_ticket() {
-        slips.extend(prepared.specs.iter().find_map(|spec| old_rows_warning(&planned.image, spec, &[])));
+        let image = &planned.image;
+        let mut specs = prepared.specs.iter();
+        slips.extend(
+            specs.find_map(|spec| old_rows_warning(image, spec, &[]).or_else(|| migrated_rows_warning(image, spec))),
+        );
     }
     Ok(PreparedQuery { slips, is_sampled: planned.is_sampled, ..prepared })
 }

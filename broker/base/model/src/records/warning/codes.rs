@@ -109,7 +109,7 @@ codes! {
     SourceChanged = "source-changed", Wrong, PastEvent,
         "A source was replaced, or has lost or changed a column that the query reads.";
     RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent,
-        "A stream has looked up rows from before the rebuild of a table, or the replacement of a view.";
+        "A stream has looked up rows in a table whose history a rebuild, a replacement or a migration has changed.";
     MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream has looked up rows in a table that was mirrored then.";
 
     DoubtfulQuery = "doubtful-query", Wrong, Definition,

@@ -156,7 +156,7 @@ fn writers_around<'a>(image: &'a Image, topic: &'a TopicName, avoided: &TopicNam
 
 /// Whether a view's warning is about a whole source, and so has no count that would show a new occurrence.
 fn is_about_source(warning: &Warning) -> bool {
-    warning.subject.is_some()
+    warning.subject.is_some() || warning.code == WarningCode::RebuiltLookup
 }
 
 /// A view reads its sources again for each version, so its warnings have only a time.
@@ -170,7 +170,10 @@ fn event_number(engine: &EngineHandle, image: &Image, writer: &Definition, code:
     let spec = &writer.image.spec;
     match code {
         WarningCode::UncleanElection => unclean_elections(image, &writer.name),
-        WarningCode::RebuiltLookup => spec.sources.iter().map(|source| image.rebuilds_of(&source.topic)).sum(),
+        WarningCode::RebuiltLookup => {
+            let tables = spec.sources.iter().map(|source| &source.topic);
+            tables.map(|table| image.rebuilds_of(table) + image.history_start(table, PartitionIndex(0)).0).sum()
+        }
         WarningCode::Redriven => {
             let ends = spec.sources.iter().flat_map(|source| image.repeated_ends(&source.topic));
             ends.map(|(_, end)| end.0).sum()

@@ -1,7 +1,7 @@
 //! What the readers of a result learn of rebuilds.
 
 use levada_metadata::{Image, ProcessorSpec, SourcePosition};
-use levada_model::{TopicName, Warning, WarningCode};
+use levada_model::{Offset, PartitionIndex, TopicName, Warning, WarningCode};
 
 /// The warning for a stream's look-up in a table whose history has rows of an earlier definition. The document began at
 /// `starts`.
@@ -20,6 +20,17 @@ pub fn old_rows_warning(image: &Image, spec: &ProcessorSpec, starts: &[SourcePos
     changed
         .any(|table| spec.looked_up_topics().contains(table))
         .then(|| Warning::new(WarningCode::RebuiltLookup, cause))
+}
+
+/// The warning for a stream's look-up in a mirrored table whose history begins at a migration. It is for queries that
+/// read that history from its start: a persistent query stops at a migration, or has read the earlier rows.
+pub fn migrated_rows_warning(image: &Image, spec: &ProcessorSpec) -> Option<Warning> {
+    let is_migrated = |table: &TopicName| {
+        image.mirror_of(table).is_some() && image.history_start(table, PartitionIndex(0)) > Offset(0)
+    };
+    let cause = "a stream looks up rows in a mirrored table whose history begins at its last migration, so older records get \
+         the rows of that time: for the present rows, write FOR CURRENT ROWS after the table";
+    spec.looked_up_topics().iter().any(is_migrated).then(|| Warning::new(WarningCode::RebuiltLookup, cause))
 }
 
 /// The progress, while a rebuild computes the result in this topic.

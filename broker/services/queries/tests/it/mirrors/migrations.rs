@@ -182,3 +182,23 @@ fn a_plan_rebuilds_a_stopped_query_even_if_a_second_migration_has_restored_its_c
         assert_eq!(planned_action(&node, SUMS).await, ChangeAction::Keep);
     });
 }
+
+#[test]
+fn a_join_that_reads_the_history_again_warns_that_a_migration_has_cut_it() {
+    simulate(1, async {
+        let (_cluster, node, mirror) = start(1).await;
+        let join = "SELECT s.id, t.shop FROM s JOIN t FOR SYSTEM_TIME AS OF s.ROWTIME ON s.id = t.id";
+        let current = join.replace("SYSTEM_TIME AS OF s.ROWTIME", "CURRENT ROWS");
+        node.sql(&format!("INSERT INTO s VALUES (1); CREATE MATERIALIZED VIEW v AS {join}")).await;
+        for is_migrated in [false, true] {
+            if is_migrated {
+                migrate(&mirror, "amount", CENTS, json!(1)).await;
+            }
+            pass(Duration::from_secs(2)).await;
+            for (query, warns) in [(join, is_migrated), ("SELECT * FROM v", is_migrated), (&current, false)] {
+                let text = warnings(&node, &me(), query).await;
+                assert_eq!(text.contains("begins at its last migration"), warns, "{query}: {text}");
+            }
+        }
+    });
+}

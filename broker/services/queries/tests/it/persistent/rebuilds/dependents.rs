@@ -349,3 +349,45 @@ fn a_lost_key_cannot_be_accepted() {
         assert_says(column(&node, "day", "joined").await.1, "its query reads vehicle of v");
     });
 }
+
+#[test]
+fn a_view_that_looks_up_rows_in_a_rebuilt_table_warns_after_each_rebuild() {
+    on_one_node(async |node| {
+        let table = FLEET.replace("MATERIALIZED VIEW", "TABLE");
+        let view = LOOK_UP.replace("STREAM", "MATERIALIZED VIEW");
+        start_project(&node, &format!("{table}; {view}"), "joined").await;
+        for region in ["country", "UCASE(region)"] {
+            assert_eq!(column(&node, "region", "joined").await.1, "");
+            change_project(&node, &format!("{}; {view}", table.replace("region", &format!("{region} AS region"))))
+                .await;
+            pass(Duration::from_secs(2)).await;
+            assert_says(column(&node, "region", "joined").await.1, "looks up rows in a rebuilt table");
+            node.sql("ACCEPT WARNINGS OF joined").await;
+        }
+    });
+}
+
+#[test]
+fn a_rebuild_needs_consent_if_the_source_of_a_replaced_text_has_lost_records() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql("CREATE STREAM s (n INT); CREATE STREAM t (n INT); CREATE STREAM copied AS SELECT n FROM s").await;
+        node.sql("INSERT INTO s VALUES (1), (2); SELECT * FROM copied").await;
+        node.truncate_topic(&me(), &name("s"), vec![(p(0), Offset(1))]).await.expect("it is truncated");
+        node.sql("CREATE OR REPLACE STREAM copied AS SELECT n FROM t").await;
+        assert_says(node.error("REBUILD copied ACCEPT REPEATS").await, "no longer has 1 of the 2 records");
+    });
+}
+
+#[test]
+fn a_plain_view_reaches_a_join_through_a_materialized_view_that_keeps_its_text() {
+    for other in ["", "CREATE TABLE regions AS SELECT id, region FROM placed"] {
+        on_one_node(async |node| {
+            let placed = "CREATE VIEW placed AS SELECT id, region FROM cars";
+            let rest = format!("{}; {LOOK_UP}; {other}", FLEET.replace("cars", "placed"));
+            start_project(&node, &format!("{placed}; {rest}"), "joined").await;
+            change_project(&node, &format!("{}; {rest}", placed.replace("region", "country AS region"))).await;
+            assert_eq!(column(&node, "region", "joined").await, (json!(["PT", "PT"]), String::new()));
+        });
+    }
+}
