@@ -140,6 +140,13 @@ pub fn has_name(text: &str, name: &str) -> bool {
     tokens(text).iter().any(|token| token.text.trim_matches(['"', '`']).eq_ignore_ascii_case(name))
 }
 
+/// Whether a text has this name before a parenthesis, as the call of a function has.
+pub fn has_call(text: &str, name: &str) -> bool {
+    tokens(text)
+        .windows(2)
+        .any(|pair| pair[0].text.trim_matches(['"', '`']).eq_ignore_ascii_case(name) && pair[1].is("("))
+}
+
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before
 /// the name. A `?` may have had any value, so it is always a difference.
 pub fn have_same_body(one: &str, other: &str) -> bool {

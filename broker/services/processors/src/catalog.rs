@@ -4,7 +4,7 @@
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
 use levada_model::{ModuleName, TopicName};
 use levada_sql::plan::{Declaration, FunctionDeclaration};
-use levada_sql::syntax::have_same_body;
+use levada_sql::syntax::{has_call, have_same_body};
 use serde::{Deserialize, Serialize};
 
 use crate::parts::{from_text, to_text};
@@ -42,7 +42,7 @@ pub enum Dependency<'a> {
     Writes(&'a str),
     /// It is an `INSERT` into this stream.
     Inserts(&'a str),
-    /// It calls the module of this function.
+    /// It calls this function, or the module of this function.
     Calls(&'a str),
 }
 
@@ -132,6 +132,12 @@ impl Dependency<'_> {
             Self::ReadsTopic(name) => query.topics.iter().any(|topic| topic.as_str() == name),
             Self::Writes(name) => query.writes.as_str() == name,
             Self::Inserts(name) => query.writes.as_str() == name && query.name().as_str() != name,
+            // The document of a materialized view has only its sources.
+            Self::Calls(name) if image.is_view(query.name()) => {
+                let mut used = query.reads.iter().filter_map(|read| CatalogEntry::find(image, read));
+                has_call(&query.statement, name)
+                    || used.any(|entry| matches!(entry, CatalogEntry::View(view) if has_call(&view.statement, name)))
+            }
             Self::Calls(name) => ModuleName::new(name).is_ok_and(|name| {
                 let mut stages = query.stages.iter().filter_map(|stage| image.processors.get(stage));
                 stages.any(|stage| calls_function(image, &stage.spec, &name))

@@ -1,6 +1,8 @@
 //! What a changed definition does to the results that are computed from it, above all a materialized view.
 
+use levada_fake_host::module;
 use levada_harness::pass;
+use levada_model::ModuleName;
 
 use super::*;
 use crate::support::Cluster;
@@ -390,4 +392,26 @@ fn a_plain_view_reaches_a_join_through_a_materialized_view_that_keeps_its_text()
             assert_eq!(column(&node, "region", "joined").await, (json!(["PT", "PT"]), String::new()));
         });
     }
+}
+
+#[test]
+fn a_new_function_of_a_materialized_view_reaches_its_join_or_warns() {
+    let function =
+        |module: &str| format!("CREATE OR REPLACE FUNCTION spelled(STRING) RETURNS STRING AS MODULE '{module}'");
+    let rest = format!(
+        "CREATE VIEW placed AS SELECT id, spelled(region) AS region FROM cars; {}; {LOOK_UP};
+         CREATE TABLE regions AS SELECT id, spelled(region) AS region FROM cars",
+        FLEET.replace("cars", "placed")
+    );
+    on_one_node(async |node| {
+        for (name, is_upper) in [("plain", false), ("upper", true)] {
+            let wasm = module(&["transform"], json!({"upper": is_upper}));
+            node.put_module(&me(), &ModuleName::new(name).expect("a name"), wasm, true).await.expect("it is a module");
+        }
+        start_project(&node, &format!("{}; {rest}", function("plain")), "joined").await;
+        change_project(&node, &format!("{}; {rest}", function("upper"))).await;
+        assert_eq!(column(&node, "region", "joined").await, (json!(["NORTH", "NORTH"]), String::new()));
+        node.sql(&function("plain")).await;
+        assert_says(column(&node, "region", "joined").await.1, "REBUILD joined");
+    });
 }
