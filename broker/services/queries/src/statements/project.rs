@@ -36,7 +36,7 @@ use self::phases::Phase;
 use self::step::{Outcome, Step};
 use super::Attempt;
 use super::declarations::user_topic;
-use super::texts::statement_of;
+use super::texts::{StoredText, statement_of};
 use crate::error::{ApplyError, QueryCause};
 use crate::service::QueryService;
 
@@ -269,11 +269,15 @@ impl Comparison<'_> {
             losses: self.request.accept_loss.iter().cloned().collect(),
             errors: self.request.accept_errors.iter().cloned().collect(),
         };
+        // A definition outside the rebuild has taken the place of such a text, and so its name stays in use.
+        let is_taken =
+            |text: &StoredText| self.is_converted(text) && definitions.iter().all(|own| own.name() != text.name);
+        let pruned: Vec<_> = self.pruned.iter().copied().filter(|text| !is_taken(text)).collect();
         loop {
             let real = Attempt::at_present(service, who).await?;
             let stored = real.stored_texts().await;
             let mut comparison = Comparison {
-                pruned: self.pruned.clone(),
+                pruned: pruned.clone(),
                 projects: self.projects.clone(),
                 rebuilt: &self.rebuilt - deferred,
                 deferred: deferred.clone(),

@@ -58,16 +58,18 @@ fn a_view_follows_the_rebuild_of_its_source_and_gets_its_new_text_after_it() {
 
 #[test]
 fn a_plain_view_becomes_a_materialized_one_and_its_reader_is_rebuilt() {
-    on_one_node(async |node| {
-        node.sql(ORDERS).await;
-        let reader = "CREATE TABLE sums AS SELECT shop, total FROM top WHERE total > 7";
-        let files = format!("{DECLARED}; {PAID}; {TOP}; {reader}");
-        apply(&node, &files.replace("MATERIALIZED ", "")).await;
-        assert_eq!(sums(&node).await.0, json!([10, 30]));
-        apply(&node, &files).await;
-        until_ended(&node).await;
-        node.sql("INSERT INTO orders VALUES ('c', 1, 'paid')").await;
-        assert_eq!(sums(&node).await, (json!([10, 30, 8]), String::new()));
-        assert_eq!(action(&node, &files).await, ChangeAction::Keep);
-    });
+    for prune in [vec![], vec!["top".to_owned()]] {
+        on_one_node(async |node| {
+            node.sql(ORDERS).await;
+            let reader = "CREATE TABLE sums AS SELECT shop, total FROM top WHERE total > 7";
+            let files = format!("{DECLARED}; {PAID}; {TOP}; {reader}");
+            apply(&node, &files.replace("MATERIALIZED ", "")).await;
+            assert_eq!(sums(&node).await.0, json!([10, 30]));
+            node.queries.apply(&me(), ApplySql { prune, ..apply_request(&files) }).await.expect("the rebuild begins");
+            until_ended(&node).await;
+            node.sql("INSERT INTO orders VALUES ('c', 1, 'paid')").await;
+            assert_eq!(sums(&node).await, (json!([10, 30, 8]), String::new()));
+            assert_eq!(action(&node, &files).await, ChangeAction::Keep);
+        });
+    }
 }
