@@ -102,7 +102,9 @@ def run_statements(site: Site, old: Project, new: Project, outdated: set[str], r
         elif isinstance(node, Definition):
             put_settings(site, new, node, {})
     callers = [name for name, own in new.definitions.items() if own.calls_script and old.function_factor != new.function_factor]
-    outcome.outdated = set(new.downstream([*outdated, *changed, *callers])) - set(new.sources) - outcome.computed
+    kept = set(new.downstream([*outdated, *changed, *callers])) - set(new.sources) - outcome.computed
+    # A result that was created again is outdated too if it reads an outdated one.
+    outcome.outdated = set(new.downstream(kept))
     # A persistent query keeps the views and functions that it had. Only their statements say so, and the user follows that advice.
     if rebuilds or callers or not all(map(new.has_topic, changed)):
         rebuild(site, new, set(outcome.outdated), outcome)
