@@ -102,6 +102,9 @@ class Run:
         is_table = project.shapes[step.name].is_table
         if self.paused and self.paused not in project.downstream([step.name])[1:]:
             return
+        if self.paused and step.name in project.definitions:
+            # During a pause, the consumers have not read the last write yet.
+            self.judge.check_all()
         short = {"delete.retention.ms": 0 if step.expires_tombstones else 86_400_000} if is_table else {"retention.ms": 1}
         config = self.site.broker.http(path)["config"]
         self.site.request("PATCH", f"v1/{path}", {"config": short})
