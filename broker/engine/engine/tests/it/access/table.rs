@@ -34,7 +34,8 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ),
     (
         "it adds to the result of a call that has checked the permission, and the tests of the program show what it hides",
-        "processor_warnings topic_warnings selected_warnings updates_warning partitioner_warnings schema_notes rebuild_status",
+        "processor_warnings topic_warnings selected_warnings updates_warning partitioner_warnings schema_notes rebuild_status \
+         rebuilt_table",
     ),
     ("it stores only through begin_produce and produce_dead_letters, which have rows", "produce_valid"),
     ("only tests call it", "produce_unchecked local_replicas"),

@@ -415,3 +415,17 @@ fn a_new_function_of_a_materialized_view_reaches_its_join_or_warns() {
         assert_says(column(&node, "region", "joined").await.1, "REBUILD joined");
     });
 }
+
+#[test]
+fn the_numbers_of_a_rebuild_need_the_permission_to_describe_its_table() {
+    on_one_node(async |node| {
+        let table = FLEET.replace("MATERIALIZED VIEW", "TABLE");
+        start_project(&node, &table, "fleet").await;
+        change_project(&node, &table.replace("region", "country AS region")).await;
+        let own = info(&node, "fleet").await.last_rebuild.expect("it was rebuilt");
+        assert_eq!((own.added, own.changed, own.removed), (0, 1, 0));
+        let watcher = principal(&node, "watcher", &["describe processor fleet"]).await;
+        let shown = node.processors.processor(&watcher, &called("fleet")).await.expect("it may be described");
+        assert!(shown.last_rebuild.is_none());
+    });
+}
