@@ -156,6 +156,9 @@ def put_settings(site: Site, project: Project, node: Node, before: dict[str, obj
     config = files.topic_config(project, node)
     # Only a command turns an Iceberg table off.
     reset = [name for name in before if name not in config and name not in files.ICEBERG_SETTINGS]
+    if isinstance(node, Source) and node.format == "mirror":
+        # The default is below the minimum of a mirrored table.
+        reset = [name for name in reset if name != "max.message.bytes"]
     if config != before and project.has_topic(node.name):
         site.request("PATCH", f"v1/topics/{node.name}", {"config": config, "reset": reset})
 
