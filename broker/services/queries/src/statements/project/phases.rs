@@ -58,7 +58,7 @@ impl Comparison<'_> {
     }
 
     /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its
-    /// rows.
+    /// rows, unless [`phases`](Self::phases) runs them earlier for a materialized view.
     fn in_rebuild(&self, steps: &[Step]) -> Vec<bool> {
         let has_rebuild = self.has_rebuild(steps);
         let needed = with_dependencies(steps, &|_, step| {
