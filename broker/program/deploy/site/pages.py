@@ -2,7 +2,8 @@
 
     pages.py FOLDER
 
-The menu has the sections of the manual's index, and in each section the pages that it links to.
+The menu has the sections of the manual's index, and in each section the pages that it links to. The site leaves out the
+internals, so a link to one of their pages becomes the page's path.
 
 | in the repository | in FOLDER |
 |---|---|
@@ -21,6 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[4]
 MANUAL = ROOT / "broker/docs"
 INDEX = MANUAL / "README.md"
+INTERNALS = MANUAL / "internals"
 # It only says where its page has moved to.
 OLD_PAGE = MANUAL / "formats/websocket.md"
 # The alerts of earlier releases link to these paths of the installed manual.
@@ -35,6 +37,7 @@ CODE_OR_LINK = re.compile(
 )
 SECTION = re.compile(r"^(?P<level>###?) (?P<title>.*)\n(?P<text>(?s:.*?))(?=^## |^### |\Z)", re.MULTILINE)
 PAGE_LINK = re.compile(r"\[(?P<title>[^\]]+)\]\((?P<path>[^):#]+\.md)\)")
+LOCAL_LINK = re.compile(r"\[(?P<title>[^\]]+)\]\((?P<path>[^):#]+)(?:#[^)]*)?\)")
 
 
 class Book:
@@ -65,6 +68,7 @@ class Book:
 
     def write_page(self, place: Path, text: str, base: Path) -> None:
         """The links of `text` are relative to the folder `base` of the repository."""
+        text = LOCAL_LINK.sub(lambda link: unlink_internals(link, base), text)
         self.write(place, CODE_OR_LINK.sub(lambda match: self.move_link(match, place, base), text).encode())
 
     def move_link(self, match: re.Match[str], place: Path, base: Path) -> str:
@@ -101,7 +105,7 @@ def main() -> None:
             if page not in in_menu:
                 in_menu.add(page)
                 menu.append(menu_line(depth + 1, link["title"], place_of(page)))
-    for page in sorted(set(MANUAL.rglob("*.md")) - in_menu - {OLD_PAGE}):
+    for page in sorted(set(MANUAL.rglob("*.md")) - set(INTERNALS.rglob("*.md")) - in_menu - {OLD_PAGE}):
         sys.exit(f"site: the index lacks {page.relative_to(ROOT)}: add a link to {INDEX.relative_to(ROOT)}")
     for place, page in RELEASED_PATHS.items():
         book.write_page(place, page.read_text(), page.parent)
@@ -115,6 +119,13 @@ def main() -> None:
     menu.append(menu_line(0, "Files of the repository", place))
     menu.extend(menu_line(1, f"`{name}`", place_of(path)) for name, path in others.items())
     book.write(Path("SUMMARY.md"), "".join(menu).encode())
+
+
+def unlink_internals(link: re.Match[str], base: Path) -> str:
+    target = (base / link["path"]).resolve()
+    if not target.is_relative_to(INTERNALS):
+        return link[0]
+    return f"{link['title']} (`{target.relative_to(ROOT)}` in the repository)"
 
 
 def place_of(path: Path) -> Path:

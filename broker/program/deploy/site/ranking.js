@@ -2,8 +2,8 @@
 /* global elasticlunr */
 'use strict';
 
-// Most readers use or operate Levada, so the pages about its code come later.
-const LATER = /^(Internals|Files of the repository) » /;
+// Most readers use or operate Levada, so the copies of other files come later.
+const LATER = /^Files of the repository » /;
 const LATER_WEIGHT = 0.3;
 
 const searchIndex = elasticlunr.Index.prototype.search;

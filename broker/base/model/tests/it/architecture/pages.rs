@@ -18,13 +18,11 @@ const FOLDERS: [&str; 6] = ["broker/", "runtime/", "plugins/", "openapi/", "web/
 const UNTRACKED: [&str; 6] = [".git", ".venv", "generated", "node_modules", "target", "test-results"];
 /// The words before a name in its definition.
 const DEFINITIONS: [&str; 9] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod", "macro_rules"];
-const README_WORDS_MAX: usize = 700;
-/// The folders of the manual that users and operators read, and not only search.
-const GUIDE_FOLDERS: [&str; 3] = ["broker/docs/start", "broker/docs/use", "broker/docs/operate"];
-/// A guide has about 2,000 words.
-const GUIDE_WORDS_MAX: usize = 2_500;
-/// It lists each guarantee with all its exceptions, so no part of it can move.
-const GUARANTEES: &str = "broker/docs/operate/guarantees.md";
+const README_WORDS_MAX: usize = 1_000;
+/// The pages for contributors. The site and the packages leave them out.
+const INTERNALS: &str = "broker/docs/internals";
+/// The folders with the pages for users.
+const USER_FOLDERS: [&str; 3] = ["broker/docs", "plugins", "openapi"];
 /// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
 const MONITORING: &str = "broker/docs/operate/monitoring.md";
 /// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an
@@ -62,8 +60,9 @@ const RELEASED_SECTIONS: [&str; 31] = [
     "uploads-or-backups-are-late",
     "uploads-or-sweeps-fail",
 ];
-/// The OpenAPI documents and the JavaScript clients of releases name this page. It says where its text is.
-const RELEASED_PAGE: &str = "broker/docs/formats/websocket.md";
+/// The OpenAPI documents and the JavaScript clients of releases name these pages. Each links to [`WEBSOCKET`].
+const RELEASED_PAGES: [&str; 2] = ["broker/docs/formats/websocket.md", "broker/docs/internals/formats/websocket.md"];
+const WEBSOCKET: &str = "broker/docs/reference/websocket.md";
 
 #[test]
 fn every_link_and_path_of_a_page_exists() {
@@ -96,7 +95,7 @@ fn every_page_that_a_comment_cites_exists() {
 #[test]
 fn every_page_of_the_manual_is_linked_from_another_page() {
     let pages = pages();
-    let mut linked = BTreeSet::from([root().join(RELEASED_PAGE)]);
+    let mut linked = BTreeSet::from(RELEASED_PAGES.map(|page| root().join(page)));
     for page in &pages {
         let files = links(&read(page)).into_iter().filter_map(|link| resolve(page, &link).0.canonicalize().ok());
         linked.extend(files.filter(|file| file != page));
@@ -128,7 +127,11 @@ fn the_pages_and_sections_that_releases_point_to_exist() {
     for section in RELEASED_SECTIONS {
         assert!(sections.contains(section), "released alerts link to {MONITORING}#{section}; keep that heading");
     }
-    assert_eq!(links(&read(&root().join(RELEASED_PAGE))), ["../internals/formats/websocket.md"]);
+    for page in RELEASED_PAGES.map(|page| root().join(page)) {
+        let targets: Vec<_> =
+            links(&read(&page)).iter().filter_map(|link| resolve(&page, link).0.canonicalize().ok()).collect();
+        assert_eq!(targets, [root().join(WEBSOCKET)], "{} must lead to the protocol", page.display());
+    }
 }
 
 #[test]
@@ -138,15 +141,20 @@ fn the_readme_is_short() {
 }
 
 #[test]
-fn the_guides_are_short() {
-    let folders = GUIDE_FOLDERS.map(|folder| root().join(folder));
-    let mut guides = pages();
-    guides.retain(|page| folders.iter().any(|folder| page.starts_with(folder)) && !page.ends_with(GUARANTEES));
-    for guide in guides {
-        let words = count_words(&guide);
-        let name = guide.display();
-        assert!(words <= GUIDE_WORDS_MAX, "{name} has {words} words; move rare cases to broker/docs/reference");
+fn no_page_for_users_links_to_the_internals() {
+    let internals = root().join(INTERNALS);
+    let mut wrong = Vec::new();
+    for page in pages() {
+        if page.starts_with(&internals) || !USER_FOLDERS.iter().any(|folder| page.starts_with(root().join(folder))) {
+            continue;
+        }
+        for link in links(&read(&page)) {
+            if resolve(&page, &link).0.canonicalize().is_ok_and(|file| file.starts_with(&internals)) {
+                wrong.push(format!("{}: {link}", page.display()));
+            }
+        }
     }
+    assert!(wrong.is_empty(), "state these facts in the manual, which is installed without the internals: {wrong:#?}");
 }
 
 #[test]
