@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures Levada, Kafka, Kafka Streams and bare servers with the same clients, and prints a table for broker/docs/reference/measurements.md. Linux only."""
+"""Measures Levada, Kafka, Kafka Streams and bare servers with the same clients, and prints a table for broker/docs/internals/measurements.md. Linux only."""
 
 import argparse
 import json

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures Avro and Protobuf against the same records as plain JSON, and prints a table for broker/docs/reference/measurements.md. Linux only."""
+"""Measures Avro and Protobuf against the same records as plain JSON, and prints a table for broker/docs/internals/measurements.md. Linux only."""
 
 import argparse
 import base64

@@ -1,4 +1,4 @@
-"""The rows that a bench prints, as a Markdown table for broker/docs/reference/measurements.md. The benches in Rust print the same."""
+"""The rows that a bench prints, as a Markdown table for broker/docs/internals/measurements.md. The benches in Rust print the same."""
 
 import statistics
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints a table for broker/docs/reference/measurements.md. Linux only."""
+"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints a table for broker/docs/internals/measurements.md. Linux only."""
 
 import argparse
 import sys

@@ -1,4 +1,4 @@
-//! The rows that a run prints, as a Markdown table for `broker/docs/reference/measurements.md`.
+//! The rows that a run prints, as a Markdown table for `broker/docs/internals/measurements.md`.
 
 use std::io::Write;
 
