@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """Measures all figures of the manual with one program, and writes them into its pages. Nothing else may use the machine meanwhile.
 
-In broker/docs/reference/measurements.md, each block of commands is followed by a table with some of the rows that they print. Only
-the rows that a page has are renewed: those of these tables, of broker/docs/operate/performance.md, and of the README. To add a row, copy
-it from the output in target/measurements. A table without rows gets all rows of its commands that Performance does not have.
+In broker/docs/internals/measurements.md, each block of commands is followed by a table with some of the rows that they print. Only
+the rows that a page has are renewed: those of these tables, and of broker/docs/operate/performance.md. To add a row, copy it from the
+output in target/measurements. A table without rows gets all rows of its commands that Performance does not have.
+
+The README states some rows of Performance as sentences. To change their wording, edit `describe_results`.
 """
 
 import argparse
@@ -18,12 +20,14 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-FURTHER_ROWS = ROOT / "broker/docs/reference/measurements.md"
+FURTHER_ROWS = ROOT / "broker/docs/internals/measurements.md"
 MAIN_ROWS = ROOT / "broker/docs/operate/performance.md"
 README = ROOT / "README.md"
 RESULTS = ROOT / "target/measurements"
 COMMANDS_AND_TABLE = re.compile(r"(?P<head>^```sh\n(?P<commands>[^`]*)```\n\n\|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)*)", re.MULTILINE)
-TABLE = re.compile(r"^(?P<head>\| what \| Levada \|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)+)", re.MULTILINE)
+# A benchmark names the first column "what", and a page names it "Workload".
+TABLE = re.compile(r"^(?P<head>\| (?:what|Workload) \| Levada \|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)+)", re.MULTILINE)
+README_RESULTS = re.compile(r"(?<=<!-- measure.py:begin -->\n).*(?=<!-- measure.py:end -->)", re.DOTALL)
 SETTING = re.compile(r"^\*\*The machine\*\*.*(?:\n.+)*", re.MULTILINE)
 LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}(?:\.\d+)?\b")
 FIGURES = re.compile(r" ?\d.*")
@@ -55,8 +59,8 @@ def main() -> None:
     tables = {block: [row for command in block.splitlines() for row in results[command]] for block in blocks}
     rows = [row for table in tables.values() for row in table]
 
-    main_page, main_rows = renew_rows(MAIN_ROWS, rows)
-    readme, _ = renew_rows(README, rows)
+    main_page, main_rows = renew_main_rows(rows)
+    readme = renew_readme(main_rows)
     FURTHER_ROWS.write_text(renew_further_rows(page, tables, main_rows))
     MAIN_ROWS.write_text(SETTING.sub(describe_setting(program), main_page))
     README.write_text(readme)
@@ -93,20 +97,48 @@ def read_table(output: str) -> list[Row] | None:
     return to_rows(table["rows"]) if table else None
 
 
-def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
-    """Returns the text of a page with the new figures, and the measured rows that it has."""
+def renew_main_rows(measured: list[Row]) -> tuple[str, list[Row]]:
+    """Returns the text of Performance with the new figures, and the measured rows that it has."""
     used = []
 
     def renew_table(table: re.Match[str]) -> str:
-        renewed = []
-        for old in to_rows(table["rows"]):
-            new = find_row(page, old, measured)
-            used.append(new)
-            what, ours, against, ratio, _ = new
-            renewed.append([what, ours, FIGURES.sub("", against), ratio] if page == README else new)
+        renewed = [find_row(MAIN_ROWS, old, measured) for old in to_rows(table["rows"])]
+        used.extend(renewed)
         return table["head"] + to_text(renewed)
 
-    return TABLE.sub(renew_table, page.read_text()), used
+    return TABLE.sub(renew_table, MAIN_ROWS.read_text()), used
+
+
+def renew_readme(main_rows: list[Row]) -> str:
+    """Returns the text of the README with the new results, or exits."""
+    text, count = README_RESULTS.subn(describe_results(main_rows), README.read_text())
+    if count != 1:
+        sys.exit(f"{README}: expected the results between the comments measure.py:begin and measure.py:end")
+    return text
+
+
+def describe_results(main_rows: list[Row]) -> str:
+    synced, kafka_synced = find_figures(main_rows, "writes of 1,000 records, `fsync`", "Kafka that syncs")
+    cached, kafka_cached = find_figures(main_rows, "writes of 1,000 records, `page-cache`", "Kafka")
+    latency, kafka_latency = find_figures(main_rows, "p50 of the latency at 500 records/s, `fsync`", "Kafka that syncs")
+    failover, _ = find_figures(main_rows, "from kill -9 of a leader to the next acknowledgement", "")
+    return f"""\
+- **Throughput:** one node writes {synced} records/s with fsync, against {kafka_synced} for Kafka with the same guarantee.
+- **Latency:** at 500 records/s, the median write takes {latency} with fsync, against {kafka_latency} for Kafka with fsync.
+- **Failover:** in a three-node cluster, writes resume {failover} after a partition's leader is killed.
+- **The main loss:** Kafka skips fsync by default, and then writes {kafka_cached} records/s. That beats both Levada's default
+  ({synced}) and Levada without fsync ({cached}).
+"""
+
+
+def find_figures(main_rows: list[Row], load: str, baseline: str) -> tuple[str, str]:
+    """Returns Levada's figure and the baseline's, without "/s" and without a remark in brackets, or exits."""
+    for row in main_rows:
+        if name_of(row) == (load, baseline):
+            ours = row[1].partition(" (")[0]
+            theirs = row[2].removeprefix(baseline).strip()
+            return ours.removesuffix("/s"), theirs.removesuffix("/s")
+    sys.exit(f"{MAIN_ROWS}: the README needs the row {(load, baseline)}: add it, and run again with --resume")
 
 
 def renew_further_rows(text: str, tables: dict[str, list[Row]], main_rows: list[Row]) -> str:
@@ -151,7 +183,7 @@ def describe_setting(program: Path) -> str:
     version = subprocess.check_output([program, "--version"], text=True).strip()
     return (
         f"**The machine** has {os.cpu_count()} cores ({processor}), {memory_gib:.0f} GiB of memory, {file_system} and "
-        f"Linux {platform.release().split('-')[0]}.\nThe program is `{version}`."
+        f"Linux {platform.release().split('-')[0]}.\nThe binary is `{version}`."
     )
 
 
