@@ -77,7 +77,7 @@ async fn an_offset_gives_the_days_of_a_time_zone_and_numbers_in_quotes_are_added
     assert!(broker.server.levada(&explain).ok().contains("34.5"));
 }
 
-/// The document is the one in the manual.
+/// The definition is the one in the manual.
 #[tokio::test]
 async fn the_changes_of_a_table_give_its_rows_and_its_deletes() {
     let broker = Broker::new(&[]);
@@ -91,8 +91,8 @@ async fn the_changes_of_a_table_give_its_rows_and_its_deletes() {
         if op == "tombstone" { NewRecord { value: NewValue::Tombstone, ..record } } else { record }
     });
     broker.store("shop.customers", &changes).await;
-    let manual = include_str!("../../../../../docs/reference/streams.md")
-        .split("## Changes of a database")
+    let manual = include_str!("../../../../../docs/use/streams.md")
+        .split("### Example: a table from Debezium change events")
         .nth(1)
         .expect("a section");
     let document = manual.split("```").nth(1).and_then(|block| block.strip_prefix("json")).expect("a document");
