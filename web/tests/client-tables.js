@@ -63,7 +63,7 @@ function tableOf(name) {
       const cells = [...signatureOf(member), `${isRequired ? 'Required. ' : ''}${commentOf(member, name)}`];
       return `| ${cells.map((cell) => cell.replaceAll('|', '\\|').replace(/\s+/g, ' ')).join(' | ')} |`;
     });
-  return [`| ${hasOptions ? 'option' : 'member'} | type | meaning |`, '|---|---|---|', ...rows].join('\n');
+  return [`| ${hasOptions ? 'Option' : 'Member'} | Type | Meaning |`, '|---|---|---|', ...rows].join('\n');
 }
 
 /**

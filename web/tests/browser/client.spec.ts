@@ -89,7 +89,7 @@ test("the manual's loop continues a query with a new ticket, without a gap", asy
   broker,
   app,
 }) => {
-  const manual = readFileSync(join(ROOT, 'broker/docs/reference/browsers.md'), 'utf8');
+  const manual = readFileSync(join(ROOT, 'broker/docs/use/tickets.md'), 'utf8');
   const [loop = ''] = /^async function followQuery[^]*?(?=^```)/m.exec(manual) ?? [];
   await app.open(`const seen = [];
     function onLine({ row, cursor }) {

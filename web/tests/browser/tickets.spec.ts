@@ -8,7 +8,7 @@ const test = testWithSite.extend({
   serve: ({ site }, use) => use(`--auth=on --allowed-origins ${site.url}`),
 });
 
-/** The ways of broker/docs/use/browsers.md. */
+/** The ways of broker/docs/use/tickets.md. */
 function pageFor(broker: string): string {
   return `<!doctype html><p id="stream"></p><p id="socket"></p><p id="problem"></p><output></output>
     <script type="module">

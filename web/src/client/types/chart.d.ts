@@ -7,19 +7,19 @@ export function chart(element: Element, options: ChartOptions): Chart;
 
 export class Chart {
   constructor(element: Element, options: ChartOptions);
-  /** Shows the query with other values. The picture stays until their result is there. */
+  /** Reruns the query with new parameter values. The old chart stays until the new result is complete. */
   setParams(params: unknown[]): void;
-  /** Ends the query. The last picture stays. */
+  /** Ends the query. The chart remains visible. */
   close(): void;
 }
 
 export interface ChartOptions extends Omit<QueryOptions, 'onRows' | 'keep'> {
-  /** Default: the kind that fits the columns. */
+  /** The type of chart. Default: the type that fits the columns. */
   kind?: 'lines' | 'bars' | 'number';
-  /** The column with the numbers. Default: the first that has numbers. */
+  /** The column to plot. Default: the first numeric column. */
   value?: string;
-  /** Default: the names of the columns. */
+  /** The title above the chart. Default: the column names. */
   title?: string;
-  /** Default: the theme of the user's system. */
+  /** The colour theme. Default: the user's system theme. */
   theme?: 'light' | 'dark';
 }

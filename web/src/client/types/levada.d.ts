@@ -7,9 +7,9 @@ export function subscribe(options: Options): Subscription;
 export function query<R = Row>(options: QueryOptions<R>): Query<R>;
 
 /**
- * Waits as `sync()` of each query does, and shows the changes of all these queries to the page in one step. Until all are
- * ready, and for at most 5 seconds, the page sees no change of these queries. The function first waits for the promises among
- * the arguments, such as the request that writes.
+ * Waits as `sync()` of each query does, and then updates all these queries in one step. Their updates are held back until
+ * all are ready, for at most 5 seconds. The function first waits for any promises among the arguments, such as the request
+ * that writes.
  */
 export function sync(...items: (Query<unknown> | PromiseLike<unknown>)[]): Promise<void>;
 
@@ -23,24 +23,24 @@ export class Subscription {
 
 export class Query<R = Row> {
   constructor(options: QueryOptions<R>);
-  /** The present rows, warnings and status. It is a new object after each change. */
+  /** The current rows, warnings and status. Each change creates a new object. */
   get state(): QueryState<R>;
   /**
-   * Calls the listener with the state, now and after each change, as a store of Svelte does. Returns the function that
+   * Calls the listener with the state, immediately and after each change, as a Svelte store does. Returns a function that
    * removes the listener. A query without `onRows` runs only while it has a listener.
    */
   readonly subscribe: (listener: (state: QueryState<R>) => void) => () => void;
-  /** The `columns`, `kind`, `push` and `live` of the result, as soon as the broker has planned the query. */
+  /** The `columns`, `kind`, `push` and `live` fields of the result, available once the broker has planned the query. */
   get header(): Header | undefined;
   /** Whether rows were dropped because of `keep` or `rowsMax`. */
   get isCut(): boolean;
-  /** The present value for each `?`. */
+  /** The current value of each `?`. */
   get params(): readonly unknown[];
-  /** Runs the query with other values, also after an error. The old rows stay until the new result is complete. */
+  /** Reruns the query with new parameter values, even after an error. The old rows stay until the new result is complete. */
   setParams(params: unknown[]): void;
   /**
-   * Resolves when the rows of a live query have all writes that were acknowledged before the call, also across lost
-   * connections. It rejects with a `SyncError`.
+   * Resolves when the rows of a live query reflect every write that was acknowledged before the call. Keeps waiting across
+   * reconnects. Rejects with a `SyncError`.
    */
   sync(): Promise<void>;
   /** Ends the query. */
@@ -50,35 +50,35 @@ export class Query<R = Row> {
 export class Producer {
   constructor(options: ProduceOptions);
   /**
-   * Adds a record with this JSON value to the next batch. `record` can have a `key` and `headers`. With a ticket, give only
+   * Adds a record with this JSON value to the next batch. `record` can have a `key` and `headers`. With a ticket, pass only
    * the value, because the ticket sets the key and the headers.
    */
   send(value: unknown, record?: { key?: string; headers?: Record<string, string> }): void;
-  /** Resolves when all records that were sent are stored, or were given to `onError`. */
+  /** Resolves when every record sent so far has been stored or passed to `onError`. */
   flush(): Promise<void>;
   /**
-   * Flushes, and ends the producer. After 30 seconds, the producer stops retrying, and gives the unconfirmed values to
+   * Flushes and closes the producer. After 30 seconds, the producer stops retrying and passes the unconfirmed values to
    * `onError`.
    */
   close(): Promise<void>;
 }
 
 export interface QueryState<R = Row> {
-  /** The last whole result. An unchanged row keeps its object. */
+  /** The latest complete result. An unchanged row keeps its object identity. */
   readonly rows: readonly R[];
-  /** With `LIVE`: the warnings of the present version. Without `LIVE`: the newest 20 warnings. */
+  /** With `LIVE`, the warnings of the current version. Otherwise, the 20 most recent warnings. */
   readonly warnings: readonly string[];
-  /** Why the query has ended. */
+  /** The error that ended the query. */
   readonly error?: Problem;
   /** True until the first result or error. */
   readonly isLoading: boolean;
   /** False while the query has no result or no connection, and while `ageMs` is above 0. */
   readonly isFresh: boolean;
-  /** True while the rows are those of earlier parameters. */
+  /** True while the rows still belong to the previous parameter values. */
   readonly isOld: boolean;
-  /** With `LIVE`: the value of `NOW()` in this version, in milliseconds since 1970. */
+  /** With `LIVE`, the value of `NOW()` in this version, in milliseconds since the Unix epoch. */
   readonly asOf?: number;
-  /** With `LIVE`: for how many milliseconds the next version has been overdue, because the broker is busy. */
+  /** With `LIVE`, the number of milliseconds by which the next version is overdue because the broker is busy. */
   readonly ageMs: number;
 }
 
@@ -88,36 +88,39 @@ export interface SyncError extends Error {
 }
 
 export interface Progress {
-  /** The position after the delivered records. Use it as `from` to continue later. */
+  /** The position after the delivered records. Pass it as `from` to resume later. */
   cursor: string;
   /** The number of offsets between this position and the ends of the partitions. */
   lag: number;
-  /** The number of records that the filter has dropped, on all connections together. */
+  /** The total number of records that the filter has dropped, across reconnects. */
   dropped: number;
 }
 
 export interface BrokerOptions {
   /**
-   * The address of the broker, with the path that a proxy gives it. The address may be relative to the page, such as
-   * `/levada`. Default: the origin of the page.
+   * The broker's URL, including any path prefix that a proxy adds. It may be relative to the page, such as `/levada`.
+   * Default: the page's origin.
    */
   url?: string;
   /**
-   * A function that gets a new ticket from the page's own server, or a fixed ticket. The module calls the function before a
-   * ticket expires, and again after a failure. After a logout, return null: that ends the queries with the status 401,
-   * and gives the waiting values of a producer to `onError`. When another user logs in, pass another function.
+   * A function that fetches a new ticket from your own server, or a fixed ticket. The function is called before a ticket
+   * expires, and again after a failure. Return null after a logout: queries then end with status 401, and producers pass
+   * their buffered values to `onError`. When a different user logs in, pass a different function.
    */
   ticket?: string | (() => string | null | Promise<string | null>);
 }
 
 export interface ConnectionOptions extends BrokerOptions {
-  /** How many records or rows may be delivered and not yet handled. Default: 1000. */
+  /** The maximum number of records or rows that are delivered but not yet handled. Default: 1000. */
   credit?: number;
-  /** Gets true when the broker has accepted the subscription or query, and false when the module must connect or retry. */
+  /**
+   * Called with true when the broker has accepted the subscription or query, and with false when the client has to reconnect
+   * or retry.
+   */
   onConnection?: (connected: boolean) => void;
   /**
-   * Gets the problem that has ended the subscription or query, because a retry cannot help. Default: an uncaught error, unless
-   * the query has a listener or a `sync` waits.
+   * Called when an error that a retry cannot fix ends the subscription or query. Default: throws an uncaught error, unless
+   * the query has a listener or a pending `sync`.
    */
   onError?: (problem: Problem) => void;
 }
@@ -125,27 +128,27 @@ export interface ConnectionOptions extends BrokerOptions {
 export interface Options extends ConnectionOptions {
   /** The names of the topics to follow. */
   topics: string[];
-  /** Where to begin: `earliest`, `latest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. Default: `latest`. */
+  /** Where to start: `earliest`, `latest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. Default: `latest`. */
   from?: string;
   /**
-   * `json` parses each value, which rounds large numbers. `text` gives the exact value in `value_text`, and `base64` in
-   * `value_base64`. Default: `json`.
+   * `json` parses each value, which rounds large numbers. `text` returns the exact value in `value_text`, and `base64`
+   * returns it in `value_base64`. Default: `json`.
    */
   format?: 'json' | 'text' | 'base64';
   /** A module that filters the records in the broker, as `module:NAME`. */
   filter?: string;
-  /** The config of the filter, as JSON text. */
+  /** The filter's configuration, as a JSON string. */
   filterConfig?: string;
   /**
-   * Gets the new records, in order. To slow the broker down, return a promise: the records count for `credit` until the
-   * promise settles.
+   * Called with the new records, in order. To apply backpressure, return a promise: the records count against `credit` until
+   * it settles.
    */
   onRecords: (records: TopicRecord[]) => unknown;
-  /** Gets the new position after each delivery, and when the filter has dropped records. */
+  /** Called with the new position after each delivery, and when the filter has dropped records. */
   onProgress?: (progress: Progress) => void;
   /**
-   * Gets the `topic`, `partition`, `from`, `to` and `cause` of records that retention or damage removed before their
-   * delivery.
+   * Called with the `topic`, `partition`, `from`, `to` and `cause` of records that were lost to retention or damage before
+   * they could be delivered.
    */
   onGap?: (gap: Gap) => void;
 }
@@ -160,45 +163,45 @@ export interface Change<R = Row> {
 }
 
 export interface QueryOptions<R = Row> extends ConnectionOptions {
-  /** One `SELECT`. With `LIVE` or `EMIT CHANGES`, the query keeps running. Give either `sql` or `name`. */
+  /** One `SELECT`. With `LIVE` or `EMIT CHANGES`, the query keeps running. Pass either `sql` or `name`. */
   sql?: string;
   /** The name of a query in the ticket. The ticket then also sets `from` and `idleMs`. */
   name?: string;
   /** A value for each `?`. With `name`, a value for each of the query's `page_params`. */
   params?: unknown[];
   /**
-   * Where the query begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. Default: `latest` if
-   * the result is a stream that continues, and otherwise `earliest`.
+   * Where the query starts reading streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. Default: `latest` for
+   * a push query whose result is a stream, and otherwise `earliest`.
    */
   from?: string;
-  /** The broker sends at most one version, or one change for each key, in this time. */
+  /** The minimum time between two versions of a live query, or between two changes to the same key. */
   intervalMs?: number;
-  /** After this time without records, stream time follows the clock, so that windows close. */
+  /** After this long without records, stream time follows the wall clock, so that windows can close. */
   idleMs?: number;
-  /** How many of the newest rows of a stream are in `rows`. Default: 1000. */
+  /** How many of a stream's newest rows to keep in `rows`. Default: 1000. */
   keep?: number;
   /**
-   * The most rows in `rows`. A query without `EMIT` keeps its first rows, and any other query its newest rows. Default: no
-   * limit.
+   * The maximum length of `rows`. A query without `EMIT` keeps its first rows, and any other query keeps its newest rows.
+   * Default: no limit.
    */
   rowsMax?: number;
   /**
-   * Gets the whole result as soon as it is complete, and again after changes. `changes` has a `{ key, row }` for each change
-   * since the last call; `row` is null for a deletion. To slow the broker down, return a promise.
+   * Called with the whole result once it is complete, and again after changes. `changes` contains a `{ key, row }` for each
+   * change since the last call; `row` is null for a deletion. To apply backpressure, return a promise.
    */
   onRows?: (rows: R[], changes: Change<R>[]) => unknown;
-  /** Gets the text of each warning, for example that records were skipped. Default: a warning in the console. */
+  /** Called with the message of each warning, for example that records were skipped. Default: logs a warning to the console. */
   onWarning?: (detail: string) => void;
-  /** Is called after the last row, if the query runs once, or has reached its `LIMIT` with `EMIT CHANGES`. */
+  /** Called after the last row of a one-time query, or when a push query reaches its `LIMIT`. */
   onEnd?: () => void;
 }
 
 export interface ProduceOptions extends BrokerOptions {
-  /** The name of the topic to write. */
+  /** The topic to write to. */
   topic: string;
-  /** How long a record waits for others of its batch, while the page is visible. Default: 100. */
+  /** How long to wait for more records before sending a batch, while the page is visible. Default: 100. */
   lingerMs?: number;
-  /** Gets the values that the producer has given up, and the reason. Default: an error in the console. */
+  /** Called with the reason and the values when the producer gives up on records. Default: logs an error to the console. */
   onError?: (problem: Problem, values: unknown[]) => void;
 }
 
