@@ -1,5 +1,5 @@
 // The WebSocket that all subscriptions with the same `url` and `ticket` share: its login, and a new socket when one is
-// lost. The protocol is in broker/docs/internals/formats/websocket.md.
+// lost. The protocol is in broker/docs/reference/websocket.md.
 
 import type { components } from '../../generated/schema';
 import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
