@@ -130,7 +130,7 @@ fn the_page_of_warnings_is_up_to_date() {
     page.paragraph(
         "Each warning has a stable `code` beside its text. Programs decide by the code, because the text can change. The column \
          *rows* says what the warning means for the result. Each warning that is more than advice makes CSV over HTTP fail, and \
-         reaches the bearer of a ticket as `incomplete`. [A result that lacks records](sql-queries.md#a-result-that-lacks-records) says where warnings appear.",
+         reaches the bearer of a ticket as `incomplete`. [A result that lacks records](sql-warnings.md#incomplete-results) says where warnings appear.",
     );
     let kinds = [
         (

@@ -29,14 +29,14 @@ Each call can have `FILTER (WHERE condition)` after it. `COUNT`, `SUM`, `AVG`, `
 `DISTINCT`. Of rows that are equal in the `ORDER BY` of a call, the one with the smaller value comes first. A `fraction` is a constant from 0 to 1.
 
 `COUNT_DISTINCT`, exact percentiles, and `SUM` and `AVG` with `DISTINCT` keep all different values of a group. Over a table, aggregates such as
-`MIN`, `MAX_BY` and `TOPK` keep them too. These values need [room](sql-queries.md#large-groups), but their number has no limit, except in sliding
+`MIN`, `MAX_BY` and `TOPK` keep them too. These values need [room](sql-performance.md#large-groups), but their number has no limit, except in sliding
 windows. In the examples, `x` is 3, 1, NULL and 3.
 ",
     ),
     (
         "Functions with OVER",
         "\
-These functions and all aggregates can have [`OVER`](../use/sql-analysis.md#earlier-rows). In the examples, `x` is 3, 1, NULL and 3. A result
+These functions and all aggregates can have [`OVER`](../use/sql-analysis.md#window-functions-and-running-totals). In the examples, `x` is 3, 1, NULL and 3. A result
 lists the values of the rows in the order of `x`.
 ",
     ),
