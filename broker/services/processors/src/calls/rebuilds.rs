@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use levada_api::{RebuildStatus, RebuiltTable};
-use levada_metadata::{Command, Image, RebuildChange, RebuildPhase, RowChanges};
-use levada_model::{Operation, Principal, ProcessorName, Resource};
+use levada_metadata::{Command, Image, RebuildChange, RebuildPhase, ResultUpdate, RowChanges};
+use levada_model::{Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
 use crate::changes::statements::StatementChange;
@@ -17,15 +17,16 @@ use crate::types::ProcessorInfo;
 impl ProcessorService {
     /// Checks the permissions for a rebuild, and returns what it would do to each result. It changes nothing. `changes`
     /// were planned with `known`. They have all queries that write or read a result, each after those whose result it
-    /// reads.
+    /// reads. The caller is going to store `earlier_updates` before it starts the rebuild.
     #[boxed]
     pub async fn assess_rebuild(
         &self,
         who: &Principal,
         known: &Image,
         changes: &[StatementChange],
+        earlier_updates: &[(TopicName, ResultUpdate)],
     ) -> Result<Vec<RebuildEffect>, ProcessorError> {
-        self.processors.assess_rebuild(who, known, changes).await
+        self.processors.assess_rebuild(who, known, changes, earlier_updates).await
     }
 
     /// Stores that rebuild, which then runs by itself. Topics and schemas are created now, and all else at its end.

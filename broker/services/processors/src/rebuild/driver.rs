@@ -1,7 +1,7 @@
 //! Takes the steps of a rebuild. Each node has a driver for it, which works while its node is the controller. Each step
 //! can be repeated from its start, so a driver needs nothing from the one before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -219,7 +219,7 @@ impl Driver {
             if result.may_lose_rows {
                 continue;
             }
-            let losses = check.losses(&specs).await?;
+            let losses = check.losses(&specs, &BTreeSet::new()).await?;
             if !losses.is_empty() {
                 let reason = describe_losses(&result.name, &losses);
                 return Err(Halt::failed(format!("{reason}: start it again, and accept that loss")));

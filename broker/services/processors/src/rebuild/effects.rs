@@ -91,6 +91,7 @@ impl ResultCheck<'_> {
         self,
         who: &Principal,
         specs: &[Arc<ProcessorSpec>],
+        rewritten_views: &BTreeSet<TopicName>,
     ) -> Result<RebuildEffect, ProcessorError> {
         let RebuiltResult { name, topic, is_table, .. } = self.result.clone();
         let mut changes = Vec::new();
@@ -120,7 +121,7 @@ impl ResultCheck<'_> {
                     .map(|(name, _)| name),
             );
         }
-        let mut losses = self.losses(specs).await.map_err(busy)?;
+        let mut losses = self.losses(specs, rewritten_views).await.map_err(busy)?;
         let dependants: Vec<_> = self.dependants(specs).into_iter().collect();
         if !dependants.is_empty()
             && let Some(last) = losses.last_mut()

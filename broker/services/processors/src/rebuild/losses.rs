@@ -31,8 +31,13 @@ impl SourceLoss {
 }
 
 impl<'a> ResultCheck<'a> {
-    /// Why the result would lose rows. A new one loses none.
-    pub(super) async fn losses(self, specs: &[Arc<ProcessorSpec>]) -> Result<Vec<String>, Halt> {
+    /// Why the result would lose rows. A new one loses none. The materialized views in `rewritten_views` will drop
+    /// their history before the rebuild reads them.
+    pub(super) async fn losses(
+        self,
+        specs: &[Arc<ProcessorSpec>],
+        rewritten_views: &BTreeSet<TopicName>,
+    ) -> Result<Vec<String>, Halt> {
         let Some(topic) = self.used_topic().await? else { return Ok(Vec::new()) };
         let mut losses = BTreeSet::new();
         let mut unread = self.image.results.get(topic.name()).map(|old| old.ended_sources.clone()).unwrap_or_default();
@@ -67,9 +72,9 @@ impl<'a> ResultCheck<'a> {
                 let Some(read) = fresh_topic(self.engine, name).await? else { continue };
                 if self.engine.may_be_compacted(&read).await? {
                     losses.insert(format!("compaction may have removed earlier records of its source {name}"));
-                } else if self.image.awaits_rewrite(name) && self.has_earlier_rows(&read).await? {
+                } else if rewritten_views.contains(name) && self.has_earlier_rows(&read).await? {
                     losses.insert(format!(
-                        "the replaced view {name} has only its present rows, and old records were joined with earlier ones"
+                        "the view {name} will have only its present rows, but old records were joined with earlier ones"
                     ));
                 }
             }
@@ -113,31 +118,25 @@ impl<'a> ResultCheck<'a> {
 
     /// Why the old queries could not bring back what they have computed from the sources that no new stage reads.
     async fn losses_of_dropped_sources(self, new_stages: &[&ProcessorSpec]) -> Result<Vec<String>, Halt> {
-        let mut losses = Vec::new();
-        for spec in self.old_stages() {
-            for source in &spec.sources {
-                let name = &source.topic;
-                if self.computes(name) || new_stages.iter().any(|new| new.source(name).is_some()) {
-                    continue;
-                }
-                match fresh_topic(self.engine, name).await? {
-                    Some(topic) => {
-                        losses.extend(self.source_loss(spec, source, &topic).await.map(SourceLoss::into_reason))
-                    }
-                    None => losses.push(format!("its earlier source {name} was deleted")),
-                }
-            }
-        }
-        // `CREATE OR REPLACE` has kept the rows that an earlier text computed from these sources.
-        let stages = [&self.old_stages()[..], new_stages].concat();
+        let old_stages = self.old_stages();
+        // `CREATE OR REPLACE` has kept the rows that an earlier text computed from its sources.
         let earlier = self.image.results.get(&self.result.topic).into_iter().flat_map(|old| old.source_starts.keys());
-        for name in earlier.filter(|name| !self.computes(name) && stages.iter().all(|spec| spec.source(name).is_none()))
-        {
-            match fresh_topic(self.engine, name).await? {
-                Some(topic) => {
-                    losses.extend(self.lost_records(&topic, SourceUse::Records).await.map(SourceLoss::into_reason))
-                }
-                None => losses.push(format!("its earlier source {name} was deleted")),
+        let mut dropped: BTreeSet<_> =
+            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).chain(earlier).collect();
+        dropped.retain(|name| !self.computes(name) && new_stages.iter().all(|new| new.source(name).is_none()));
+
+        let mut losses = Vec::new();
+        for name in dropped {
+            let Some(topic) = fresh_topic(self.engine, name).await? else {
+                losses.push(format!("its earlier source {name} was deleted"));
+                continue;
+            };
+            let readers: Vec<_> = old_stages.iter().filter_map(|spec| Some((spec, spec.source(name)?))).collect();
+            if readers.is_empty() {
+                losses.extend(self.lost_records(&topic, SourceUse::Records).await.map(SourceLoss::into_reason));
+            }
+            for (spec, source) in readers {
+                losses.extend(self.source_loss(spec, source, &topic).await.map(SourceLoss::into_reason));
             }
         }
         Ok(losses)

@@ -40,6 +40,7 @@ impl Processors {
         who: &Principal,
         known: &Image,
         changes: &[StatementChange],
+        earlier_updates: &[(TopicName, ResultUpdate)],
     ) -> Result<Vec<RebuildEffect>, ProcessorError> {
         known.nodes.require(Feature::Rebuilds)?;
         let specs = specs_of(changes);
@@ -48,10 +49,12 @@ impl Processors {
         }
         let rebuild = new_rebuild(who, known, changes, &Confirmations::default());
         changes.iter().try_for_each(|change| self.authorize_statement(who, known, change))?;
+        let mut rewritten = rewritten_views(known, earlier_updates);
         let mut effects = Vec::new();
         for result in &rebuild.results {
             let check = ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result };
-            let effect = check.effect(who, &specs).await?;
+            let effect = check.effect(who, &specs, &rewritten).await?;
+            rewritten.extend(rewritten_views(known, &effect.updates));
             if effect.repeats && !effect.is_table {
                 self.engine.access().authorize(who, Operation::Delete, Resource::Topic(&result.topic))?;
             }
@@ -71,7 +74,7 @@ impl Processors {
         if !confirmed.errors.is_empty() {
             known.nodes.require(Feature::AcceptedErrors)?;
         }
-        let effects = self.assess_rebuild(who, known, changes).await?;
+        let effects = self.assess_rebuild(who, known, changes, &[]).await?;
         if self.wait_for_rewrites(known, changes).await? {
             return Ok(None);
         }
@@ -432,4 +435,12 @@ fn shadow_layout(
         layout.groups.get_or_insert_with(|| TopicId(random_id()));
     }
     Ok(layout)
+}
+
+/// The materialized views whose history these updates end. A view that already has to write all its rows again is not
+/// among them: it loses its history anyway, and an assessment must not depend on how far it has got.
+fn rewritten_views(image: &Image, updates: &[(TopicName, ResultUpdate)]) -> BTreeSet<TopicName> {
+    let rewrites =
+        updates.iter().filter(|(topic, update)| *update == ResultUpdate::Rewrite && !image.awaits_rewrite(topic));
+    rewrites.map(|(topic, _)| topic.clone()).collect()
 }

@@ -1,9 +1,11 @@
 //! The plan as its client gets it: causes, warnings, and what needs a confirmation.
 
 use levada_api::{ChangeAction, CreateTopic, Fate, PlannedChange, ProcessorDocument, RowKindWord, SqlPlan};
-use levada_metadata::{Command, Flaw, Image, ProcessorSpec, ResultUpdate};
+use levada_metadata::{Flaw, Image, ProcessorSpec};
 use levada_model::{ProcessorName, Resource};
-use levada_processors::{ReaderEffects, RebuildEffect, is_table_topic, may_reorder_groups, shortened_warnings};
+use levada_processors::{
+    Dependents, ReaderEffects, RebuildEffect, is_table_topic, may_reorder_groups, shortened_warnings,
+};
 use levada_sql::plan::{ObjectKind, depends_on_order, reads_clock};
 
 use super::comparison::Comparison;
@@ -52,8 +54,9 @@ impl Comparison<'_> {
         self.add_used(steps, plan);
         let changes = self.rebuild_changes(steps);
         if !changes.is_empty() && plan.rebuilding.is_empty() {
-            let image = with_awaited_rewrites(&real.image, steps);
-            for effect in real.service.processors.assess_rebuild(real.who, &image, &changes).await? {
+            let updates: Vec<_> =
+                steps.iter().flat_map(|step| &step.dependents).flat_map(Dependents::updates).collect();
+            for effect in real.service.processors.assess_rebuild(real.who, &real.image, &changes, &updates).await? {
                 self.add_effect(effect, steps, plan);
             }
         }
@@ -265,16 +268,4 @@ fn time_dependencies(image: &Image, spec: &ProcessorSpec) -> Vec<&'static str> {
         ),
     ];
     causes.into_iter().filter(|(applies, _)| *applies).map(|(_, cause)| cause).collect()
-}
-
-/// The metadata in which the views that these steps replace have yet to write their rows again.
-fn with_awaited_rewrites(image: &Image, steps: &[Step]) -> Image {
-    let mut image = image.clone();
-    for (topic, update) in steps.iter().flat_map(|step| &step.dependents).flat_map(|dependents| dependents.updates()) {
-        if update == ResultUpdate::Rewrite {
-            let command = Command::MarkResult { topic, update };
-            image.apply(&command).expect("an update of a result is never refused");
-        }
-    }
-    image
 }

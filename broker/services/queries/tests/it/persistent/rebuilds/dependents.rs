@@ -336,8 +336,31 @@ fn a_join_needs_consent_if_its_replaced_view_had_other_rows_earlier() {
         assert_eq!(column(&node, "region", "fleet").await.0, json!(["south"]));
         let files = format!("{SOURCES}; {}", definitions.replace("id, region", "id, UCASE(region) AS region"));
         let error = node.queries.apply(&me(), apply_request(&files)).await.expect_err("it needs consent");
-        assert_says(format!("{error:?}"), "fleet has only its present rows");
+        assert_says(format!("{error:?}"), "fleet will have only its present rows");
         assert_eq!(column(&node, "region", "fleet").await.0, json!(["south"]));
+    });
+}
+
+#[test]
+fn only_the_plan_that_ends_the_history_of_a_view_needs_consent_for_it() {
+    on_one_node(async |node| {
+        start_project(&node, &behind_rebuilt_table("region"), "joined").await;
+        node.sql("INSERT INTO cars VALUES ('a', 'south', 'PT')").await;
+        assert_eq!(column(&node, "region", "fleet").await.0, json!(["south"]));
+        let files = format!("{SOURCES}; {}", behind_rebuilt_table("country AS region"));
+        let error = node.queries.apply(&me(), apply_request(&files)).await.expect_err("it needs consent");
+        assert_says(format!("{error:?}"), "fleet will have only its present rows");
+
+        // The pause keeps the view between the two steps of the plan, where it usually spends milliseconds.
+        node.sql("PAUSE fleet").await;
+        let request = ApplySql { accept_loss: vec!["joined".to_owned()], ..apply_request(&files) };
+        node.queries.apply(&me(), request).await.expect("the first step begins");
+        until_ended(&node).await;
+        assert!(node.processors.engine().image().awaits_rewrite(&name("fleet")));
+        let plan =
+            node.queries.apply(&me(), ApplySql { dry_run: true, ..apply_request(&files) }).await.expect("a plan");
+        let joined = plan.changes.iter().find(|change| change.name == "joined").expect("the second step");
+        assert_eq!((joined.action, &joined.losses[..]), (levada_api::ChangeAction::Rebuild, &[][..]));
     });
 }
 
