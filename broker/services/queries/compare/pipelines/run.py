@@ -1,5 +1,7 @@
 """Runs the steps of a scenario, tells the oracle what the user has chosen, and checks all readers after each step."""
 
+from dataclasses import replace
+
 import duckdb
 from servers import until
 
@@ -179,6 +181,9 @@ class Run:
             elif before is None or name in outcome.computed:
                 history_since = 0 if before is None else tick if name in lossy else before.history_since
                 oracle.readings[name] = Reading(tick, history_since, loaded=tick)
+            elif definition.inputs() != old.definitions[name].inputs():
+                # The query never read the records that its new source had already lost.
+                oracle.readings[name] = replace(before, since=tick)
         for name in outcome.dropped:
             self.judge.forget(name)
             if name not in new.by_name:
