@@ -20,6 +20,11 @@ use crate::failure::Usage;
 pub(crate) const COMPILE_COMMAND: &str = "compile-module";
 /// The folder for compiled modules in the data directory.
 pub(crate) const FOLDER: &str = "compiled-modules";
+/// The component that runs scripts. It is built together with the dashboard, because both need Node.js.
+#[cfg(feature = "dashboard")]
+pub(crate) static INTERPRETER: Option<&[u8]> = levada_dashboard::INTERPRETER;
+#[cfg(not(feature = "dashboard"))]
+pub(crate) static INTERPRETER: Option<&[u8]> = None;
 /// On Linux this leads to the running program, also after an upgrade has replaced its file.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
 /// The largest time limits that an operator can allow.
@@ -102,7 +107,7 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
         instance_memory_bytes_max: limits.instance_memory_bytes,
         time_limits_max: limits.time_max,
         is_for_dry_runs: limits.is_for_dry_runs,
-        interpreter: levada_dashboard::INTERPRETER.map(Into::into),
+        interpreter: INTERPRETER.map(Into::into),
         ..options
     };
     let host =

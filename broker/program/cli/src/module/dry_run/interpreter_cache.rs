@@ -10,6 +10,8 @@ use std::{env, io};
 
 use levada_model::ModuleDigest;
 
+use crate::host::INTERPRETER;
+
 /// The folder of the interpreter in the cache, and among the compiled modules of a broker.
 pub(super) struct InterpreterCache {
     cached: PathBuf,
@@ -21,7 +23,7 @@ impl InterpreterCache {
     pub(super) fn restore(compiled: &Path) -> Option<Self> {
         let caches = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
         let caches = caches.or_else(|| Some(env::home_dir()?.join(".cache")))?;
-        let name = ModuleDigest::of(levada_dashboard::INTERPRETER?).hex();
+        let name = ModuleDigest::of(INTERPRETER?).hex();
         let cache = Self { cached: caches.join("levada/interpreter").join(&name), used: compiled.join(name) };
         drop(copy_files(&cache.cached, &cache.used));
         Some(cache)
