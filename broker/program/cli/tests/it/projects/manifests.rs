@@ -244,7 +244,11 @@ fn the_queries_that_a_restore_has_paused_are_resumed_but_not_those_that_a_user_h
     project.sql(SALES);
     assert_eq!(project.sums(), ["a,10", "b,30"]);
     project.sql("PAUSE idle");
-    project.levada("store backup").ok();
+    // On a busy machine, a task can be too slow for the hold of a backup.
+    slowly().block_until("a backup is complete", || {
+        let backup = project.levada("store backup --output=json").json();
+        ["behind", "behind_processors"].iter().all(|list| backup[list].as_array().is_none_or(Vec::is_empty))
+    });
     let restored = dir.path().join("restored");
     levada(&["store", "restore", &url, "--accept-loss", &format!("--data-dir={}", restored.display())]).ok();
 
