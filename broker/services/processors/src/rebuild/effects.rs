@@ -86,12 +86,11 @@ impl Confirmations {
 }
 
 impl ResultCheck<'_> {
-    /// `specs` has the new documents of all stages of the rebuild.
+    /// The effect, still without its losses. `specs` has the new documents of all stages of the rebuild.
     pub(super) async fn effect(
         self,
         who: &Principal,
         specs: &[Arc<ProcessorSpec>],
-        rewritten_views: &BTreeSet<TopicName>,
     ) -> Result<RebuildEffect, ProcessorError> {
         let RebuiltResult { name, topic, is_table, .. } = self.result.clone();
         let mut changes = Vec::new();
@@ -121,6 +120,15 @@ impl ResultCheck<'_> {
                     .map(|(name, _)| name),
             );
         }
+        Ok(RebuildEffect { name, topic, is_table, repeats, readers, outdated, updates, losses: Vec::new() })
+    }
+
+    /// The [`losses`](Self::losses), of which the last names the other results that they reach.
+    pub(super) async fn reported_losses(
+        self,
+        specs: &[Arc<ProcessorSpec>],
+        rewritten_views: &BTreeSet<TopicName>,
+    ) -> Result<Vec<String>, ProcessorError> {
         let mut losses = self.losses(specs, rewritten_views).await.map_err(busy)?;
         let dependants: Vec<_> = self.dependants(specs).into_iter().collect();
         if !dependants.is_empty()
@@ -128,7 +136,7 @@ impl ResultCheck<'_> {
         {
             *last = format!("{last} (the loss also reaches {})", dependants.join(", "));
         }
-        Ok(RebuildEffect { name, topic, is_table, repeats, readers, outdated, updates, losses })
+        Ok(losses)
     }
 
     /// The result's topic, unless it is new: without a writer, and without a record so far.

@@ -49,16 +49,23 @@ impl Processors {
         }
         let rebuild = new_rebuild(who, known, changes, &Confirmations::default());
         changes.iter().try_for_each(|change| self.authorize_statement(who, known, change))?;
+        let results = rebuild.results.iter();
+        let checks: Vec<_> = results
+            .map(|result| ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result })
+            .collect();
         let mut rewritten = rewritten_views(known, earlier_updates);
         let mut effects = Vec::new();
-        for result in &rebuild.results {
-            let check = ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result };
-            let effect = check.effect(who, &specs, &rewritten).await?;
+        for check in &checks {
+            let effect = check.effect(who, &specs).await?;
             rewritten.extend(rewritten_views(known, &effect.updates));
             if effect.repeats && !effect.is_table {
-                self.engine.access().authorize(who, Operation::Delete, Resource::Topic(&result.topic))?;
+                self.engine.access().authorize(who, Operation::Delete, Resource::Topic(&effect.topic))?;
             }
             effects.push(effect);
+        }
+        // A join can come before the table whose rebuild rewrites its view, so this needs the updates of all results.
+        for (check, effect) in checks.iter().zip(&mut effects) {
+            effect.losses = check.reported_losses(&specs, &rewritten).await?;
         }
         Ok(effects)
     }

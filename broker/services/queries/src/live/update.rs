@@ -272,6 +272,7 @@ impl LiveQuery {
             && let Some(warning) = self.prepared.slips.iter().find(|slip| slip.code == WarningCode::RebuiltLookup)
         {
             self.warnings.push(warning.clone());
+            // Any row may be affected, so no reader is spared the warning.
             self.flawed_values = FlawedValues::default();
         }
     }

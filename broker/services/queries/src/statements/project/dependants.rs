@@ -114,7 +114,7 @@ impl Comparison<'_> {
         if !real.image.nodes.has(Feature::RowStarts) {
             return;
         }
-        let changed: BTreeSet<_> =
+        let mut followed: BTreeSet<_> =
             steps.iter().filter(|step| step.changes_view()).filter_map(Step::sink).cloned().collect();
         for step in steps.iter_mut().filter(|step| step.outcome == Outcome::Replaced) {
             let name = step.definition.name();
@@ -124,7 +124,7 @@ impl Comparison<'_> {
             }
             for view in step.draft.change.declaration.iter().flat_map(|declaration| real.readers_of(declaration)) {
                 let sink = &real.image.processors[view.name()].spec.sink;
-                if real.is_materialized(view) && !self.is_pruned(view) && !changed.contains(sink) {
+                if real.is_materialized(view) && !self.is_pruned(view) && followed.insert(sink.clone()) {
                     let cause =
                         ViewCause::UsedDefinition { view: view.name().to_string(), definition: name.to_owned() };
                     step.dependents.push(self.follow_view(sink, &cause, after));

@@ -350,6 +350,9 @@ fn only_the_plan_that_ends_the_history_of_a_view_needs_consent_for_it() {
         let files = format!("{SOURCES}; {}", behind_rebuilt_table("country AS region"));
         let error = node.queries.apply(&me(), apply_request(&files)).await.expect_err("it needs consent");
         assert_says(format!("{error:?}"), "fleet will have only its present rows");
+        let join_first = format!("{LOOK_UP}; {SOURCES}; CREATE TABLE named AS SELECT id, country AS region FROM cars");
+        let error = node.queries.apply(&me(), apply_request(&join_first)).await.expect_err("the order does not matter");
+        assert_says(format!("{error:?}"), "fleet will have only its present rows");
 
         // The pause keeps the view between the two steps of the plan, where it usually spends milliseconds.
         node.sql("PAUSE fleet").await;
