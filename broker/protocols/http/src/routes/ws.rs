@@ -48,7 +48,7 @@ pub(super) fn routes() -> ApiRouter {
 /// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `acknowledge`, `unsubscribe`, `produce`,
 /// `authenticate` and `ping` from the client; `welcome`, `subscribed`, `records`, `sql`, `committed`, `acknowledged`,
 /// `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and
-/// `pong` from the server. `broker/docs/internals/formats/websocket.md` describes all of them.
+/// `pong` from the server. `broker/docs/reference/websocket.md` describes all of them.
 #[utoipa::path(get, path = "/v1/ws", operation_id = "open_socket", tag = "WebSocket",
     params(
         ("Upgrade" = Option<String>, Header, description = "`websocket`"),
