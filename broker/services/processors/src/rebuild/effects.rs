@@ -86,7 +86,7 @@ impl Confirmations {
 }
 
 impl ResultCheck<'_> {
-    /// `specs` has the new documents of all stages of the rebuild.
+    /// The effect, still without its losses. `specs` has the new documents of all stages of the rebuild.
     pub(super) async fn effect(
         self,
         who: &Principal,
@@ -120,14 +120,23 @@ impl ResultCheck<'_> {
                     .map(|(name, _)| name),
             );
         }
-        let mut losses = self.losses(specs).await.map_err(busy)?;
+        Ok(RebuildEffect { name, topic, is_table, repeats, readers, outdated, updates, losses: Vec::new() })
+    }
+
+    /// The [`losses`](Self::losses), of which the last names the other results that they reach.
+    pub(super) async fn reported_losses(
+        self,
+        specs: &[Arc<ProcessorSpec>],
+        rewritten_views: &BTreeSet<TopicName>,
+    ) -> Result<Vec<String>, ProcessorError> {
+        let mut losses = self.losses(specs, rewritten_views).await.map_err(busy)?;
         let dependants: Vec<_> = self.dependants(specs).into_iter().collect();
         if !dependants.is_empty()
             && let Some(last) = losses.last_mut()
         {
             *last = format!("{last} (the loss also reaches {})", dependants.join(", "));
         }
-        Ok(RebuildEffect { name, topic, is_table, repeats, readers, outdated, updates, losses })
+        Ok(losses)
     }
 
     /// The result's topic, unless it is new: without a writer, and without a record so far.
