@@ -34,8 +34,8 @@ pub(crate) fn registry(files: &OpenFiles, memory_bytes: usize) -> Registry {
         max.get_or_create(&[("listener", listener)]).set(limit.max as i64);
         wanted.get_or_create(&[("listener", listener)]).set(limit.wanted as i64);
     }
-    registry.register("levada_connections_max", "Most open connections of clients", max);
-    let help = "The same as the operator has asked for it; the limit of open files may allow fewer";
+    registry.register("levada_connections_max", "Effective limit on client connections", max);
+    let help = "Configured limit on client connections; the open-file limit may make the effective limit lower";
     registry.register("levada_connections_wanted", help, wanted);
     registry
 }
@@ -45,14 +45,14 @@ impl Collector for Process {
         let resident = resident_bytes().map(|bytes| bytes as u64);
         for (name, help, value) in [
             ("process_start_time_seconds", "When the node started, in seconds since 1970.", Some(self.started_seconds)),
-            ("process_resident_memory_bytes", "Memory of the process.", resident),
+            ("process_resident_memory_bytes", "Resident memory of the process.", resident),
             (
                 "levada_memory_bytes_max",
-                "Memory of the machine, or a lower limit at the start.",
+                "Memory available to the node at startup: the machine's memory, or a lower limit.",
                 Some(self.memory_bytes_max),
             ),
             ("process_open_fds", "Open files and sockets.", open_files()),
-            ("process_max_fds", "Limit of process_open_fds.", getrlimit(Resource::Nofile).current),
+            ("process_max_fds", "Limit on open files and sockets.", getrlimit(Resource::Nofile).current),
         ] {
             if let Some(value) = value.and_then(|value| i64::try_from(value).ok()) {
                 encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;

@@ -101,9 +101,9 @@ impl Tls {
 
     pub(crate) fn metrics(&self) -> Registry {
         let mut registry = Registry::with_prefix("levada_tls");
-        let expiry = "When the certificate for clients ends, in seconds since 1970; 0 without TLS";
+        let expiry = "When the client-facing certificate expires, in seconds since 1970; 0 without TLS";
         registry.register("certificate_expiry_seconds", expiry, self.expiry.clone());
-        let failed = "1 while the files of certificates are invalid, and the earlier ones stay in use";
+        let failed = "1 while the certificate files are invalid, so the previous certificates remain in use";
         registry.register("reload_failed", failed, self.has_failed.clone());
         registry
     }

@@ -170,31 +170,35 @@ impl Metrics {
         let connections = Gauge::default();
         let websockets = Gauge::default();
         let subscriptions = Gauge::default();
-        registry.register("http_requests", "Requests with a response", requests.clone());
+        registry.register("http_requests", "HTTP requests answered", requests.clone());
         registry.register(
             "http_request_duration_seconds",
-            "Time from the headers of a request to those of its response",
+            "Time from receiving the request headers to sending the response headers",
             durations.clone(),
         );
-        registry.register("http_requests_in_flight", "Requests without response headers yet", in_flight.clone());
-        registry.register("http_connections", "Open connections", connections.clone());
+        registry.register(
+            "http_requests_in_flight",
+            "HTTP requests whose response has not started yet",
+            in_flight.clone(),
+        );
+        registry.register("http_connections", "Open HTTP connections", connections.clone());
         let streams = Gauge::default();
         registry.register("http_streams", "Open event streams, WebSockets and push queries", streams.clone());
         let refused_streams = Counter::default();
-        let help = "Streams and long polls that were refused, because the last connections are for other requests";
+        let help = "Streams and long polls refused to keep connections available for other requests";
         registry.register("http_refused_streams", help, refused_streams.clone());
         registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
-        registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
+        registry.register("websocket_subscriptions", "Open WebSocket subscriptions", subscriptions.clone());
         let failed_logins = Counter::default();
         let exceeded_quotas = Family::<QuotaLabels, Counter>::default();
-        registry.register("http_failed_logins", "Credentials that were rejected", failed_logins.clone());
-        registry.register("http_exceeded_quotas", "Requests that a quota has rejected", exceeded_quotas.clone());
+        registry.register("http_failed_logins", "Failed authentication attempts", failed_logins.clone());
+        registry.register("http_exceeded_quotas", "Requests rejected by a quota", exceeded_quotas.clone());
         for quota in Quota::ALL {
             // An alert sees the first increase only of a series that exists.
             exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc_by(0);
         }
         let rejected_writes = Family::<CauseLabels, Counter>::default();
-        let help = "Writes that were rejected or stored in part, once for each code of their problems";
+        let help = "Writes rejected in whole or in part, counted once for each error code";
         registry.register("http_rejected_writes", help, rejected_writes.clone());
         rejected_writes.get_or_create(&CauseLabels { code: ErrorCode::InvalidRecord.as_str() }).inc_by(0);
         let build = [
@@ -204,7 +208,7 @@ impl Metrics {
         ];
         registry.sub_registry_with_labels(build.into_iter()).register(
             "build_info",
-            "1, with the version, the commit and the feature level of the program",
+            "Always 1; the labels give the binary's version, commit and feature level",
             gauge(1),
         );
         Self {

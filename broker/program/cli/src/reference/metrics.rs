@@ -25,8 +25,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("HTTP and WebSockets", &["http_", "websocket"]),
     ("Kafka clients", &["kafka_"]),
     ("Cluster", &["cluster_", "controller", "nodes", "partitions_", "partition_condition", "replica", "isr_"]),
-    ("Object store", &["store_", "backup_", "table_"]),
-    ("Groups", &["group", "dead_letters"]),
+    ("Object storage and Iceberg tables", &["store_", "backup_", "table_"]),
+    ("Consumer groups", &["group", "dead_letters"]),
     ("Queues", &["queue_", "webhook_"]),
     ("Mirrors", &["mirror_"]),
     ("Transactions", &["transactions_"]),
@@ -39,9 +39,10 @@ const SECTIONS: &[(&str, &[&str])] = &[
 async fn the_page_of_metrics_is_up_to_date() {
     let mut page = Page::new("Metrics", "/metrics of a running node");
     page.paragraph(
-        "`GET /metrics` returns these as OpenMetrics, for Prometheus. A histogram has the series `_bucket`, `_sum` and \
-         `_count`. A metric with labels appears with its first value, and those of Kafka need `--kafka-listen`. \
-         [monitoring.md](../operate/monitoring.md) has the alerts, and says which names get a series.",
+        "`GET /metrics` returns these metrics in the OpenMetrics format, which Prometheus scrapes. Each histogram has \
+         the series `_bucket`, `_sum` and `_count`. A metric with labels appears once it has a value, and the Kafka \
+         metrics appear only with `--kafka-listen`. [Monitoring](../operate/monitoring.md) describes the alerts, and \
+         explains which topics, groups and other resources get a series of their own.",
     );
     let text = tokio::time::timeout(Duration::from_secs(120), scrape()).await.expect("each metric gets a value");
     let mut rows = BTreeMap::<_, Vec<_>>::new();

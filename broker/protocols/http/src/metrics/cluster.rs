@@ -50,7 +50,7 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
     let PartitionHealth { counts, out_of_sync } = PartitionHealth::of(cluster);
     let dead = cluster.nodes.iter().filter(|node| !node.is_live).count();
     for (name, help, value) in [
-        ("nodes", "Nodes of the cluster", cluster.nodes.len() as u64),
+        ("nodes", "Nodes in the cluster", cluster.nodes.len() as u64),
         ("nodes_dead", "Nodes that are dead", dead as u64),
         (
             "controller",
@@ -58,16 +58,20 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
             cluster.controller.map_or(0, |id| id.0.into()),
         ),
         ("cluster_feature_level", "The lowest feature level of all nodes", cluster.feature_level().into()),
-        ("cluster_rebalancing", "1 while a rebalance of the cluster runs", cluster.is_rebalancing().into()),
+        ("cluster_rebalancing", "1 while the cluster is rebalancing", cluster.is_rebalancing().into()),
         (
             "cluster_obstacles",
-            "Reasons why a drain or a partition waits for an operator",
+            "Problems that block a drain or a partition until an operator acts",
             cluster.obstacles().len() as u64,
         ),
         ("partitions_under_replicated", "Partitions with a replica that is not in sync", counts.under_replicated),
-        ("partitions_below_minimum", "Partitions that reject acks=all", counts.below_minimum),
+        (
+            "partitions_below_minimum",
+            "Partitions that reject acks=all because they have too few in-sync replicas",
+            counts.below_minimum,
+        ),
         ("partitions_leaderless", "Partitions without a leader", counts.leaderless),
-        ("partitions_catching_up", "Partitions with a replica that copies to get in sync", counts.catching_up),
+        ("partitions_catching_up", "Partitions with a replica that is catching up", counts.catching_up),
     ] {
         registry.register(name, help, super::gauge(value));
     }
@@ -85,5 +89,9 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
             named.get_or_create(&PartitionLabels { topic, partition, condition }).set(1);
         }
     }
-    registry.register("partition_condition", "1 for each condition of a partition that is not in sync", named);
+    registry.register(
+        "partition_condition",
+        "1 for each condition, such as leaderless, of an under-replicated or moving partition",
+        named,
+    );
 }

@@ -31,15 +31,19 @@ fn register(registry: &mut Registry, labels: &'static [&'static str; 2], readers
         losses.extend(seconds(forecast, loss_in_ms).map(|seconds| (vec![name], seconds)));
     }
     let registry = registry.sub_registry_with_prefix(labels[0]);
-    registry.register("lag", "Offsets after the committed ones", BoundedMetric::gauge(labels, Rest::Sum, lags));
+    registry.register(
+        "lag",
+        "Consumer lag: the number of offsets after the committed offsets",
+        BoundedMetric::gauge(labels, Rest::Sum, lags),
+    );
     registry.register(
         "catch_up_seconds",
-        "Time until the lag is gone at the present rates; infinite if never, absent if not known",
+        "Estimated time until the lag reaches 0; infinite if it never will, absent if unknown",
         BoundedMetric::gauge(&labels[..1], Rest::Max, catch_ups),
     );
     registry.register(
         "loss_in_seconds",
-        "Time until retention removes unread records; infinite if never, absent if not known",
+        "Estimated time until retention deletes unread records; infinite if it never will, absent if unknown",
         BoundedMetric::gauge(&labels[..1], Rest::Min, losses),
     );
 }

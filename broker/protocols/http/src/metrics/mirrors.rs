@@ -14,11 +14,16 @@ type MirrorGauge = (&'static str, &'static str, fn(&MirrorStatus) -> Option<u64>
 const GAUGES: [MirrorGauge; 6] = [
     (
         "mirror_lag_seconds",
-        "Time since the mirror last had all commits of its database",
+        "Time since the mirror was last caught up with its database",
         |status| Some(status.lag_ms? / 1000),
         Rest::Max,
     ),
-    ("mirror_held_wal_bytes", "WAL that the database keeps for the mirror", |status| status.held_wal_bytes, Rest::Max),
+    (
+        "mirror_held_wal_bytes",
+        "WAL that the database retains for the mirror's replication slot",
+        |status| status.held_wal_bytes,
+        Rest::Max,
+    ),
     (
         "mirror_waiting",
         "1 while the mirror cannot continue",
@@ -27,19 +32,19 @@ const GAUGES: [MirrorGauge; 6] = [
     ),
     (
         "mirror_copying",
-        "1 while the mirror compares tables with the database's",
+        "1 while the mirror compares its tables with a snapshot of the database",
         |status| Some((status.state == MirrorState::Copying).into()),
         Rest::Sum,
     ),
     (
         "mirror_copied_rows",
-        "Rows that the mirror's running or last copy has read",
+        "Rows read by the mirror's current or most recent copy",
         |status| Some(status.copy.as_ref()?.rows),
         Rest::Sum,
     ),
     (
         "mirror_failed_tables",
-        "Tables of the mirror whose queries fail",
+        "Mirrored tables that have failed, and so cannot be queried",
         |status| Some(status.tables.iter().filter(|table| table.state == MirrorTableState::Failed).count() as u64),
         Rest::Sum,
     ),

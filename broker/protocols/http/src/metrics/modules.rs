@@ -26,7 +26,7 @@ impl ModuleMetrics {
             let module = ModuleName::new(&labels[0]);
             module.is_ok_and(|module| engine.allows(reader, Operation::Describe, Resource::Module(&module)))
         });
-        registry.register("module_counter", "What modules have added to their own counters", metric);
+        registry.register("module_counter", "Custom counters that modules increment", metric);
     }
 
     /// A module chooses its counts, so they must not decide which counters get a series. Each module gets one for its

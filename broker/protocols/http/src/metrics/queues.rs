@@ -14,20 +14,20 @@ const LABELS: &[&str; 1] = &["queue"];
 type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 const GAUGES: [Metric<Queue>; 3] = [
-    ("queue_lag", "Offsets that are not finished, including locked and delayed ones", |queue| queue.lag),
+    ("queue_lag", "Offsets that the queue has not finished, including locked and delayed records", |queue| queue.lag),
     ("queue_locked", "Records that workers have locked", |queue| queue.locked),
-    ("queue_delayed", "Records that wait for their time", |queue| queue.delayed),
+    ("queue_delayed", "Records whose delivery is delayed", |queue| queue.delayed),
 ];
 
 const COUNTS: [Metric<Queue>; 3] = [
     ("queue_dead_letters", "Dead letters that the queue has stored", |queue| queue.dead_letters),
-    ("queue_discarded", "Dead records of a queue without a topic for dead letters", |queue| queue.discarded),
-    ("queue_lost", "Offsets that retention or damage removed before they were finished", |queue| queue.lost),
+    ("queue_discarded", "Failed records dropped because the queue has no dead-letter topic", |queue| queue.discarded),
+    ("queue_lost", "Offsets lost to retention or damage before the queue finished them", |queue| queue.lost),
 ];
 
 const WEBHOOK_COUNTS: [Metric<WebhookStats>; 2] = [
-    ("webhook_requests", "Requests of the queue's webhook", |webhook| webhook.requests),
-    ("webhook_failures", "Requests of the queue's webhook that failed", |webhook| webhook.failures),
+    ("webhook_requests", "Requests sent by the queue's webhook", |webhook| webhook.requests),
+    ("webhook_failures", "Webhook requests that failed", |webhook| webhook.failures),
 ];
 
 /// The counters of all queues and webhooks, by the names of the queues.
@@ -59,7 +59,7 @@ impl QueueMetrics {
         let failing = webhooks.iter().map(|webhook| (vec![webhook.queue.to_string()], webhook.failures_in_a_row));
         registry.register(
             "webhook_failures_in_a_row",
-            "Failures of the queue's webhook since its last success",
+            "Consecutive failures of the queue's webhook",
             BoundedMetric::gauge(LABELS, Rest::Max, failing.collect()),
         );
     }

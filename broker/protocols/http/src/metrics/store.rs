@@ -15,11 +15,13 @@ use super::{counter, gauge};
 type TableGauge = (&'static str, &'static str, fn(&IcebergTable) -> u64);
 
 const TABLE_GAUGES: [TableGauge; 5] = [
-    ("table_lag", "Offsets that are not in the table yet", |table| table.lag),
-    ("table_rows", "Rows of the table", |table| table.rows),
-    ("table_bad_rows", "Rows whose value does not fit the schema", |table| table.bad_rows),
-    ("table_skipped", "Offsets that the table lacks, because they were removed or damaged", |table| table.skipped),
-    ("table_failing", "1 while an error stops the table", |table| table.error.is_some().into()),
+    ("table_lag", "Offsets not yet written to the Iceberg table", |table| table.lag),
+    ("table_rows", "Rows in the Iceberg table", |table| table.rows),
+    ("table_bad_rows", "Rows in the Iceberg table whose value does not match the schema", |table| table.bad_rows),
+    ("table_skipped", "Offsets missing from the Iceberg table because they were removed or damaged", |table| {
+        table.skipped
+    }),
+    ("table_failing", "1 while an error blocks writes to the Iceberg table", |table| table.error.is_some().into()),
 ];
 
 pub(super) fn register(registry: &mut Registry, engine: &Stats, backup_service: &BackupService, tables: &TableService) {
@@ -27,8 +29,16 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, backup_service: 
     let store = backup_service.store_stats();
     let health = backup_service.store_health();
     for (name, help, value) in [
-        ("store_available", "0 while calls of the object store fail", u64::from(state != StoreState::Unavailable)),
-        ("store_taken_over", "1 while another cluster owns the object store", (state == StoreState::TakenOver).into()),
+        (
+            "store_available",
+            "0 while requests to object storage are failing",
+            u64::from(state != StoreState::Unavailable),
+        ),
+        (
+            "store_taken_over",
+            "1 while another cluster has taken over this cluster's object storage",
+            (state == StoreState::TakenOver).into(),
+        ),
         (
             "store_bad_objects",
             "Missing or damaged objects that the cluster or its newest backup needs",
@@ -41,30 +51,38 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, backup_service: 
         ),
         (
             "store_sweep_failing",
-            "1 while the sweep fails, so that deleted records stay in the store",
+            "1 while the sweep (garbage collection) is failing, so deleted records remain in object storage",
             health.sweep_error.is_some().into(),
         ),
         (
             "store_checked_timestamp_seconds",
-            "When the whole store was last checked; 0 if it was not",
+            "Unix time of the last full check of object storage, or 0",
             seconds(health.last_check.map(|check| check.time)),
         ),
-        ("store_swept_timestamp_seconds", "When a sweep last succeeded; 0 if none has", seconds(health.swept_at)),
-        ("store_bytes", "Bytes in the object store of the partitions that this node leads", engine.store_bytes),
+        (
+            "store_swept_timestamp_seconds",
+            "Unix time of the last successful sweep (garbage collection), or 0",
+            seconds(health.swept_at),
+        ),
+        ("store_bytes", "Bytes in object storage for the partitions that this node leads", engine.store_bytes),
         (
             "store_pending_bytes",
-            "Bytes that the leaders of this node have not uploaded yet",
+            "Bytes not yet uploaded for the partitions that this node leads",
             engine.store_pending_bytes,
         ),
-        ("store_cache_bytes", "Bytes of objects in memory, for cold reads", store.cached_bytes),
-        ("table_memory_bytes", "Memory of rows that wait for a commit", tables.table_memory_bytes()),
+        ("store_cache_bytes", "Memory used to cache reads from object storage", store.cached_bytes),
+        (
+            "table_memory_bytes",
+            "Memory reserved for rows that are waiting for an Iceberg commit",
+            tables.table_memory_bytes(),
+        ),
     ] {
         registry.register(name, help, gauge(value));
     }
     for (name, help, value) in [
-        ("store_uploaded_bytes", "Bytes written to the object store", store.uploaded_bytes),
-        ("store_downloaded_bytes", "Bytes read from the object store", store.downloaded_bytes),
-        ("store_failures", "Failed calls of the object store", store.failed_calls),
+        ("store_uploaded_bytes", "Bytes written to object storage", store.uploaded_bytes),
+        ("store_downloaded_bytes", "Bytes read from object storage", store.downloaded_bytes),
+        ("store_failures", "Failed requests to object storage", store.failed_calls),
     ] {
         registry.register(name, help, counter(value));
     }

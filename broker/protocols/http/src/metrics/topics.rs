@@ -12,10 +12,10 @@ use super::bounded::{BoundedCounter, BoundedMetric, Rest};
 type Count = (&'static str, &'static str, fn(&TopicStats) -> u64);
 
 const COUNTS: [Count; 4] = [
-    ("topic_records_in", "Records that this node has stored as a leader", |topic| topic.records_in),
-    ("topic_bytes_in", "Bytes of batches that this node has stored as a leader", |topic| topic.bytes_in),
-    ("topic_records_out", "Records that were read at this node, before any filter", |topic| topic.records_out),
-    ("topic_bytes_out", "Bytes of the batches of these records", |topic| topic.bytes_out),
+    ("topic_records_in", "Records appended on this node as the leader", |topic| topic.records_in),
+    ("topic_bytes_in", "Bytes of record batches appended on this node as the leader", |topic| topic.bytes_in),
+    ("topic_records_out", "Records read from this node, before filtering", |topic| topic.records_out),
+    ("topic_bytes_out", "Bytes of record batches read from this node, before filtering", |topic| topic.bytes_out),
 ];
 
 /// The counters of all topics.
@@ -37,6 +37,6 @@ impl TopicMetrics {
             (if topic.name.is_internal() { Vec::new() } else { vec![topic.name.to_string()] }, topic.log_bytes)
         });
         let sizes = BoundedMetric::gauge(&["topic"], Rest::Sum, sizes.collect());
-        registry.register("topic_log_bytes", "Bytes of the segments of this node's replicas", sizes);
+        registry.register("topic_log_bytes", "Size of the topic's log segments on this node", sizes);
     }
 }

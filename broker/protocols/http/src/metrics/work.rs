@@ -23,5 +23,9 @@ pub(super) fn register(registry: &mut Registry) {
     for WorkTime { principal, kind, time } in work_times() {
         seconds.get_or_create(&WorkLabels { principal, kind: kind.as_str() }).inc_by(time.as_secs_f64());
     }
-    registry.register("work_seconds", "Time for which the heavy work of a principal has had a core", seconds);
+    registry.register(
+        "work_seconds",
+        "Time that heavy work has spent on a core, by principal and kind of work",
+        seconds,
+    );
 }

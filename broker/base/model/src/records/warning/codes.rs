@@ -69,72 +69,72 @@ macro_rules! codes {
 codes! {
     // The first five codes also sum up the records of earlier definitions, in a format that older nodes read.
     Late = "late", Missing, PastEvent, "Records arrived after their window had closed.";
-    Skipped = "skipped", Missing, RecordError, "Records lack something that the query needs, such as a time or a key.";
-    Failed = "failed", Missing, RecordError, "Records have failed, and `ON_ERROR` has skipped them.";
+    Skipped = "skipped", Missing, RecordError, "Records were skipped because they lack something that the query needs, such as a timestamp or a key.";
+    Failed = "failed", Missing, RecordError, "Records failed, and were skipped as `ON_ERROR` specifies.";
     Lost = "lost", Missing, PastEvent, "Retention or damage removed records before the query could read them.";
     Misread = "misread", Wrong, PastEvent,
-        "A value was used, but probably means something else, such as a time in seconds that is read as milliseconds.";
+        "A value was probably misinterpreted, such as a time in seconds that was read as milliseconds.";
 
-    DeadLettered = "dead-lettered", Missing, RecordError, "Records have failed, and are in the dead-letter topic.";
+    DeadLettered = "dead-lettered", Missing, RecordError, "Records failed, and were sent to the dead-letter topic.";
     ModuleFailed = "module-failed", Missing, RecordError,
-        "A module has failed on records of a one-time, push or live query.";
+        "A module failed on some records in a one-time, push or live query.";
     NullValue = "null-value", Wrong, RecordError, "A column or an expression could not be computed, and is NULL.";
-    NullGroup = "null-group", Missing, RecordError, "Rows were skipped, because a column of `GROUP BY` is NULL.";
+    NullGroup = "null-group", Missing, RecordError, "Rows were skipped because a `GROUP BY` column is NULL.";
     RenamedField = "renamed-field", Wrong, RecordError,
-        "A column is NULL in records whose schema seems to have another name for its field.";
+        "A column is NULL in some records, because their schema appears to have renamed its field.";
     TombstonesSkipped = "tombstones-skipped", Advice, PastEvent, "A stream or an aggregate has ignored tombstones.";
     FieldMissing = "field-missing", Advice, PastEvent,
-        "A built-in step or aggregate of a processor does not find its field. The name may be misspelled.";
+        "A processor's built-in step or aggregate cannot find its field. The name may be misspelled.";
     HistoryCompacted = "history-compacted", Wrong, PastEvent,
-        "A stream has looked up rows of a time for which compaction may have removed them from the table.";
+        "A stream-table join looked up past versions of rows that compaction may already have removed.";
     TombstonesExpired = "tombstones-expired", Missing, PastEvent,
-        "Tombstones of a table expired before a stored query read them, so the result may still have deleted rows.";
+        "A table's tombstones expired before the query read them, so the result may still contain deleted rows.";
     OutOfOrder = "out-of-order", Wrong, PastEvent,
-        "An aggregate that depends on order got records out of order, from a stream that several tasks write.";
-    Unsorted = "unsorted", Advice, PastEvent, "A stateful module got records out of order, although it wants them sorted.";
+        "An order-dependent aggregate received records out of order from a stream that several tasks write.";
+    Unsorted = "unsorted", Advice, PastEvent, "A stateful module that asks for sorted input received records out of order.";
 
     DefaultRetention = "default-retention", Missing, PastEvent,
-        "The topic of a table has deleted rows by a retention that nobody has chosen for that topic.";
+        "A table has lost rows because its topic uses the broker's default retention.";
     UncleanElection = "unclean-election", Wrong, PastEvent,
-        "An unclean election has removed records that the result has used.";
-    Restored = "restored", Wrong, PastEvent, "The result does not fit its sources since a restore.";
-    Redriven = "redriven", Repeated, PastEvent, "A source has both a record and the copy that a redrive has stored.";
+        "An unclean election removed records from which the result was computed.";
+    Restored = "restored", Wrong, PastEvent, "A restore from a backup has left the result inconsistent with its sources.";
+    Redriven = "redriven", Repeated, PastEvent, "A source contains both a record and the copy that a redrive wrote.";
     DoubledRows = "doubled-rows", Repeated, PastEvent, "The records of a source were processed twice.";
-    OldKeys = "old-keys", Wrong, PastEvent, "A table was computed again, and its earlier keys were not deleted.";
+    OldKeys = "old-keys", Wrong, PastEvent, "A table was recomputed, and may still contain stale keys.";
     MixedDefinitions = "mixed-definitions", Wrong, PastEvent,
-        "A query was replaced, and the rows of its earlier definition have stayed.";
-    MissingColumn = "missing-column", Wrong, PastEvent, "The rows of an earlier definition lack a column.";
-    IncompleteSource = "incomplete-source", Missing, PastEvent, "The query began after the first records of a source.";
-    TopicRecreated = "topic-recreated", Missing, PastEvent, "The topic of the result was deleted and created again.";
+        "A query was replaced, and its result still contains rows from the earlier definition.";
+    MissingColumn = "missing-column", Wrong, PastEvent, "Rows written by an earlier definition of the query lack a column.";
+    IncompleteSource = "incomplete-source", Missing, PastEvent, "The result was computed without some records of a source, such as its earliest ones.";
+    TopicRecreated = "topic-recreated", Missing, PastEvent, "The result's topic was deleted and recreated.";
     SourceChanged = "source-changed", Wrong, PastEvent,
-        "A source was replaced, or has lost or changed a column that the query reads.";
+        "A source was replaced, or a column that the query reads was removed or changed.";
     RebuiltLookup = "rebuilt-lookup", Wrong, PastEvent,
-        "A stream has looked up rows in a table whose history a rebuild, a replacement or a migration has changed.";
-    MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream has looked up rows in a table that was mirrored then.";
+        "A stream-table join looked up rows in a table whose history was changed by a rebuild, replacement or migration.";
+    MirrorLookup = "mirror-lookup", Wrong, PastEvent, "A stream-table join looked up rows in a mirrored table, so a record may have matched an older row or none.";
 
     DoubtfulQuery = "doubtful-query", Wrong, Definition,
-        "The stored query can give other rows than the same text as a one-time query.";
+        "The stored result can differ from the result of the same `SELECT` run as a one-time query.";
     UpdatesCounted = "updates-counted", Repeated, Definition,
-        "An aggregate takes each update of an earlier aggregate for a new record.";
+        "An aggregate counts each update from an upstream aggregate as a new record.";
     Advice = "advice", Advice, Definition,
-        "The statement is valid, but may not be what you meant, or leaves something for you to do.";
+        "The statement is valid, but may not do what you intended, or needs a further step from you.";
 
     WriterBehind = "writer-behind", Missing, Condition,
-        "A processor that writes a source is stopped or behind, or an open transaction hides records.";
+        "An upstream processor is stopped or lagging, or an open transaction is holding back records.";
     Rebuilding = "rebuilding", Missing, Condition, "The result is being rebuilt.";
     StaleView = "stale-view", Missing, Condition, "A materialized view is paused, or its next version has failed.";
-    MirrorBehind = "mirror-behind", Missing, Condition, "A mirror lacks the latest commits of its database.";
+    MirrorBehind = "mirror-behind", Missing, Condition, "A mirror has not yet applied the latest commits of its database.";
     MirrorIncomplete = "mirror-incomplete", Missing, Condition,
-        "A mirrored table lacks rows or values, or may have half of a transaction.";
+        "A mirrored table is missing rows or values, or may contain only part of a transaction.";
     SplitKey = "split-key", Wrong, Condition, "A table has the same key in two partitions.";
     CountsUnavailable = "counts-unavailable", Missing, Condition,
-        "The node that knows the warnings of the result does not answer.";
+        "The node that tracks the result's warnings is not responding.";
     ProcessorWaiting = "processor-waiting", Advice, Condition,
-        "A processor waits, such as for memory, for a node, or for a partition whose times are behind.";
+        "A processor is waiting, for example for memory, for a node, or for a partition whose event time is behind.";
     Incomplete = "incomplete", Missing, Condition,
-        "The bearer of a ticket gets this code in place of any warning that is more than advice.";
+        "The bearer of a ticket receives this code in place of any warning that affects the rows.";
 
-    Unknown = "unknown", Wrong, PastEvent, "Another release has written the warning.";
+    Unknown = "unknown", Wrong, PastEvent, "The warning was written by another release, and this release does not know its code.";
 }
 
 impl WarningCode {
