@@ -9,7 +9,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COUNT",
         signatures: &["COUNT(*) -> BIGINT", "COUNT(T) -> BIGINT"],
-        summary: "The number of rows, or of values.",
+        summary: "The number of rows, or of non-NULL values.",
         example: "COUNT(x)",
         result: "3",
         arguments: 0..=1,
@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COUNT_DISTINCT",
         signatures: &["COUNT_DISTINCT(T) -> BIGINT"],
-        summary: "The exact number of different values. `COUNT(DISTINCT x)` is the same.",
+        summary: "The exact number of distinct values. `COUNT(DISTINCT x)` is equivalent.",
         example: "COUNT_DISTINCT(x)",
         result: "2",
         arguments: 1..=1,
@@ -31,7 +31,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "APPROX_COUNT_DISTINCT",
         signatures: &["APPROX_COUNT_DISTINCT(T) -> BIGINT"],
-        summary: "The number of different values: exact below 4,096, and else with a standard error of 1.6%.",
+        summary: "The number of distinct values: exact below 4,096, and otherwise with a standard error of 1.6%.",
         example: "APPROX_COUNT_DISTINCT(x)",
         result: "2",
         arguments: 1..=1,
@@ -42,7 +42,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COUNT_IF",
         signatures: &["COUNT_IF(BOOLEAN) -> BIGINT"],
-        summary: "The number of true values; NULL without values.",
+        summary: "The number of true values, or NULL if there are no values.",
         example: "COUNT_IF(x > 1)",
         result: "2",
         arguments: 1..=1,
@@ -53,7 +53,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "BOOL_OR",
         signatures: &["BOOL_OR(BOOLEAN) -> BOOLEAN"],
-        summary: "Whether a value is true; NULL without values.",
+        summary: "Whether any value is true, or NULL if there are no values.",
         example: "BOOL_OR(x > 1)",
         result: "true",
         arguments: 1..=1,
@@ -64,7 +64,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "BOOL_AND",
         signatures: &["BOOL_AND(BOOLEAN) -> BOOLEAN"],
-        summary: "Whether all values are true; NULL without values.",
+        summary: "Whether all values are true, or NULL if there are no values.",
         example: "BOOL_AND(x > 1)",
         result: "false",
         arguments: 1..=1,
@@ -75,7 +75,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SUM",
         signatures: &["SUM(number) -> number"],
-        summary: "The sum; NULL without values. That of integers is a BIGINT.",
+        summary: "The sum, or NULL if there are no values. The sum of integers is a BIGINT.",
         example: "SUM(x)",
         result: "7",
         arguments: 1..=1,
@@ -97,7 +97,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STDDEV_SAMP",
         signatures: &["STDDEV_SAMP(number) -> DOUBLE"],
-        summary: "The standard deviation of a sample; NULL for one value. ksqlDB returns its square.",
+        summary: "The sample standard deviation, or NULL for a single value. ksqlDB returns its square.",
         example: "STDDEV_SAMP(x)",
         result: "1.1547005383792515",
         arguments: 1..=1,
@@ -108,7 +108,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STDDEV_POP",
         signatures: &["STDDEV_POP(number) -> DOUBLE"],
-        summary: "The standard deviation of a population.",
+        summary: "The population standard deviation.",
         example: "STDDEV_POP(x)",
         result: "0.9428090415820634",
         arguments: 1..=1,
@@ -119,7 +119,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "VAR_SAMP",
         signatures: &["VAR_SAMP(number) -> DOUBLE"],
-        summary: "The variance of a sample; NULL for one value.",
+        summary: "The sample variance, or NULL for a single value.",
         example: "VAR_SAMP(x)",
         result: "1.3333333333333333",
         arguments: 1..=1,
@@ -130,7 +130,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "VAR_POP",
         signatures: &["VAR_POP(number) -> DOUBLE"],
-        summary: "The variance of a population.",
+        summary: "The population variance.",
         example: "VAR_POP(x)",
         result: "0.8888888888888888",
         arguments: 1..=1,
@@ -141,7 +141,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COVAR_SAMP",
         signatures: &["COVAR_SAMP(number, number) -> DOUBLE"],
-        summary: "The covariance of a sample, of the rows that have both numbers; NULL for one row.",
+        summary: "The sample covariance over the rows that have both numbers, or NULL for a single row.",
         example: "COVAR_SAMP(x, 3 * x)",
         result: "4.0",
         arguments: 2..=2,
@@ -152,7 +152,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COVAR_POP",
         signatures: &["COVAR_POP(number, number) -> DOUBLE"],
-        summary: "The covariance of a population, of the rows that have both numbers.",
+        summary: "The population covariance over the rows that have both numbers.",
         example: "COVAR_POP(x, 9 * x)",
         result: "8.0",
         arguments: 2..=2,
@@ -163,7 +163,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CORR",
         signatures: &["CORR(number, number) -> DOUBLE"],
-        summary: "Pearson's correlation, of the rows that have both numbers; NULL if one of them never changes.",
+        summary: "Pearson's correlation over the rows that have both numbers, or NULL if either number is constant.",
         example: "CORR(x, -x)",
         result: "-1.0",
         arguments: 2..=2,
@@ -174,7 +174,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "MEDIAN",
         signatures: &["MEDIAN(number) -> DOUBLE", "MEDIAN(T) -> T"],
-        summary: "`PERCENTILE_CONT` at 0.5. Of a STRING or a BOOLEAN, `PERCENTILE_DISC` at 0.5.",
+        summary: "`PERCENTILE_CONT` at 0.5. For a STRING or a BOOLEAN, `PERCENTILE_DISC` at 0.5.",
         example: "MEDIAN(x)",
         result: "3.0",
         arguments: 1..=1,
@@ -188,7 +188,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
             "PERCENTILE_CONT(fraction) WITHIN GROUP (ORDER BY number) -> DOUBLE",
             "PERCENTILE_CONT(number, fraction) -> DOUBLE",
         ],
-        summary: "The value at this fraction of the sorted values, interpolated between two of them. Of a DATE or a TIMESTAMP, it is a TIMESTAMP.",
+        summary: "The continuous percentile, interpolated between adjacent values. For a DATE or a TIMESTAMP, the result is a TIMESTAMP.",
         example: "PERCENTILE_CONT(0.25) WITHIN GROUP (ORDER BY x)",
         result: "2.0",
         arguments: 1..=2,
@@ -199,7 +199,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PERCENTILE_DISC",
         signatures: &["PERCENTILE_DISC(fraction) WITHIN GROUP (ORDER BY T) -> T", "PERCENTILE_DISC(T, fraction) -> T"],
-        summary: "The first of the sorted values that reaches this fraction of them.",
+        summary: "The discrete percentile: the first value whose position in the sort order reaches the fraction.",
         example: "PERCENTILE_DISC(x, 0.25)",
         result: "1",
         arguments: 1..=2,
@@ -243,7 +243,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "MIN_BY",
         signatures: &["MIN_BY(T, other) -> T"],
-        summary: "The value in the row with the smallest other value. Of several such values, the smallest.",
+        summary: "The value from the row in which `other` is smallest. In a tie, the smallest value wins.",
         example: "MIN_BY(x, -x)",
         result: "3",
         arguments: 2..=2,
@@ -254,7 +254,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "MAX_BY",
         signatures: &["MAX_BY(T, other) -> T"],
-        summary: "The value in the row with the largest other value. Of several such values, the largest.",
+        summary: "The value from the row in which `other` is largest. In a tie, the largest value wins.",
         example: "MAX_BY(x, -x)",
         result: "1",
         arguments: 2..=2,
@@ -276,7 +276,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ATTR",
         signatures: &["ATTR(T) -> T"],
-        summary: "The value that all rows have; NULL if they differ. NULL differs from each value.",
+        summary: "The value that all rows share, or NULL if they differ. NULL counts as different from every other value.",
         example: "ATTR(x) FILTER (WHERE x > 1)",
         result: "3",
         arguments: 1..=1,
@@ -287,7 +287,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FIRST",
         signatures: &["FIRST(T [ORDER BY ...]) -> T"],
-        summary: "The first value, also NULL. Without `ORDER BY`, that of the first record of a stream.",
+        summary: "The first value, even if it is NULL. Without `ORDER BY`, the value from the stream's first record.",
         example: "FIRST(x ORDER BY x)",
         result: "1",
         arguments: 1..=1,
@@ -298,7 +298,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LAST",
         signatures: &["LAST(T [ORDER BY ...]) -> T"],
-        summary: "The last value, also NULL. Without `ORDER BY`, that of the last record of a stream.",
+        summary: "The last value, even if it is NULL. Without `ORDER BY`, the value from the stream's last record.",
         example: "LAST(x)",
         result: "3",
         arguments: 1..=1,
@@ -312,7 +312,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
             "EARLIEST_BY_OFFSET(T [, ignore_nulls]) -> T",
             "EARLIEST_BY_OFFSET(T, n [, ignore_nulls]) -> ARRAY<T>",
         ],
-        summary: "The first value, or the first n. With FALSE, NULL is a value. Only for streams.",
+        summary: "The first value, or the first n values. NULLs are included if `ignore_nulls` is FALSE. Only for streams.",
         example: "EARLIEST_BY_OFFSET(x, 2)",
         result: "[3,1]",
         arguments: 1..=3,
@@ -326,7 +326,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
             "LATEST_BY_OFFSET(T [, ignore_nulls]) -> T",
             "LATEST_BY_OFFSET(T, n [, ignore_nulls]) -> ARRAY<T>",
         ],
-        summary: "The last value, or the last n. With FALSE, NULL is a value. Only for streams.",
+        summary: "The last value, or the last n values. NULLs are included if `ignore_nulls` is FALSE. Only for streams.",
         example: "LATEST_BY_OFFSET(x, 2, FALSE)",
         result: "[null,3]",
         arguments: 1..=3,
@@ -337,7 +337,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COLLECT_LIST",
         signatures: &["COLLECT_LIST([DISTINCT] T [ORDER BY ...]) -> ARRAY<T>"],
-        summary: "All values, also NULL, in the given order or in that of their records.",
+        summary: "All values, including NULLs, in the given order or else in record order.",
         example: "COLLECT_LIST(x)",
         result: "[3,1,null,3]",
         arguments: 1..=1,
@@ -348,7 +348,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_AGG",
         signatures: &["ARRAY_AGG([DISTINCT] T [ORDER BY ...]) -> ARRAY<T>"],
-        summary: "All values, also NULL, in the given order or in that of their records. NULL without rows.",
+        summary: "All values, including NULLs, in the given order or else in record order. NULL if there are no rows.",
         example: "ARRAY_AGG(x ORDER BY x DESC)",
         result: "[3,3,1,null]",
         arguments: 1..=1,
@@ -359,7 +359,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_AGG",
         signatures: &["JSON_AGG([DISTINCT] T [ORDER BY ...]) -> JSON"],
-        summary: "`TO_JSON` of `ARRAY_AGG`. NULL without rows.",
+        summary: "The result of `ARRAY_AGG`, converted with `TO_JSON`. NULL if there are no rows.",
         example: "JSON_AGG(x ORDER BY x)",
         result: "[1,3,3,null]",
         arguments: 1..=1,
@@ -370,7 +370,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STRING_AGG",
         signatures: &["STRING_AGG([DISTINCT] T [, separator] [ORDER BY ...]) -> STRING"],
-        summary: "The values as one text, in the order of `ARRAY_AGG`. The default separator is a comma. NULL without values.",
+        summary: "The values concatenated into one string, in the same order as `ARRAY_AGG`. The default separator is a comma. NULL if there are no values.",
         example: "STRING_AGG(DISTINCT x, '; ')",
         result: r#""1; 3""#,
         arguments: 1..=2,
@@ -381,7 +381,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "COLLECT_SET",
         signatures: &["COLLECT_SET(T) -> ARRAY<T>"],
-        summary: "The different values in ascending order, also NULL.",
+        summary: "The distinct values in ascending order, including NULL.",
         example: "COLLECT_SET(x)",
         result: "[1,3,null]",
         arguments: 1..=1,
@@ -392,7 +392,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TOPK",
         signatures: &["TOPK(T, k) -> ARRAY<T>", "TOPK(T, other, ..., k) -> ARRAY<STRUCT>"],
-        summary: "The k largest values. With other values, each is a struct of `sort_col`, `col0`, `col1` and so on.",
+        summary: "The k largest values. With further arguments, each element is a struct with the fields `sort_col`, `col0`, `col1` and so on.",
         example: "TOPK(x, 2)",
         result: "[3,3]",
         arguments: 2..=MANY,
@@ -403,7 +403,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TOPKDISTINCT",
         signatures: &["TOPKDISTINCT(T, k) -> ARRAY<T>"],
-        summary: "The k largest different values.",
+        summary: "The k largest distinct values.",
         example: "TOPKDISTINCT(x, 2)",
         result: "[3,1]",
         arguments: 2..=2,
@@ -414,7 +414,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "HISTOGRAM",
         signatures: &["HISTOGRAM(T) -> MAP<STRING, BIGINT>"],
-        summary: "How often each value occurs, by its text.",
+        summary: "How often each value occurs, keyed by the value as a string.",
         example: "HISTOGRAM(x)",
         result: r#"{"1":1,"3":2}"#,
         arguments: 1..=1,

@@ -27,7 +27,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "EXPLODE",
         signatures: &["EXPLODE(ARRAY<T>) -> T"],
-        summary: "One row for each element. It stands in the columns of SELECT.",
+        summary: "One row for each element. Use it in the SELECT list.",
         example: "EXPLODE(ARRAY[1, 2])",
         result: "1, 2",
         arguments: 1..=1,
@@ -38,7 +38,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CUBE_EXPLODE",
         signatures: &["CUBE_EXPLODE(ARRAY<T>) -> ARRAY<T>"],
-        summary: "One row for each array of ARRAY_CUBE.",
+        summary: "One row for each array that ARRAY_CUBE returns.",
         example: "CUBE_EXPLODE(ARRAY[1, 2])",
         result: "[null,null], [null,2], [1,null], [1,2]",
         arguments: 1..=1,
@@ -60,7 +60,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_CONTAINS",
         signatures: &["ARRAY_CONTAINS(ARRAY<T>, T) -> BOOLEAN"],
-        summary: "Whether an element is the value, which may be NULL. False if the array is NULL.",
+        summary: "Whether the array contains the value, which may be NULL. False if the array is NULL.",
         example: "ARRAY_CONTAINS(ARRAY[1, 2], 2)",
         result: "true",
         arguments: 2..=2,
@@ -71,7 +71,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_CONCAT",
         signatures: &["ARRAY_CONCAT(ARRAY<T>, ARRAY<T>) -> ARRAY<T>"],
-        summary: "The elements of both. If one is NULL, the other.",
+        summary: "The concatenation of both arrays. If one array is NULL, the other array.",
         example: "ARRAY_CONCAT(ARRAY[1], ARRAY[2, 3])",
         result: "[1,2,3]",
         arguments: 2..=2,
@@ -82,7 +82,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_JOIN",
         signatures: &["ARRAY_JOIN(ARRAY<T> [, delimiter]) -> STRING"],
-        summary: "The texts of the elements, with the delimiter or a comma between them. NULL is `null`.",
+        summary: "The elements as strings, joined with the delimiter, which defaults to a comma. A NULL element becomes `null`.",
         example: "ARRAY_JOIN(ARRAY[1, 2], ' + ')",
         result: r#""1 + 2""#,
         arguments: 1..=2,
@@ -126,7 +126,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_REMOVE",
         signatures: &["ARRAY_REMOVE(ARRAY<T>, T) -> ARRAY<T>"],
-        summary: "The elements that are not the value, which may be NULL.",
+        summary: "The array without the elements that equal the value, which may be NULL.",
         example: "ARRAY_REMOVE(ARRAY[1, 2, 1], 1)",
         result: "[2]",
         arguments: 2..=2,
@@ -137,7 +137,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SLICE",
         signatures: &["SLICE(ARRAY<T>, from, to) -> ARRAY<T>"],
-        summary: "The elements at and between two positions. NULL is an open end. A position outside the array gives NULL.",
+        summary: "The elements between two positions, inclusive. A NULL position leaves that end open. A position outside the array gives NULL.",
         example: "SLICE(ARRAY[5, 6, 7], 2, 3)",
         result: "[6,7]",
         arguments: 3..=3,

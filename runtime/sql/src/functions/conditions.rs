@@ -31,7 +31,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "IFNULL",
         signatures: &["IFNULL(T, T) -> T"],
-        summary: "The first argument, or the second if that is NULL.",
+        summary: "The first argument, or the second if the first is NULL.",
         example: "IFNULL(NULL, 'none')",
         result: r#""none""#,
         arguments: 2..=2,
@@ -86,7 +86,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TRY_CAST",
         signatures: &["TRY_CAST(T AS type) -> type"],
-        summary: "As CAST, but a value that does not fit gives NULL without a warning.",
+        summary: "Like CAST, but a value that cannot be converted gives NULL without a warning.",
         example: "TRY_CAST('n/a' AS INT)",
         result: "null",
         arguments: 2..=2,
@@ -97,7 +97,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "AS_VALUE",
         signatures: &["AS_VALUE(T) -> T"],
-        summary: "Its argument. ksqlDB needs it to copy a key column into the value.",
+        summary: "The argument, unchanged. ksqlDB needs this function to copy a key column into the value.",
         example: "AS_VALUE(7)",
         result: "7",
         arguments: 1..=1,

@@ -67,7 +67,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "INTERVAL",
         signatures: &["INTERVAL(STRING) -> interval"],
-        summary: "The interval in a text. `INTERVAL '5' MINUTE` is short for it.",
+        summary: "The interval parsed from a string. `INTERVAL '5' MINUTE` is shorthand for this function.",
         example: "INTERVAL('1 year 2 seconds')",
         result: r#"{"months":12,"milliseconds":2000}"#,
         arguments: 1..=1,
@@ -78,7 +78,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATE_TRUNC",
         signatures: &["DATE_TRUNC(unit, time [, zone]) -> TIMESTAMP"],
-        summary: "The moment at which the hour, day or other unit of the time begins, on the clocks of the zone.",
+        summary: "The time truncated to the start of its hour, day or other unit, in the given time zone.",
         example: "CAST(DATE_TRUNC('month', '2024-12-31 08:30') AS STRING)",
         result: r#""2024-12-01T00:00:00.000""#,
         arguments: 2..=3,
@@ -89,7 +89,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIME_BUCKET",
         signatures: &["TIME_BUCKET(interval, time [, zone]) -> TIMESTAMP"],
-        summary: "The same for buckets of any length. They count from 2000-01-03, and months from 2000-01-01.",
+        summary: "Like DATE_TRUNC, but for buckets of any length. Buckets are aligned to 2000-01-03, or to 2000-01-01 if their length is in months.",
         example: "TIME_BUCKET(INTERVAL 5 MINUTES, 420000)",
         result: "300000",
         arguments: 2..=3,
@@ -100,7 +100,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATE_PART",
         signatures: &["DATE_PART(part, time) -> BIGINT"],
-        summary: "A part of the time. `EXTRACT(part FROM time)` is the same.",
+        summary: "The given part of the time. `EXTRACT(part FROM time)` is equivalent.",
         example: "DATE_PART('isodow', '2024-12-31')",
         result: "2",
         arguments: 2..=2,
@@ -111,7 +111,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     part!("YEAR", Feature::SqlFunctions, Means::NamedPart, "The year.", "2024"),
     part!("QUARTER", Feature::SqlFunctions, Means::Nothing, "The quarter, from 1 to 4.", "4"),
     part!("MONTH", Feature::SqlFunctions, Means::NamedPart, "The month, from 1 to 12.", "12"),
-    part!("WEEK", Feature::SqlFunctions, Means::Nothing, "The week of ISO 8601, from 1 to 53.", "1"),
+    part!("WEEK", Feature::SqlFunctions, Means::Nothing, "The ISO 8601 week, from 1 to 53.", "1"),
     part!("DAY", Feature::SqlFunctions, Means::NamedPart, "The day of the month.", "31"),
     part!("DAYOFYEAR", Feature::SqlFunctions, Means::Nothing, "The day of the year.", "366"),
     part!(
@@ -128,7 +128,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "EPOCH",
         signatures: &["EPOCH(time) -> DOUBLE"],
-        summary: "The seconds since 1970, or those of an interval or a difference of times.",
+        summary: "The Unix time in seconds, or the length in seconds of an interval or of the difference between two times.",
         example: "EPOCH(INTERVAL '1 minute 500 ms')",
         result: "60.5",
         arguments: 1..=1,
@@ -161,7 +161,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATE",
         signatures: &["DATE(time) -> DATE"],
-        summary: "The day of the time.",
+        summary: "The date of the time.",
         example: "DATE(86400000)",
         result: "1",
         arguments: 1..=1,
@@ -172,7 +172,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LAST_DAY",
         signatures: &["LAST_DAY(time) -> DATE"],
-        summary: "The last day of its month.",
+        summary: "The last day of the time's month.",
         example: "LAST_DAY('1970-01-05')",
         result: "30",
         arguments: 1..=1,
@@ -183,7 +183,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "MAKE_DATE",
         signatures: &["MAKE_DATE(year, month, day) -> DATE"],
-        summary: "The date with these numbers.",
+        summary: "The date with the given year, month and day.",
         example: "MAKE_DATE(1970, 2, 1)",
         result: "31",
         arguments: 3..=3,
@@ -194,7 +194,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATEDIFF",
         signatures: &["DATEDIFF(unit, start, end) -> BIGINT", "DATEDIFF(end, start) -> BIGINT"],
-        summary: "How often a new unit begins between two times; without a unit, a new day. Weeks are the days divided by 7.",
+        summary: "The number of unit boundaries between two times. The default unit is a day. Weeks are the number of days divided by 7.",
         example: "DATEDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "1",
         arguments: 2..=3,
@@ -205,7 +205,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIMESTAMPDIFF",
         signatures: &["TIMESTAMPDIFF(unit, start, end) -> BIGINT"],
-        summary: "How many whole units pass between two times.",
+        summary: "The number of whole units between two times.",
         example: "TIMESTAMPDIFF(YEAR, '2024-12-31', '2025-01-01')",
         result: "0",
         arguments: 3..=3,
@@ -216,7 +216,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIMESTAMPADD",
         signatures: &["TIMESTAMPADD(unit, BIGINT, time) -> TIMESTAMP"],
-        summary: "The time so many units later. A day has 24 hours, and a day that the new month lacks becomes its last day.",
+        summary: "The time plus the given number of units. A day is 24 hours. If the day does not exist in the resulting month, the month's last day is used.",
         example: "TIMESTAMPADD(MINUTES, 2, FROM_UNIXTIME(0))",
         result: "120000",
         arguments: 3..=3,
@@ -227,7 +227,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIMESTAMPSUB",
         signatures: &["TIMESTAMPSUB(unit, BIGINT, time) -> TIMESTAMP"],
-        summary: "The same, earlier.",
+        summary: "Like TIMESTAMPADD, but subtracts the units.",
         example: "TIMESTAMPSUB(SECONDS, 1, FROM_UNIXTIME(5000))",
         result: "4000",
         arguments: 3..=3,
@@ -238,7 +238,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATEADD",
         signatures: &["DATEADD(unit, BIGINT, DATE) -> DATE", "DATEADD(unit, BIGINT, time) -> TIMESTAMP"],
-        summary: "As TIMESTAMPADD, but a DATE stays a DATE.",
+        summary: "Like TIMESTAMPADD, but returns a DATE for a DATE.",
         example: "DATEADD(DAYS, 2, DATE '1970-01-01')",
         result: "2",
         arguments: 3..=3,
@@ -249,7 +249,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATESUB",
         signatures: &["DATESUB(unit, BIGINT, DATE) -> DATE", "DATESUB(unit, BIGINT, time) -> TIMESTAMP"],
-        summary: "The same, earlier.",
+        summary: "Like DATEADD, but subtracts the units.",
         example: "DATESUB(MONTH, 1, DATE '1970-02-01')",
         result: "0",
         arguments: 3..=3,
@@ -260,7 +260,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIMEADD",
         signatures: &["TIMEADD(unit, BIGINT, TIME) -> TIME"],
-        summary: "The time of day so many units later. It passes midnight as a clock does.",
+        summary: "The time of day plus the given number of units, wrapping around at midnight.",
         example: "TIMEADD(MINUTES, 2, TIME '23:59')",
         result: "60000",
         arguments: 3..=3,
@@ -271,7 +271,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TIMESUB",
         signatures: &["TIMESUB(unit, BIGINT, TIME) -> TIME"],
-        summary: "The same, earlier.",
+        summary: "Like TIMEADD, but subtracts the units.",
         example: "TIMESUB(HOURS, 1, TIME '01:00:01')",
         result: "1000",
         arguments: 3..=3,
@@ -304,7 +304,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONVERT_TZ",
         signatures: &["CONVERT_TZ(time, from zone, to zone) -> TIMESTAMP"],
-        summary: "What the clocks of the second zone show when those of the first show this time.",
+        summary: "The local time converted from the first time zone to the second.",
         example: "CAST(CONVERT_TZ('2024-12-31 08:30', 'UTC', '+02:00') AS TIME)",
         result: "37800000",
         arguments: 3..=3,

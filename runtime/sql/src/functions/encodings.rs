@@ -22,7 +22,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TO_BYTES",
         signatures: &["TO_BYTES(STRING, encoding) -> BYTES"],
-        summary: "The bytes that the text stands for in `hex`, `base64`, `utf8` or `ascii`.",
+        summary: "The string converted to bytes. The encoding is `hex`, `base64`, `utf8` or `ascii`.",
         example: "TO_BYTES('cafe', 'hex')",
         result: r#""yv4=""#,
         arguments: 2..=2,
@@ -33,7 +33,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FROM_BYTES",
         signatures: &["FROM_BYTES(BYTES, encoding) -> STRING"],
-        summary: "The text of the bytes in one of these encodings.",
+        summary: "The bytes converted to a string. The encoding is `hex`, `base64`, `utf8` or `ascii`.",
         example: "FROM_BYTES(TO_BYTES('Hi', 'utf8'), 'hex')",
         result: r#""4869""#,
         arguments: 2..=2,
@@ -44,7 +44,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ENCODE",
         signatures: &["ENCODE(STRING, from, to) -> STRING"],
-        summary: "A text in one of these encodings as one in another. Hexadecimal digits are small letters.",
+        summary: "The string converted from one encoding of TO_BYTES to another. Hexadecimal digits are in lower case.",
         example: "ENCODE('Hi!', 'utf8', 'base64')",
         result: r#""SGkh""#,
         arguments: 3..=3,
@@ -77,7 +77,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "EXTRACTJSONFIELD",
         signatures: &["EXTRACTJSONFIELD(STRING, path) -> STRING"],
-        summary: "The value at a path in a JSON text, or NULL. Positions count from 0. Write `$['a.b']` for a name with a dot.",
+        summary: "The value at a path in a JSON string, or NULL. Array indexes count from 0. Write `$['a.b']` for a field name that contains a dot.",
         example: r#"EXTRACTJSONFIELD('{"a":[{"b":7}]}', '$.a[0].b')"#,
         result: r#""7""#,
         arguments: 2..=2,
@@ -88,7 +88,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TO_JSON_STRING",
         signatures: &["TO_JSON_STRING(T) -> STRING"],
-        summary: "The value as JSON text, with times as numbers. NULL gives the text `null`.",
+        summary: "The value serialized as JSON, with times as numbers. NULL gives the string `null`.",
         example: "TO_JSON_STRING(ARRAY[1, 2])",
         result: r#""[1,2]""#,
         arguments: 1..=1,

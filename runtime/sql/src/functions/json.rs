@@ -19,7 +19,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "IS_JSON_STRING",
         signatures: &["IS_JSON_STRING(STRING) -> BOOLEAN"],
-        summary: "Whether the text is JSON. False for NULL.",
+        summary: "Whether the string is valid JSON. False for NULL.",
         example: "IS_JSON_STRING('[1,')",
         result: "false",
         arguments: 1..=1,
@@ -43,7 +43,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_ARRAY_CONTAINS",
         signatures: &["JSON_ARRAY_CONTAINS(STRING, T) -> BOOLEAN"],
-        summary: "Whether an element is the value. False if the text is no array.",
+        summary: "Whether the JSON array contains the value. False if the string is not a JSON array.",
         example: "JSON_ARRAY_CONTAINS('[1, 2]', 2)",
         result: "true",
         arguments: 2..=2,
@@ -54,7 +54,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_ITEMS",
         signatures: &["JSON_ITEMS(STRING) -> ARRAY<STRING>"],
-        summary: "The elements of an array, each as JSON text.",
+        summary: "The elements of a JSON array, each serialized as JSON.",
         example: "JSON_ITEMS('[1, [2, 3]]')",
         result: r#"["1","[2,3]"]"#,
         arguments: 1..=1,
@@ -65,7 +65,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_KEYS",
         signatures: &["JSON_KEYS(STRING) -> ARRAY<STRING>"],
-        summary: "The names in an object, in the order of the text.",
+        summary: "The field names of a JSON object, in their original order.",
         example: r#"JSON_KEYS('{"b":1,"a":2}')"#,
         result: r#"["b","a"]"#,
         arguments: 1..=1,
@@ -76,7 +76,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_RECORDS",
         signatures: &["JSON_RECORDS(STRING) -> MAP<STRING, STRING>"],
-        summary: "The members of an object. A string loses its quotes, and each other value is JSON text.",
+        summary: "The fields of a JSON object. String values are unquoted, and all other values are serialized as JSON.",
         example: r#"JSON_RECORDS('{"a":"x","b":[1]}')"#,
         result: r#"{"a":"x","b":"[1]"}"#,
         arguments: 1..=1,
@@ -87,7 +87,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_CONCAT",
         signatures: &["JSON_CONCAT(STRING, ...) -> STRING"],
-        summary: "One object with the members of all objects, of which the last one wins. If a value is no object, one array with all values, or their elements.",
+        summary: "The objects merged into one. If a field repeats, its last value wins. If any argument is not an object, one array of all arguments, with arrays replaced by their elements.",
         example: "JSON_CONCAT('[1, 2]', '3')",
         result: r#""[1,2,3]""#,
         arguments: 1..=MANY,

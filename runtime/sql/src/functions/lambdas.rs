@@ -16,7 +16,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
             "TRANSFORM(ARRAY<T>, x => U) -> ARRAY<U>",
             "TRANSFORM(MAP<STRING, T>, (k, v) => STRING, (k, v) => U) -> MAP<STRING, U>",
         ],
-        summary: "The results of the lambda. A map has one lambda for its keys, and one for its values.",
+        summary: "The result of applying the lambda to each element. A map takes one lambda for its keys and one for its values.",
         example: "TRANSFORM(ARRAY[1, 2], x => x * 10)",
         result: "[10,20]",
         arguments: 2..=3,
@@ -41,7 +41,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REDUCE",
         signatures: &["REDUCE(ARRAY<T>, S, (s, x) => S) -> S", "REDUCE(MAP<STRING, T>, S, (s, k, v) => S) -> S"],
-        summary: "The second argument, after the lambda has changed it for each element or entry. NULL if that argument is NULL.",
+        summary: "The result of folding the elements or entries with the lambda, starting from the second argument. NULL if that argument is NULL.",
         example: "REDUCE(ARRAY[1, 2, 3], 0, (s, x) => s + x)",
         result: "6",
         arguments: 3..=3,

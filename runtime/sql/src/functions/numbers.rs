@@ -41,7 +41,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ABS",
         signatures: &["ABS(number) -> number"],
-        summary: "The number without its sign.",
+        summary: "The absolute value.",
         example: "ABS(-2.5)",
         result: "2.5",
         arguments: 1..=1,
@@ -52,7 +52,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SIGN",
         signatures: &["SIGN(number) -> INT"],
-        summary: "-1, 0 or 1.",
+        summary: "The sign of the number: -1, 0 or 1.",
         example: "SIGN(-2.5)",
         result: "-1",
         arguments: 1..=1,
@@ -63,7 +63,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ROUND",
         signatures: &["ROUND(number [, places]) -> number"],
-        summary: "The nearest number with so many decimals; of two, the larger one. Without places, a DOUBLE gives a BIGINT.",
+        summary: "The number rounded to `places` decimal places. A tie rounds to the larger number. Without `places`, a DOUBLE gives a BIGINT.",
         example: "ROUND(2.675, 2)",
         result: "2.68",
         arguments: 1..=2,
@@ -74,7 +74,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TRUNC",
         signatures: &["TRUNC(number [, places]) -> number"],
-        summary: "As ROUND, but toward zero. Negative places are before the point.",
+        summary: "Like ROUND, but rounds toward zero. A negative `places` truncates digits before the decimal point.",
         example: "TRUNC(12345.67, -3)",
         result: "12000",
         arguments: 1..=2,
@@ -85,7 +85,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FLOOR",
         signatures: &["FLOOR(number) -> number"],
-        summary: "The largest whole number that is not larger.",
+        summary: "The number rounded down to an integer.",
         example: "FLOOR(-2.5)",
         result: "-3",
         arguments: 1..=1,
@@ -96,7 +96,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CEIL",
         signatures: &["CEIL(number) -> number"],
-        summary: "The smallest whole number that is not smaller.",
+        summary: "The number rounded up to an integer.",
         example: "CEIL(2.1)",
         result: "3",
         arguments: 1..=1,
@@ -107,7 +107,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "MOD",
         signatures: &["MOD(number, number) -> number"],
-        summary: "The remainder, as `%` gives it.",
+        summary: "The remainder, like the `%` operator.",
         example: "MOD(-7, 2)",
         result: "-1",
         arguments: 2..=2,
@@ -117,14 +117,14 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     },
     of_double!("SQRT", Feature::Sql, f64::sqrt, "The square root.", "6.25" => "2.5"),
     of_double!("CBRT", Feature::SqlFunctions, f64::cbrt, "The cube root.", "-8" => "-2.0"),
-    of_double!("EXP", Feature::Sql, f64::exp, "e to this power.", "0" => "1.0"),
+    of_double!("EXP", Feature::Sql, f64::exp, "e raised to the given power.", "0" => "1.0"),
     of_double!("LN", Feature::Sql, f64::ln, "The natural logarithm.", "1" => "0.0"),
-    of_double!("LOG2", Feature::SqlFunctions, f64::log2, "The logarithm to the base 2.", "8" => "3.0"),
-    of_double!("LOG10", Feature::SqlFunctions, f64::log10, "The logarithm to the base 10.", "100" => "2.0"),
+    of_double!("LOG2", Feature::SqlFunctions, f64::log2, "The base-2 logarithm.", "8" => "3.0"),
+    of_double!("LOG10", Feature::SqlFunctions, f64::log10, "The base-10 logarithm.", "100" => "2.0"),
     FunctionInfo {
         name: "LOG",
         signatures: &["LOG([base DOUBLE,] DOUBLE) -> DOUBLE"],
-        summary: "The logarithm to the base, or to 10.",
+        summary: "The logarithm to the given base, which defaults to 10.",
         example: "LOG(2, 1024)",
         result: "10.0",
         arguments: 1..=2,
@@ -155,11 +155,11 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         code: Code::Scalar(|_| Ok(Function::new(Type::Double, |_| Ok(Value::Double(PI))))),
     },
     of_double!(
-        "RADIANS", Feature::SqlFunctions, f64::to_radians, "The radians of an angle in degrees.",
+        "RADIANS", Feature::SqlFunctions, f64::to_radians, "The angle converted from degrees to radians.",
         "180" => "3.141592653589793"
     ),
     of_double!(
-        "DEGREES", Feature::SqlFunctions, f64::to_degrees, "The degrees of an angle in radians.",
+        "DEGREES", Feature::SqlFunctions, f64::to_degrees, "The angle converted from radians to degrees.",
         "PI()" => "180.0"
     ),
     of_double!("SIN", Feature::SqlFunctions, f64::sin, "The sine of an angle in radians.", "PI() / 2" => "1.0"),
@@ -167,11 +167,11 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     of_double!("TAN", Feature::SqlFunctions, f64::tan, "The tangent.", "0" => "0.0"),
     of_double!("COT", Feature::SqlFunctions, |angle| angle.tan().recip(), "The cotangent.", "ATAN(1e-3)" => "1000.0"),
     of_double!(
-        "ASIN", Feature::SqlFunctions, f64::asin, "The angle in radians with this sine.",
+        "ASIN", Feature::SqlFunctions, f64::asin, "The inverse sine, in radians.",
         "1" => "1.5707963267948966"
     ),
-    of_double!("ACOS", Feature::SqlFunctions, f64::acos, "The angle with this cosine.", "-1" => "3.141592653589793"),
-    of_double!("ATAN", Feature::SqlFunctions, f64::atan, "The angle with this tangent.", "1" => "0.7853981633974483"),
+    of_double!("ACOS", Feature::SqlFunctions, f64::acos, "The inverse cosine, in radians.", "-1" => "3.141592653589793"),
+    of_double!("ATAN", Feature::SqlFunctions, f64::atan, "The inverse tangent, in radians.", "1" => "0.7853981633974483"),
     FunctionInfo {
         name: "ATAN2",
         signatures: &["ATAN2(y DOUBLE, x DOUBLE) -> DOUBLE"],
@@ -189,7 +189,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "GEO_DISTANCE",
         signatures: &["GEO_DISTANCE(lat1, lon1, lat2, lon2 [, unit STRING]) -> DOUBLE"],
-        summary: "The distance on a great circle between two places in degrees. The unit is `km` (the default) or `miles`.",
+        summary: "The great-circle distance between two points given in degrees. The unit is `km` (the default) or `miles`.",
         example: "ROUND(GEO_DISTANCE(38.72, -9.14, 32.65, -16.91))",
         result: "973",
         arguments: 4..=5,

@@ -12,7 +12,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ROW_NUMBER",
         signatures: &["ROW_NUMBER() OVER (...) -> BIGINT"],
-        summary: "The position of the row in its partition, from 1.",
+        summary: "The number of the row within its partition, counting from 1.",
         example: "ROW_NUMBER() OVER (ORDER BY x)",
         result: "[1,2,3,4]",
         arguments: 0..=0,
@@ -23,7 +23,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "RANK",
         signatures: &["RANK() OVER (...) -> BIGINT"],
-        summary: "The position of the first row that is equal in the order.",
+        summary: "The rank of the row, with gaps: the row number of the first row that ties with it.",
         example: "RANK() OVER (ORDER BY x)",
         result: "[1,2,2,4]",
         arguments: 0..=0,
@@ -34,7 +34,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DENSE_RANK",
         signatures: &["DENSE_RANK() OVER (...) -> BIGINT"],
-        summary: "The same without gaps after equal rows.",
+        summary: "The rank of the row, without gaps after ties.",
         example: "DENSE_RANK() OVER (ORDER BY x)",
         result: "[1,2,2,3]",
         arguments: 0..=0,
@@ -45,7 +45,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PERCENT_RANK",
         signatures: &["PERCENT_RANK() OVER (...) -> DOUBLE"],
-        summary: "The share of the other rows that are before the row. Only in a bounded query.",
+        summary: "The relative rank: the fraction of the other rows that precede the row. Only in a one-time query.",
         example: "PERCENT_RANK() OVER (ORDER BY x IS NULL)",
         result: "[0.0,0.0,0.0,1.0]",
         arguments: 0..=0,
@@ -56,7 +56,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CUME_DIST",
         signatures: &["CUME_DIST() OVER (...) -> DOUBLE"],
-        summary: "The share of the rows that are not after the row. Only in a bounded query.",
+        summary: "The cumulative distribution: the fraction of rows that precede the row or tie with it. Only in a one-time query.",
         example: "CUME_DIST() OVER (ORDER BY x)",
         result: "[0.25,0.75,0.75,1.0]",
         arguments: 0..=0,
@@ -67,7 +67,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "NTILE",
         signatures: &["NTILE(n) OVER (...) -> BIGINT"],
-        summary: "The number of the row's part, if the partition is cut into n equal parts. Only in a bounded query.",
+        summary: "The number of the row's bucket when the partition is divided into n equal buckets. Only in a one-time query.",
         example: "NTILE(3) OVER (ORDER BY x)",
         result: "[1,1,2,3]",
         arguments: 1..=1,
@@ -78,7 +78,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LAG",
         signatures: &["LAG(T [, n [, default]]) OVER (...) -> T"],
-        summary: "The value of the row before, or of the row n rows before. Without such a row, the default or NULL.",
+        summary: "The value from the previous row, or from n rows earlier. If there is no such row, the default or NULL.",
         example: "LAG(x) OVER (ORDER BY x)",
         result: "[null,1,3,3]",
         arguments: 1..=3,
@@ -89,7 +89,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LEAD",
         signatures: &["LEAD(T [, n [, default]]) OVER (...) -> T"],
-        summary: "The same for a later row. Only in a bounded query.",
+        summary: "The value from the next row, or from n rows later. If there is no such row, the default or NULL. Only in a one-time query.",
         example: "LEAD(x, 2, 0) OVER (ORDER BY x)",
         result: "[3,null,0,0]",
         arguments: 1..=3,

@@ -22,7 +22,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REGEXP_EXTRACT",
         signatures: &["REGEXP_EXTRACT(pattern, STRING [, group]) -> STRING"],
-        summary: "The first match, or this group of it; NULL without a match.",
+        summary: "The first match, or the given capture group of that match. NULL if there is no match.",
         example: r"REGEXP_EXTRACT('(\w+)@(\w+)', 'ana@example', 2)",
         result: r#""example""#,
         arguments: 2..=3,
@@ -33,7 +33,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REGEXP_EXTRACT_ALL",
         signatures: &["REGEXP_EXTRACT_ALL(pattern, STRING [, group]) -> ARRAY<STRING>"],
-        summary: "The same for all matches.",
+        summary: "All matches, or the given capture group of each match.",
         example: r"REGEXP_EXTRACT_ALL('\d+', 'a1 b22')",
         result: r#"["1","22"]"#,
         arguments: 2..=3,
@@ -44,7 +44,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REGEXP_REPLACE",
         signatures: &["REGEXP_REPLACE(STRING, pattern, new STRING) -> STRING"],
-        summary: r"The text with each match replaced. In `new`, `$1` and `${name}` are groups, and `\$` is a dollar sign.",
+        summary: "The string with every match replaced. In `new`, `$1` and `${name}` refer to capture groups, and `\\$` is a dollar sign.",
         example: r"REGEXP_REPLACE('3 kg', '(\d+) kg', '$1000 g')",
         result: r#""3000 g""#,
         arguments: 3..=3,
@@ -55,7 +55,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REGEXP_LIKE",
         signatures: &["REGEXP_LIKE(STRING, pattern) -> BOOLEAN"],
-        summary: "Whether the pattern matches a part of the text.",
+        summary: "Whether the pattern matches anywhere in the string.",
         example: "REGEXP_LIKE('a1', '[0-9]$')",
         result: "true",
         arguments: 2..=2,

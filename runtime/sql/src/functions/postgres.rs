@@ -22,7 +22,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_ANY",
         signatures: &["ARRAY_ANY(T, comparison, ARRAY<T>) -> BOOLEAN"],
-        summary: "`value < ANY(array)` and its like. Without a true comparison, it is NULL if one is NULL. False for an empty array.",
+        summary: "Implements `value < ANY(array)` and the other comparisons. NULL if no comparison is true and at least one is NULL. False for an empty array.",
         example: "ARRAY_ANY(2, '<', ARRAY[1, NULL, 3])",
         result: "true",
         arguments: 3..=3,
@@ -33,7 +33,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONTAINS_ALL",
         signatures: &["CONTAINS_ALL(ARRAY<T>, ARRAY<T>) -> BOOLEAN", "CONTAINS_ALL(JSON, JSON) -> BOOLEAN"],
-        summary: "`a @> b` and `b <@ a`: whether the first has all elements of the second, or in JSON all its parts at the same places. A constant text is read as JSON.",
+        summary: "Implements `a @> b` and `b <@ a`: whether `a` contains all elements of `b` or, for JSON, all values of `b` at the same paths. A string literal is read as JSON.",
         example: "CONTAINS_ALL(ARRAY[1, 2], ARRAY[2, 2])",
         result: "true",
         arguments: 2..=2,
@@ -44,7 +44,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONTAINS_ANY",
         signatures: &["CONTAINS_ANY(ARRAY<T>, ARRAY<T>) -> BOOLEAN"],
-        summary: "`a && b`: whether both have a common element.",
+        summary: "Implements `a && b`: whether the arrays have an element in common.",
         example: "CONTAINS_ANY(ARRAY[1, NULL], ARRAY[2, NULL])",
         result: "false",
         arguments: 2..=2,
@@ -55,7 +55,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CARDINALITY",
         signatures: &["CARDINALITY(ARRAY<T>) -> INT"],
-        summary: "The number of elements, in all dimensions of an array of arrays.",
+        summary: "The total number of elements, across all dimensions of a nested array.",
         example: "CARDINALITY(ARRAY[ARRAY[1, 2], ARRAY[3, NULL]])",
         result: "4",
         arguments: 1..=1,
@@ -66,7 +66,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TO_UUID",
         signatures: &["TO_UUID(STRING) -> STRING"],
-        summary: "`text::uuid`: the 32 digits with small letters and four hyphens.",
+        summary: "Implements `text::uuid`: the canonical form, with 32 lower-case digits and four hyphens.",
         example: "TO_UUID('A0EEBC999C0B4EF8BB6D6BB9BD380A11')",
         result: r#""a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11""#,
         arguments: 1..=1,
@@ -99,7 +99,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "JSON_BUILD_ARRAY",
         signatures: &["JSON_BUILD_ARRAY(T, ...) -> JSON"],
-        summary: "An array of values of any types, also NULL.",
+        summary: "A JSON array of the arguments, which may have any type and may be NULL.",
         example: "JSON_BUILD_ARRAY(7, 'a', NULL)",
         result: r#"[7,"a",null]"#,
         arguments: 0..=MANY,

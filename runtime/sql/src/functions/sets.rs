@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_DISTINCT",
         signatures: &["ARRAY_DISTINCT(ARRAY<T>) -> ARRAY<T>"],
-        summary: "The first of all equal elements.",
+        summary: "The array without duplicates. The first occurrence of each element is kept.",
         example: "ARRAY_DISTINCT(ARRAY[2, 1, 2])",
         result: "[2,1]",
         arguments: 1..=1,
@@ -31,7 +31,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_UNION",
         signatures: &["ARRAY_UNION(ARRAY<T>, ARRAY<T>) -> ARRAY<T>"],
-        summary: "The different elements of both, in their order.",
+        summary: "The distinct elements of both arrays, in their original order.",
         example: "ARRAY_UNION(ARRAY[2, 1, 2], ARRAY[3, 1])",
         result: "[2,1,3]",
         arguments: 2..=2,
@@ -42,7 +42,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_INTERSECT",
         signatures: &["ARRAY_INTERSECT(ARRAY<T>, ARRAY<T>) -> ARRAY<T>"],
-        summary: "The different elements of the first that the second has too.",
+        summary: "The distinct elements of the first array that are also in the second.",
         example: "ARRAY_INTERSECT(ARRAY[2, 1, 2], ARRAY[3, 2])",
         result: "[2]",
         arguments: 2..=2,
@@ -53,7 +53,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_EXCEPT",
         signatures: &["ARRAY_EXCEPT(ARRAY<T>, ARRAY<T>) -> ARRAY<T>"],
-        summary: "The different elements of the first that the second lacks.",
+        summary: "The distinct elements of the first array that are not in the second.",
         example: "ARRAY_EXCEPT(ARRAY[2, 1, 2], ARRAY[3, 1])",
         result: "[2]",
         arguments: 2..=2,
@@ -64,7 +64,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ARRAY_CUBE",
         signatures: &["ARRAY_CUBE(ARRAY<T>) -> ARRAY<ARRAY<T>>"],
-        summary: "All different arrays in which each element is itself or NULL.",
+        summary: "All distinct arrays that result from replacing any subset of the elements with NULL.",
         example: "ARRAY_CUBE(ARRAY[1, NULL])",
         result: "[[null,null],[1,null]]",
         arguments: 1..=1,
@@ -75,7 +75,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "GENERATE_SERIES",
         signatures: &["GENERATE_SERIES(first, last [, step]) -> ARRAY<INT or BIGINT>"],
-        summary: "The whole numbers from the first to the last. The default step is 1, or -1 if the last is smaller.",
+        summary: "The integers from `first` to `last`. The default step is 1, or -1 if `last` is less than `first`.",
         example: "GENERATE_SERIES(1, 7, 3)",
         result: "[1,4,7]",
         arguments: 2..=3,
@@ -89,7 +89,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
             "GENERATE_ARRAY(first, last [, step]) -> ARRAY<number>",
             "GENERATE_ARRAY(time, time, interval) -> ARRAY<TIMESTAMP>",
         ],
-        summary: "The values of `GENERATE_SERIES` in `FROM`. The default step is 1. Empty if the first is beyond the last.",
+        summary: "The values that `GENERATE_SERIES` gives in `FROM`, as an array. The default step is 1. Empty if `first` is beyond `last`.",
         example: "GENERATE_ARRAY(0, 25, 10)",
         result: "[0,10,20]",
         arguments: 2..=3,

@@ -39,7 +39,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "UCASE",
         signatures: &["UCASE(STRING) -> STRING"],
-        summary: "The text in capitals.",
+        summary: "The string in upper case.",
         example: "UCASE('Câmara')",
         result: r#""CÂMARA""#,
         arguments: 1..=1,
@@ -61,7 +61,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LCASE",
         signatures: &["LCASE(STRING) -> STRING"],
-        summary: "The text in small letters.",
+        summary: "The string in lower case.",
         example: "LCASE('CÂMARA')",
         result: r#""câmara""#,
         arguments: 1..=1,
@@ -83,7 +83,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "INITCAP",
         signatures: &["INITCAP(STRING) -> STRING"],
-        summary: "The text in small letters, with a capital after each white space and at its start.",
+        summary: "The string in lower case, except for its first character and each character after whitespace, which are in upper case.",
         example: "INITCAP('são VICENTE')",
         result: r#""São Vicente""#,
         arguments: 1..=1,
@@ -94,7 +94,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REVERSE",
         signatures: &["REVERSE(STRING) -> STRING"],
-        summary: "The characters in the opposite order.",
+        summary: "The string with its characters reversed.",
         example: "REVERSE('abc')",
         result: r#""cba""#,
         arguments: 1..=1,
@@ -105,7 +105,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REPEAT",
         signatures: &["REPEAT(STRING, count) -> STRING"],
-        summary: "The text so many times.",
+        summary: "The string repeated `count` times.",
         example: "REPEAT('ab', 2)",
         result: r#""abab""#,
         arguments: 2..=2,
@@ -116,7 +116,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CHR",
         signatures: &["CHR(INT) -> STRING", "CHR(STRING) -> STRING"],
-        summary: r#"The character with this code point, or with this escape such as `\u004b`."#,
+        summary: r#"The character with the given code point, or with the given escape, such as `\u004b`."#,
         example: "CHR(75)",
         result: r#""K""#,
         arguments: 1..=1,
@@ -127,7 +127,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ASCII",
         signatures: &["ASCII(STRING) -> INT"],
-        summary: "The code point of the first character; 0 if the text is empty.",
+        summary: "The code point of the first character, or 0 for an empty string.",
         example: "ASCII('K')",
         result: "75",
         arguments: 1..=1,
@@ -138,7 +138,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SUBSTRING",
         signatures: &["SUBSTRING(text, position [, length]) -> text"],
-        summary: "The part from the position on. A negative position counts from the end.",
+        summary: "The substring that starts at `position`. A negative position counts from the end.",
         example: "SUBSTRING('stream', 2, 4)",
         result: r#""trea""#,
         arguments: 2..=3,
@@ -149,7 +149,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONCAT",
         signatures: &["CONCAT(text, ...) -> text"],
-        summary: "All arguments that are not NULL, one after the other. Numbers, booleans and times count as their texts.",
+        summary: "The concatenation of all non-NULL arguments. Numbers, booleans and times are converted to strings.",
         example: "CONCAT('a', NULL, 'b')",
         result: r#""ab""#,
         arguments: 1..=MANY,
@@ -160,7 +160,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONCAT_WS",
         signatures: &["CONCAT_WS(separator, text, ...) -> text"],
-        summary: "The same, with the separator between them.",
+        summary: "Like CONCAT, but with the separator between the arguments.",
         example: "CONCAT_WS('-', 'a', NULL, 'b')",
         result: r#""a-b""#,
         arguments: 2..=MANY,
@@ -171,7 +171,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "REPLACE",
         signatures: &["REPLACE(STRING, old STRING, new STRING) -> STRING"],
-        summary: "The text with each `old` replaced.",
+        summary: "The string with every occurrence of `old` replaced by `new`.",
         example: "REPLACE('a.b.c', '.', '/')",
         result: r#""a/b/c""#,
         arguments: 3..=3,
@@ -182,7 +182,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "INSTR",
         signatures: &["INSTR(STRING, part STRING [, position [, n]]) -> INT"],
-        summary: "Where the part occurs for the n-th time, from the position on; backward if that is negative. 0 if it does not, or for NULL.",
+        summary: "The position of the n-th occurrence of `part`, searching from `position`, or backward if `position` is negative. 0 if there is no such occurrence, or for NULL.",
         example: "INSTR('banana', 'an', 3)",
         result: "4",
         arguments: 2..=4,
@@ -193,7 +193,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SPLIT",
         signatures: &["SPLIT(text, delimiter) -> ARRAY<text>"],
-        summary: "The parts between the delimiters. An empty delimiter gives each character.",
+        summary: "The substrings between the delimiters. An empty delimiter splits the string into characters.",
         example: "SPLIT('a,,b', ',')",
         result: r#"["a","","b"]"#,
         arguments: 2..=2,
@@ -204,7 +204,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LPAD",
         signatures: &["LPAD(text, length, padding) -> text"],
-        summary: "The text filled at its start, or cut at its end, to this length. NULL if the padding is empty.",
+        summary: "The string padded on the left, or truncated on the right, to the given length. NULL if the padding is empty.",
         example: "LPAD('42', 5, '0')",
         result: r#""00042""#,
         arguments: 3..=3,
@@ -215,7 +215,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "RPAD",
         signatures: &["RPAD(text, length, padding) -> text"],
-        summary: "The same, filled at its end.",
+        summary: "Like LPAD, but pads on the right.",
         example: "RPAD('ab', 5, '.:')",
         result: r#""ab.:.""#,
         arguments: 3..=3,

@@ -33,7 +33,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CURRENT_DATE",
         signatures: &["CURRENT_DATE() -> DATE"],
-        summary: "The day of NOW(), in UTC.",
+        summary: "The date of NOW(), in UTC.",
         example: "CURRENT_DATE() = DATE(NOW())",
         result: "true",
         arguments: 0..=0,
@@ -46,7 +46,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "UNIX_TIMESTAMP",
         signatures: &["UNIX_TIMESTAMP([TIMESTAMP]) -> BIGINT"],
-        summary: "The milliseconds from 1970 to this time, or to NOW().",
+        summary: "The Unix time in milliseconds of the timestamp, or of NOW().",
         example: "UNIX_TIMESTAMP(TIMESTAMP '1970-01-01T00:01:00Z')",
         result: "60000",
         arguments: 0..=1,
@@ -57,7 +57,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FROM_UNIXTIME",
         signatures: &["FROM_UNIXTIME(BIGINT) -> TIMESTAMP"],
-        summary: "The time so many milliseconds after the start of 1970.",
+        summary: "The timestamp for a Unix time in milliseconds.",
         example: "CAST(FROM_UNIXTIME(60000) AS STRING)",
         result: r#""1970-01-01T00:01:00.000""#,
         arguments: 1..=1,
@@ -68,7 +68,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TO_TIMESTAMP",
         signatures: &["TO_TIMESTAMP(seconds DOUBLE) -> TIMESTAMP"],
-        summary: "The time so many seconds after the start of 1970.",
+        summary: "The timestamp for a Unix time in seconds.",
         example: "TO_TIMESTAMP(1.5)",
         result: "1500",
         arguments: 1..=1,
@@ -79,7 +79,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "EPOCH_MS",
         signatures: &["EPOCH_MS(TIMESTAMP) -> BIGINT", "EPOCH_MS(BIGINT) -> TIMESTAMP"],
-        summary: "UNIX_TIMESTAMP of a time, and FROM_UNIXTIME of an integer.",
+        summary: "Like UNIX_TIMESTAMP for a timestamp, and like FROM_UNIXTIME for an integer.",
         example: "EPOCH_MS(DATE '1970-01-02')",
         result: "86400000",
         arguments: 1..=1,
@@ -90,7 +90,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "UNIX_DATE",
         signatures: &["UNIX_DATE([DATE]) -> INT"],
-        summary: "The days from 1970 to this date, or to CURRENT_DATE.",
+        summary: "The number of days from 1970-01-01 to the date, or to CURRENT_DATE.",
         example: "UNIX_DATE(DATE '1970-02-01')",
         result: "31",
         arguments: 0..=1,
@@ -101,7 +101,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FROM_DAYS",
         signatures: &["FROM_DAYS(INT) -> DATE"],
-        summary: "The date so many days after the start of 1970.",
+        summary: "The date that is the given number of days after 1970-01-01.",
         example: "CAST(FROM_DAYS(31) AS STRING)",
         result: r#""1970-02-01""#,
         arguments: 1..=1,
@@ -112,7 +112,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FORMAT_TIMESTAMP",
         signatures: &["FORMAT_TIMESTAMP(TIMESTAMP, pattern [, zone]) -> STRING"],
-        summary: "The time as text. Milliseconds such as ROWTIME are accepted too.",
+        summary: "The timestamp formatted as a string. Milliseconds, such as ROWTIME, are also accepted.",
         example: "FORMAT_TIMESTAMP(0, 'd MMM yyyy HH:mm', '+02:00')",
         result: r#""1 Jan 1970 02:00""#,
         arguments: 2..=3,
@@ -123,7 +123,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATE_FORMAT",
         signatures: &["DATE_FORMAT(time, pattern) -> STRING"],
-        summary: "As FORMAT_TIMESTAMP in UTC, under Flink's name. The time can also be a STRING.",
+        summary: "Flink's name for FORMAT_TIMESTAMP in UTC. The time can also be a STRING.",
         example: "DATE_FORMAT('2024-03-05 13:05', 'dd.MM.yyyy HH:mm')",
         result: r#""05.03.2024 13:05""#,
         arguments: 2..=2,
@@ -134,7 +134,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TO_CHAR",
         signatures: &["TO_CHAR(time, pattern) -> STRING"],
-        summary: "The time as text in UTC, with a pattern of PostgreSQL.",
+        summary: "The time formatted as a string in UTC, using a PostgreSQL pattern.",
         example: "TO_CHAR(TIMESTAMP '2024-03-05 13:05', 'FMDDth Mon YYYY, HH24:MI')",
         result: r#""5th Mar 2024, 13:05""#,
         arguments: 2..=2,
@@ -145,7 +145,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PARSE_TIMESTAMP",
         signatures: &["PARSE_TIMESTAMP(STRING, pattern [, zone]) -> TIMESTAMP"],
-        summary: "The time in a text. The zone applies if the text has none.",
+        summary: "The timestamp parsed from a string. `zone` applies if the string has no time zone.",
         example: "PARSE_TIMESTAMP('01.01.1970 00:01', 'dd.MM.yyyy HH:mm')",
         result: "60000",
         arguments: 2..=3,
@@ -156,7 +156,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FORMAT_DATE",
         signatures: &["FORMAT_DATE(DATE, pattern) -> STRING"],
-        summary: "The date as text.",
+        summary: "The date formatted as a string.",
         example: "FORMAT_DATE(DATE '2024-03-05', 'EEEE, d MMMM')",
         result: r#""Tuesday, 5 March""#,
         arguments: 2..=2,
@@ -167,7 +167,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PARSE_DATE",
         signatures: &["PARSE_DATE(STRING, pattern) -> DATE"],
-        summary: "The date in a text. Days and months may lack their first zero, and a time of day after the date is ignored.",
+        summary: "The date parsed from a string. Days and months may omit their leading zero, and a time of day after the date is ignored.",
         example: "PARSE_DATE('1/31/1970', 'M/d/yyyy')",
         result: "30",
         arguments: 2..=2,
@@ -178,7 +178,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "FORMAT_TIME",
         signatures: &["FORMAT_TIME(TIME, pattern) -> STRING"],
-        summary: "The time of day as text.",
+        summary: "The time of day formatted as a string.",
         example: "FORMAT_TIME(TIME '13:05', 'h:mm a')",
         result: r#""1:05 PM""#,
         arguments: 2..=2,
@@ -189,7 +189,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "PARSE_TIME",
         signatures: &["PARSE_TIME(STRING, pattern) -> TIME"],
-        summary: "The time of day in a text.",
+        summary: "The time of day parsed from a string.",
         example: "PARSE_TIME('00h01', 'HH''h''mm')",
         result: "60000",
         arguments: 2..=2,
@@ -211,7 +211,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STRINGTOTIMESTAMP",
         signatures: &["STRINGTOTIMESTAMP(STRING, pattern [, zone]) -> BIGINT"],
-        summary: "As PARSE_TIMESTAMP, but it gives milliseconds.",
+        summary: "Like PARSE_TIMESTAMP, but returns milliseconds.",
         example: "STRINGTOTIMESTAMP('00:01', 'HH:mm')",
         result: "60000",
         arguments: 2..=3,
@@ -222,7 +222,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "DATETOSTRING",
         signatures: &["DATETOSTRING(INT, pattern) -> STRING"],
-        summary: "As FORMAT_DATE, but it takes days since 1970.",
+        summary: "Like FORMAT_DATE, but takes days since 1970.",
         example: "DATETOSTRING(31, 'd MMM')",
         result: r#""1 Feb""#,
         arguments: 2..=2,
@@ -233,7 +233,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STRINGTODATE",
         signatures: &["STRINGTODATE(STRING, pattern) -> INT"],
-        summary: "As PARSE_DATE, but it gives days since 1970.",
+        summary: "Like PARSE_DATE, but returns days since 1970.",
         example: "STRINGTODATE('1 Feb', 'd MMM')",
         result: "31",
         arguments: 2..=2,

@@ -57,7 +57,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "URL_EXTRACT_QUERY",
         signatures: &["URL_EXTRACT_QUERY(STRING) -> STRING"],
-        summary: "All parameters. Only in this part, `+` is a space.",
+        summary: "The query string. `+` is decoded as a space only in this part of a URL.",
         example: "URL_EXTRACT_QUERY('/?a=1%202&b')",
         result: r#""a=1 2&b""#,
         arguments: 1..=1,
@@ -66,7 +66,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         code: Code::Scalar(query),
     },
     url_part!(
-        "URL_EXTRACT_FRAGMENT", Feature::SqlFunctions, |url| url.fragment, "What follows `#`.",
+        "URL_EXTRACT_FRAGMENT", Feature::SqlFunctions, |url| url.fragment, "The fragment, which follows `#`.",
         "/a#top" => r#""top""#
     ),
     FunctionInfo {
@@ -83,7 +83,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "URL_ENCODE_PARAM",
         signatures: &["URL_ENCODE_PARAM(STRING) -> STRING"],
-        summary: "The text as the value of a parameter.",
+        summary: "The string encoded for use as the value of a query parameter.",
         example: "URL_ENCODE_PARAM('a b&c')",
         result: r#""a+b%26c""#,
         arguments: 1..=1,
@@ -94,7 +94,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "URL_DECODE_PARAM",
         signatures: &["URL_DECODE_PARAM(STRING) -> STRING"],
-        summary: "The inverse.",
+        summary: "The decoded value of a query parameter. The inverse of URL_ENCODE_PARAM.",
         example: "URL_DECODE_PARAM('a+b%26c')",
         result: r#""a b&c""#,
         arguments: 1..=1,

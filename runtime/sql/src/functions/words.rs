@@ -17,7 +17,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "TRIM",
         signatures: &["TRIM(STRING [, characters]) -> STRING"],
-        summary: "The text without these characters at its ends, or without white space. No-break spaces and byte order marks count as that.",
+        summary: "The string with the given characters, or by default whitespace, removed from both ends. No-break spaces and byte order marks count as whitespace.",
         example: "TRIM(' a b ')",
         result: r#""a b""#,
         arguments: 1..=2,
@@ -28,7 +28,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LTRIM",
         signatures: &["LTRIM(STRING [, characters]) -> STRING"],
-        summary: "The same, only at its start.",
+        summary: "Like TRIM, but trims only the start of the string.",
         example: "LTRIM('00420', '0')",
         result: r#""420""#,
         arguments: 1..=2,
@@ -39,7 +39,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "RTRIM",
         signatures: &["RTRIM(STRING [, characters]) -> STRING"],
-        summary: "The same, only at its end.",
+        summary: "Like TRIM, but trims only the end of the string.",
         example: "RTRIM('/a/', '/')",
         result: r#""/a""#,
         arguments: 1..=2,
@@ -50,7 +50,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "LEFT",
         signatures: &["LEFT(STRING, n) -> STRING"],
-        summary: "The first n characters. A negative n leaves so many out at the end.",
+        summary: "The first n characters. A negative n omits that many characters from the end.",
         example: "LEFT('stream', 3)",
         result: r#""str""#,
         arguments: 2..=2,
@@ -61,7 +61,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "RIGHT",
         signatures: &["RIGHT(STRING, n) -> STRING"],
-        summary: "The last n characters. A negative n leaves so many out at the start.",
+        summary: "The last n characters. A negative n omits that many characters from the start.",
         example: "RIGHT('stream', -2)",
         result: r#""ream""#,
         arguments: 2..=2,
@@ -72,7 +72,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SUBSTR",
         signatures: &["SUBSTR(STRING, position [, length]) -> STRING"],
-        summary: "As SUBSTRING, but positions before the text count for the length, and a negative length goes backward.",
+        summary: "Like SUBSTRING, but positions before the start of the string count toward the length, and a negative length goes backward.",
         example: "SUBSTR('stream', 0, 3)",
         result: r#""st""#,
         arguments: 2..=3,
@@ -83,7 +83,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SPLIT_PART",
         signatures: &["SPLIT_PART(STRING, delimiter, n) -> STRING"],
-        summary: "The n-th part between the delimiters, from the end if n is negative. Empty if there is none.",
+        summary: "The n-th substring between the delimiters, counting from the end if n is negative. An empty string if there is none.",
         example: "SPLIT_PART('a/b/c', '/', 2)",
         result: r#""b""#,
         arguments: 3..=3,
@@ -94,7 +94,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SPLIT_INDEX",
         signatures: &["SPLIT_INDEX(STRING, delimiter, n) -> STRING"],
-        summary: "The part after n delimiters, as in Flink. NULL if there is none.",
+        summary: "The substring at index n between the delimiters, counting from 0 as in Flink. NULL if there is none.",
         example: "SPLIT_INDEX('a/b/c', '/', 2)",
         result: r#""c""#,
         arguments: 3..=3,
@@ -105,7 +105,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "SPLIT_TO_MAP",
         signatures: &["SPLIT_TO_MAP(STRING, between_entries, after_key) -> MAP<STRING, STRING>"],
-        summary: "The keys and values in a text. Of equal keys, the last one counts. NULL if the delimiters are equal, or one is empty.",
+        summary: "The key-value pairs in a string. If a key repeats, its last value wins. NULL if the delimiters are equal or either is empty.",
         example: "SPLIT_TO_MAP('a=1;b=2', ';', '=')",
         result: r#"{"a":"1","b":"2"}"#,
         arguments: 3..=3,
@@ -116,7 +116,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STRPOS",
         signatures: &["STRPOS(STRING, part STRING) -> INT"],
-        summary: "Where the part first occurs; 0 if it does not.",
+        summary: "The position of the first occurrence of `part`, or 0 if there is none.",
         example: "STRPOS('banana', 'an')",
         result: "2",
         arguments: 2..=2,
@@ -127,7 +127,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "CONTAINS",
         signatures: &["CONTAINS(STRING, part STRING) -> BOOLEAN"],
-        summary: "Whether the text has the part.",
+        summary: "Whether the string contains `part`.",
         example: "CONTAINS('banana', 'nan')",
         result: "true",
         arguments: 2..=2,
@@ -138,7 +138,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "STARTS_WITH",
         signatures: &["STARTS_WITH(STRING, part STRING) -> BOOLEAN"],
-        summary: "Whether the text begins with the part.",
+        summary: "Whether the string starts with `part`.",
         example: "STARTS_WITH('banana', 'nan')",
         result: "false",
         arguments: 2..=2,
@@ -149,7 +149,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
         name: "ENDS_WITH",
         signatures: &["ENDS_WITH(STRING, part STRING) -> BOOLEAN"],
-        summary: "Whether the text ends with the part.",
+        summary: "Whether the string ends with `part`.",
         example: "ENDS_WITH('banana', 'na')",
         result: "true",
         arguments: 2..=2,
