@@ -1,6 +1,6 @@
 //! Who may do what: sessions, tokens and tickets, and principals with their grants and quotas.
 //!
-//! Not here: the login of each request (`connection/gate.rs`).
+//! Not here: the authentication of each request (`connection/gate.rs`).
 
 mod conversion;
 mod grants;

@@ -40,15 +40,16 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Read the metric samples of the last 15 minutes
 ///
-/// The broker takes one sample per second and keeps them in memory, so a restart removes them.
+/// The broker takes one sample per second. It keeps the samples in memory, so they are lost on a restart.
 ///
-/// With `Accept: text/event-stream` the response continues: it has these samples, and then each new one. They are
-/// events without a name (`data`: the sample, `id`: its time). `Last-Event-ID` wins over `after`. If the login or the
-/// permission ends, the last event is a `problem`.
+/// With `Accept: text/event-stream`, the broker sends the existing samples and then each new one as Server-Sent Events.
+/// A sample is an unnamed event whose `data` is the sample and whose `id` is its time. `Last-Event-ID` takes precedence
+/// over `after`. If the caller's credential expires or is revoked, or the caller loses the permission, the stream ends
+/// with a `problem` event.
 #[utoipa::path(get, path = "/v1/samples", operation_id = "read_samples", tag = "Cluster",
     params(
-        ("after" = Option<u64>, Query, description = "Only samples with a higher `time`. An event stream has all new samples, even \
-            if this is in the future"),
+        ("after" = Option<u64>, Query, description = "Only samples with a later `time`. An event stream delivers all \
+            new samples, even if `after` is in the future"),
         ("Last-Event-ID" = Option<String>, Header, description = "The `id` of the last received event"),
     ),
     responses(
@@ -56,7 +57,7 @@ pub(super) fn routes() -> ApiRouter {
             (SampleList = "application/json"),
             (String = "text/event-stream"),
         )),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 async fn read_samples(
     State(state): State<AppState>,

@@ -28,17 +28,18 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(metrics))
 }
 
-/// Check that the process is running
+/// Check that the process is running (liveness probe)
 #[utoipa::path(get, path = "/healthz", operation_id = "check_alive", tag = "Cluster",
     responses((status = 200, description = "The process is running", body = HealthReport)))]
 async fn alive(_: NoParams) -> Result<Json<HealthReport>, ProblemResponse> {
     Ok(Json(HealthReport { status: HealthStatus::Alive }))
 }
 
-/// Check that the broker has recovered and accepts reads and writes
+/// Check that the broker has recovered and accepts reads and writes (readiness probe)
 #[utoipa::path(get, path = "/readyz", operation_id = "check_ready", tag = "Cluster",
     params(("in_sync" = Option<bool>, Query,
-        description = "Also fail with `starting` until the node has caught up once since its start, so that another node may stop")),
+        description = "Also fail with `starting` until the node has caught up for the first time since it started. In \
+            a rolling restart, wait for this before you stop the next node")),
     responses(
         (status = 200, description = "The broker accepts reads and writes", body = HealthReport),
         (status = 503, description = "`starting`, `log-fenced` with the reason, or `shutting-down`"),
@@ -56,11 +57,12 @@ async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json
     Ok(Json(HealthReport { status: HealthStatus::Ready }))
 }
 
-/// Read the metrics for Prometheus
+/// Read the Prometheus metrics
 #[utoipa::path(get, path = "/metrics", operation_id = "read_metrics", tag = "Cluster",
     responses(
         (status = 200, description = "OpenMetrics text", body = String, content_type = "application/openmetrics-text"),
-        (status = 503, description = "`starting`, if the broker listens on a network"),
+        (status = 503, description = "`starting`: the broker is still starting, and may require authentication, as it \
+            does when it listens on a network"),
     ))]
 async fn metrics(
     State(state): State<AppState>,

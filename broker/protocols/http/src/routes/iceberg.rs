@@ -47,11 +47,11 @@ pub(super) fn routes() -> ApiRouter {
 /// The settings of the catalog.
 #[derive(Serialize, ToSchema)]
 struct IcebergConfig {
-    /// Settings that the client's own replace; none.
+    /// Default settings, which the client's own settings override. Always empty.
     defaults: BTreeMap<String, String>,
-    /// Settings that replace the client's own; none.
+    /// Settings that override the client's own. Always empty.
     overrides: BTreeMap<String, String>,
-    /// The operations that this catalog has.
+    /// The endpoints that this catalog supports.
     endpoints: Vec<&'static str>,
 }
 
@@ -64,9 +64,9 @@ struct IcebergNamespaceList {
 /// A namespace.
 #[derive(Serialize, ToSchema)]
 struct IcebergNamespace {
-    /// Its levels.
+    /// The levels of the namespace.
     namespace: Vec<&'static str>,
-    /// It has none.
+    /// The properties of the namespace. Always empty.
     properties: BTreeMap<String, String>,
 }
 
@@ -85,7 +85,7 @@ struct IcebergIdentifier {
     name: String,
 }
 
-/// A table after its last commit.
+/// A table as of its latest commit.
 #[derive(Serialize, ToSchema)]
 struct IcebergLoadedTable {
     /// The URL of its metadata file.
@@ -94,7 +94,7 @@ struct IcebergLoadedTable {
     /// The content of that file.
     #[schema(value_type = Value)]
     metadata: Box<RawValue>,
-    /// Settings for the client; none. It needs its own keys for the store.
+    /// Settings for the client. Always empty, so the client needs its own credentials for object storage.
     config: BTreeMap<String, String>,
 }
 
@@ -103,18 +103,19 @@ struct KnownNamespace;
 
 struct TablePath(TopicName);
 
-/// Describe the catalog
+/// Describe the Iceberg REST catalog
 ///
-/// An engine calls this first. The URL of the catalog ends with `/iceberg`.
+/// A query engine sends this request first. Configure the engine with a catalog URL that ends in `/iceberg`.
 #[utoipa::path(get, path = "/iceberg/v1/config", operation_id = "describe_iceberg_catalog", tag = "Iceberg",
-    responses((status = 200, description = "Its settings", body = IcebergConfig)))]
+    responses((status = 200, description = "The catalog's settings", body = IcebergConfig)))]
 async fn config() -> Json<IcebergConfig> {
     Json(IcebergConfig { defaults: BTreeMap::new(), overrides: BTreeMap::new(), endpoints: ENDPOINTS.into() })
 }
 
-/// List the namespaces
+/// List the Iceberg namespaces
 #[utoipa::path(get, path = "/iceberg/v1/namespaces", operation_id = "list_iceberg_namespaces", tag = "Iceberg",
-    params(("parent" = Option<String>, Query, nullable = false, description = "List those within this one, which has none")),
+    params(("parent" = Option<String>, Query, nullable = false, description = "List the namespaces nested in this one. \
+        The list is always empty")),
     responses(
         (status = 200, description = "The namespace `topics`", body = IcebergNamespaceList),
         (status = 404, description = "`NoSuchNamespaceException`"),
@@ -127,12 +128,12 @@ async fn list_namespaces(mut params: Params) -> Result<Json<IcebergNamespaceList
     Ok(Json(IcebergNamespaceList { namespaces }))
 }
 
-/// Describe a namespace
+/// Describe an Iceberg namespace
 #[utoipa::path(get, path = "/iceberg/v1/namespaces/{namespace}", operation_id = "describe_iceberg_namespace",
     tag = "Iceberg", params(("namespace" = String, Path, description = "`topics`")),
     responses(
         (status = 200, description = "The namespace", body = IcebergNamespace),
-        (status = 204, description = "To HEAD: it exists"),
+        (status = 204, description = "The response to `HEAD` if it exists"),
         (status = 404, description = "`NoSuchNamespaceException`"),
     ))]
 async fn describe_namespace(method: Method, _: KnownNamespace) -> Response {
@@ -142,11 +143,11 @@ async fn describe_namespace(method: Method, _: KnownNamespace) -> Response {
     Json(IcebergNamespace { namespace: vec![NAMESPACE], properties: BTreeMap::new() }).into_response()
 }
 
-/// List the tables whose topics the client may read
+/// List the Iceberg tables whose topics the caller may read
 #[utoipa::path(get, path = "/iceberg/v1/namespaces/{namespace}/tables", operation_id = "list_iceberg_tables",
     tag = "Iceberg", params(("namespace" = String, Path, description = "`topics`")),
     responses(
-        (status = 200, description = "All of them, in one page", body = IcebergTableList),
+        (status = 200, description = "All tables, in one page", body = IcebergTableList),
         (status = 404, description = "`NoSuchNamespaceException`"),
     ))]
 async fn list_tables(
@@ -159,15 +160,16 @@ async fn list_tables(
     Json(IcebergTableList { identifiers: identifiers.collect() })
 }
 
-/// Load a table
+/// Load an Iceberg table
 ///
-/// It needs the permission to read the topic. The engine then reads the table's files from the store.
+/// Returns the table's metadata, and requires `read` on the topic. The query engine then reads the table's files
+/// directly from object storage.
 #[utoipa::path(get, path = "/iceberg/v1/namespaces/{namespace}/tables/{table}", operation_id = "read_iceberg_table",
     tag = "Iceberg",
     params(("namespace" = String, Path, description = "`topics`"), ("table" = String, Path, description = "The topic")),
     responses(
-        (status = 200, description = "Its metadata", body = IcebergLoadedTable),
-        (status = 204, description = "To HEAD: it exists"),
+        (status = 200, description = "The table's metadata", body = IcebergLoadedTable),
+        (status = 204, description = "The response to `HEAD` if it exists"),
         (status = 404, description = "`NoSuchTableException`"),
     ))]
 async fn load_table(
@@ -199,7 +201,7 @@ impl<S: Sync> FromRequestParts<S> for TablePath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        // A text that cannot be a name is the name of no table. Engines try such names, for example the path of a file.
+        // No table has an invalid name. Engines try such names, for example the path of a file.
         let name = segment(parts, "table", |name| {
             TopicName::new(name).map_err(|error| Problem::new(ErrorCode::TopicNotFound, error.to_string()))
         });

@@ -1,6 +1,6 @@
-//! Inlets: their documents at `/v1/inlets`, and the requests of their senders at `/in/NAME`.
+//! Ingest endpoints (inlets): their definitions at `/v1/inlets`, and the requests of their senders at `/in/NAME`.
 //!
-//! Not here: the checks of documents and of signatures, and decoders (`levada_inlets`).
+//! Not here: the checks of definitions and of signatures, and decoders (`levada_inlets`).
 
 mod admin;
 mod contents;
@@ -16,7 +16,7 @@ use axum::routing::any;
 use crate::openapi::{ApiRouter, operation};
 use crate::state::AppState;
 
-/// The routes of the documents.
+/// The routes of the definitions.
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
         .route(operation!(admin::list))

@@ -22,9 +22,9 @@ pub(super) fn routes() -> ApiRouter {
         .require_json()
 }
 
-/// List the mirrors
+/// List PostgreSQL CDC mirrors
 #[utoipa::path(get, path = "/v1/mirrors", operation_id = "list_mirrors", tag = "Mirrors",
-    responses((status = 200, description = "The mirrors that the client may describe", body = MirrorList)))]
+    responses((status = 200, description = "The mirrors that the caller may describe", body = MirrorList)))]
 async fn list(
     OpenBackend(Backend { mirrors, .. }): OpenBackend,
     Caller(who): Caller,
@@ -33,19 +33,23 @@ async fn list(
     Ok(Json(MirrorList { mirrors: mirrors.list(&who).await? }))
 }
 
-/// Create or replace a mirror
+/// Create or replace a mirror: change data capture (CDC) from PostgreSQL
 ///
-/// The broker first connects to the database and checks it. The response has the warnings of that check, and the
-/// tables of the publication. It does not wait for the copy. The client becomes the mirror's owner.
+/// A mirror keeps tables in Levada up to date with the tables of a PostgreSQL publication. It is unrelated to
+/// MirrorMaker.
+///
+/// The broker first connects to the database and checks it. The response contains the warnings from that check and the
+/// tables in the publication. The request does not wait for the tables to be copied. The caller becomes the mirror's
+/// owner.
 #[utoipa::path(put, path = "/v1/mirrors/{mirror}", operation_id = "put_mirror", tag = "Mirrors",
     params(
         ("mirror" = String, Path, description = "The mirror's name"),
-        ("dry_run" = Option<bool>, Query, description = "Only check the document and the database"),
+        ("dry_run" = Option<bool>, Query, description = "Only validate the definition and check the database"),
     ),
     request_body = PutMirror,
     responses(
         (status = 200, description = "The mirror is replaced or unchanged, or this was a dry run", body = Mirror),
-        (status = 201, description = "The new mirror, which is on the disk", body = Mirror),
+        (status = 201, description = "The new mirror, which is stored durably", body = Mirror),
         (status = 409, description = "`mirrors-full`; `mirror-conflict`"),
         (status = 422, description = "`mirror-check-failed`, with `findings`; `address-not-allowed`; `invalid-field`"),
     ))]
@@ -63,9 +67,10 @@ async fn put(
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(mirror)))
 }
 
-/// Describe a mirror
+/// Describe a PostgreSQL CDC mirror
 ///
-/// Its status has the lag, the WAL that its slot holds, the progress of a copy, and the state of each table.
+/// The mirror's status shows the replication lag, the amount of WAL that its replication slot retains, the progress of
+/// a running copy, and the state of each table.
 #[utoipa::path(get, path = "/v1/mirrors/{mirror}", operation_id = "describe_mirror", tag = "Mirrors",
     params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
@@ -81,13 +86,13 @@ async fn describe(
     Ok(Json(mirrors.get(&who, &name).await?))
 }
 
-/// Delete a mirror
+/// Delete a PostgreSQL CDC mirror
 ///
-/// The broker drops its slot. Its tables stay, as ordinary tables.
+/// The broker drops the mirror's replication slot. The mirrored tables remain in Levada as ordinary tables.
 #[utoipa::path(delete, path = "/v1/mirrors/{mirror}", operation_id = "delete_mirror", tag = "Mirrors",
     params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
-        (status = 200, description = "Deleted, durably", body = DeletedMirror),
+        (status = 200, description = "The mirror is deleted durably", body = DeletedMirror),
         (status = 404, description = "`mirror-not-found`"),
     ))]
 async fn delete(
@@ -100,9 +105,10 @@ async fn delete(
     Ok(Json(DeletedMirror { findings: mirrors.delete(&who, &name).await? }))
 }
 
-/// Compare all tables of a mirror with the database's
+/// Resynchronize a PostgreSQL CDC mirror with its database
 ///
-/// The copy writes the differences. The response does not wait for it: the mirror's status has its progress and result.
+/// Starts a copy, which compares all mirrored tables with the database and writes the differences to the tables in
+/// Levada. The request does not wait for the copy to finish. The mirror's status shows its progress and result.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/copy", operation_id = "copy_mirror", tag = "Mirrors",
     params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
@@ -119,9 +125,10 @@ async fn copy(
     Ok(Json(mirrors.copy(&who, &name).await?))
 }
 
-/// Pause a mirror
+/// Pause a PostgreSQL CDC mirror
 ///
-/// The broker drops its slot, so that the database keeps no WAL for it. Its tables stay at the last commit.
+/// The broker drops the mirror's replication slot, so that the database retains no WAL for it. The mirrored tables stay
+/// as they were at the last replicated commit.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/pause", operation_id = "pause_mirror", tag = "Mirrors",
     params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
@@ -137,13 +144,13 @@ async fn pause(
     Ok(Json(mirrors.pause(&who, &name).await?))
 }
 
-/// Resume a mirror
+/// Resume a PostgreSQL CDC mirror
 ///
-/// It begins with a new slot and a copy of all tables.
+/// The mirror creates a new replication slot and copies all tables again.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/resume", operation_id = "resume_mirror", tag = "Mirrors",
     params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
-        (status = 200, description = "The mirror is no longer paused", body = Mirror),
+        (status = 200, description = "The mirror is resumed", body = Mirror),
         (status = 404, description = "`mirror-not-found`"),
     ))]
 async fn resume(

@@ -20,7 +20,7 @@ use crate::openapi::{ApiRouter, operation};
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 struct QueueParams {
-    /// The queue's name. Queues and consumer groups share their names
+    /// The queue's name. Queues and consumer groups share one namespace
     queue: String,
 }
 

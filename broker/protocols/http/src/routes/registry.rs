@@ -75,7 +75,7 @@ parameters! {
         subject: String,
     }
     VersionSegment in Path {
-        /// A number from 1; `latest` or -1 for the latest version
+        /// The version number, starting at 1; `latest` or -1 for the latest version
         version: String,
     }
     IdSegment in Path {
@@ -83,53 +83,54 @@ parameters! {
         id: u32,
     }
     Deleted in Query {
-        /// Whether softly deleted versions count
+        /// Include soft-deleted versions
         deleted: Option<bool>,
     }
     DeletedOnly in Query {
-        /// List only what is deleted softly
+        /// List only soft-deleted entries
         deleted_only: Option<bool>,
     }
     Permanent in Query {
-        /// Remove what is deleted softly. Its records then no longer decode
+        /// Permanently remove what has already been soft-deleted. Records that use a removed schema can no longer be
+        /// decoded
         permanent: Option<bool>,
     }
     Prefix in Query {
-        /// Only subjects that begin with this text
+        /// Only subjects that start with this prefix
         subject_prefix: Option<String>,
     }
     Paging in Query {
         /// Skip this many entries
         offset: Option<i32>,
-        /// Most entries; all if absent, 0 or -1
+        /// The maximum number of entries; unlimited if absent, 0 or -1
         limit: Option<i32>,
     }
     Format in Query {
-        /// `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of
-        /// its references
+        /// `serialized` returns a Protobuf schema as a base64 file descriptor. `resolved` returns an Avro schema with
+        /// the referenced types inlined
         format: Option<String>,
     }
     Normalize in Query {
-        /// Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no
-        /// map
+        /// Ignore the order of fields and properties. For a Protobuf schema in text form, also leave maps out when
+        /// numbering the message indexes
         normalize: Option<bool>,
     }
     Described in Query {
-        /// The subject that the response names, if it has the schema
+        /// The subject to name in the response, if the schema is registered under it
         subject: Option<String>,
-        /// Also return the highest id
+        /// Also return the highest schema id
         fetch_max_id: Option<bool>,
     }
     Verbose in Query {
-        /// Also return the conflicts
+        /// Also return the incompatibilities that were found
         verbose: Option<bool>,
     }
     Force in Query {
-        /// Allow `IMPORT` although there are schemas
+        /// Allow `IMPORT` mode even if schemas already exist
         force: Option<bool>,
     }
     DefaultToGlobal in Query {
-        /// Without a setting of the subject, return that of the registry
+        /// If the subject has no setting of its own, return the registry's global setting
         default_to_global: Option<bool>,
     }
 }

@@ -33,11 +33,12 @@ pub(super) fn routes() -> ApiRouter {
         .require_json()
 }
 
-/// Describe the object store
+/// Describe the object storage that holds tiered storage and backups
 ///
-/// A store that does not respond is no error of this request: `state` and `error` say so.
+/// The request succeeds even if object storage does not respond. The fields `state` and `error` then report the
+/// failure.
 #[utoipa::path(get, path = "/v1/store", operation_id = "describe_store", tag = "Object store",
-    responses((status = 200, description = "The store", body = Store)))]
+    responses((status = 200, description = "The state of the object storage", body = Store)))]
 async fn describe(
     OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
     Caller(who): Caller,
@@ -46,17 +47,18 @@ async fn describe(
     Ok(described(&engine, backup_service.describe_store(&who).await?).await)
 }
 
-/// Check that the store is whole, and repair it
+/// Verify object storage (tiered storage and backups), and optionally repair it
 ///
-/// It compares the store with the manifests of the cluster and of its newest backup. A bad object is no error of this
-/// request: `bad_objects` lists it. With `read`, the response comes when the node has downloaded the whole store.
+/// Compares the stored objects with the manifests of the cluster and of its newest backup. Missing or damaged objects
+/// do not make the request fail: they are listed in `bad_objects`. With `read`, the request returns only after the node
+/// has downloaded every object.
 #[utoipa::path(post, path = "/v1/store/verify", operation_id = "check_store", tag = "Object store",
     params(
-        ("read" = Option<bool>, Query, description = "Check all bytes, and not only names and sizes"),
+        ("read" = Option<bool>, Query, description = "Verify the contents of the objects, not only their names and sizes"),
         ("repair" = Option<bool>, Query, description = "Upload bad objects again from the disks of any node, and then make a backup"),
     ),
     responses(
-        (status = 200, description = "What the check has found", body = StoreCheck),
+        (status = 200, description = "The result of the check", body = StoreCheck),
         (status = 409, description = "`store-unused`, `store-taken-over`, `store-conflict`"),
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
@@ -77,15 +79,16 @@ async fn verify(
     }))
 }
 
-/// Make a backup
+/// Create a backup in object storage
 ///
-/// It has the metadata, the offsets of groups, the state of processors, and all records of tiered topics that were
-/// committed before its `time`. Those in `behind` and `behind_processors` are the exceptions. It has no token and no
-/// key. `levada store restore` builds a cluster from it.
+/// A backup contains the metadata, the offsets of consumer groups, the state of processors, and all records that were
+/// committed before its `time` in topics with tiered storage. The response lists any exceptions in `behind` and
+/// `behind_processors`. A backup contains no tokens or secret keys. `levada store restore` builds a cluster from a
+/// backup.
 #[utoipa::path(post, path = "/v1/store/backups", operation_id = "create_backup", tag = "Object store",
     params(("wait_ms" = Option<u64>, Query, description = "How long to wait for uploads; default 30000, maximum 600000")),
     responses(
-        (status = 201, description = "The backup is in the store", body = Backup),
+        (status = 201, description = "The backup is in object storage", body = Backup),
         (status = 409, description = "`store-unused`, `store-taken-over`, `store-conflict`"),
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
@@ -106,10 +109,10 @@ async fn back_up(
     Ok((StatusCode::CREATED, Json(backup)))
 }
 
-/// List the backups, the newest first
+/// List backups, newest first
 #[utoipa::path(get, path = "/v1/store/backups", operation_id = "list_backups", tag = "Object store",
     responses(
-        (status = 200, description = "The backups in the store", body = BackupList),
+        (status = 200, description = "The backups in object storage", body = BackupList),
         (status = 503, description = "`store-unavailable` or a similar code"),
     ))]
 async fn list_backups(
@@ -122,16 +125,16 @@ async fn list_backups(
 
 /// Restore one topic from a backup
 ///
-/// The new topic gets the settings of the topic in the backup, and its own copy of the records, with the same offsets
-/// and times. The response comes when the copy is complete. Only then does the topic exist, so an interrupted request
-/// can be repeated.
+/// Creates a topic with the settings of the backed-up topic and its own copy of the records, with the same offsets and
+/// timestamps. The request returns when the copy is complete. The topic does not exist until then, so you can safely
+/// repeat an interrupted request.
 #[utoipa::path(post, path = "/v1/store/restore-topic", operation_id = "restore_topic", tag = "Object store",
     request_body = RestoreTopic,
     responses(
         (status = 201, description = "The topic is created", body = RestoredTopic),
         (status = 404, description = "`backup-not-found`: the backup does not exist, or does not have the topic"),
-        (status = 409, description = "`topic-exists`, `store-unused`, `store-required`, `store-taken-over`; `store-conflict`: the \
-            topic had no tier, or the backup has expired meanwhile"),
+        (status = 409, description = "`topic-exists`, `store-unused`, `store-required`, `store-taken-over`; \
+            `store-conflict`: the topic did not use tiered storage, or the backup has expired in the meantime"),
         (status = 422, description = "`invalid-field`, `reserved-topic-name`"),
         (status = 503, description = "`store-unavailable`, `store-damaged`, `disk-low`, `upgrade-pending`, `no-quorum` or a similar code"),
     ))]
@@ -151,13 +154,14 @@ async fn restore_topic(
     Ok((StatusCode::CREATED, Json(backup_service.restore_topic(&who, request).await?)))
 }
 
-/// Make this cluster the owner of the store again
+/// Take back ownership of object storage
 ///
-/// A restore or a copied data directory takes the store over. After this request, the other cluster stops its uploads
+/// A cluster that is restored from a backup, or started from a copied data directory, takes over the object storage
+/// from the original cluster. This request makes this cluster the owner again, and the other cluster stops its uploads
 /// instead.
 #[utoipa::path(post, path = "/v1/store/take-over", operation_id = "take_over_store", tag = "Object store",
     responses(
-        (status = 200, description = "The store, which this cluster owns", body = Store),
+        (status = 200, description = "The state of the object storage, which this cluster owns", body = Store),
         (status = 409, description = "`store-unused`; `store-conflict`: the other cluster has deleted objects that this one needs"),
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
@@ -169,14 +173,14 @@ async fn take_over(
     Ok(described(&engine, backup_service.take_over(&who).await?).await)
 }
 
-/// Give up a lost store
+/// Abandon lost object storage
 ///
-/// The cluster continues with a new, empty folder at the same URL. It loses the records that only the store has, its
-/// backups and the rows of its tables. No object is deleted.
+/// The cluster continues with a new, empty folder at the same URL. It loses the records that exist only in tiered
+/// storage, all backups, and the rows of all Iceberg tables. No objects are deleted.
 #[utoipa::path(delete, path = "/v1/store", operation_id = "forget_store", tag = "Object store",
-    params(("accept_loss" = bool, Query, description = "It must be `true`")),
+    params(("accept_loss" = bool, Query, description = "Must be `true`, to confirm the loss of data")),
     responses(
-        (status = 200, description = "The new store", body = Store),
+        (status = 200, description = "The state of the new, empty object storage", body = Store),
         (status = 409, description = "`store-unused`, `store-conflict`"),
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
@@ -190,7 +194,7 @@ async fn forget(
     params.finish()?;
     if !accept_loss {
         let detail =
-            "this loses the records that only the store has, and all backups; confirm it with accept_loss=true";
+            "this loses all backups and the records that exist only in object storage; confirm with accept_loss=true";
         return Err(Problem::new(ErrorCode::InvalidParameter, detail).into());
     }
     Ok(described(&engine, backup_service.forget_store(&who).await?).await)

@@ -52,10 +52,11 @@ pub(super) fn routes() -> ApiRouter {
 /// Create a topic
 #[utoipa::path(post, path = "/v1/topics", operation_id = "create_topic", tag = "Topics", request_body = CreateTopic,
     responses(
-        (status = 201, description = "The topic is created and on the disk", body = Topic, headers(
+        (status = 201, description = "The topic is created, and stored durably", body = Topic, headers(
             ("location" = String, description = "The path of the topic"),
             ("etag" = String, description = "The version of the topic, for If-Match"))),
-        (status = 409, description = "`topic-exists`; `store-required`: a tier or a table needs a store that all nodes share"),
+        (status = 409, description = "`topic-exists`; `store-required`: tiered storage and Iceberg tables need object \
+            storage that all nodes share"),
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `reserved-topic-name`, \
             `invalid-partition-count`"),
     ))]
@@ -90,7 +91,7 @@ async fn list(
     Ok(Json(TopicList { topics, next_cursor }))
 }
 
-/// List the settings that topics have
+/// List the available topic settings
 #[utoipa::path(get, path = "/v1/topic-settings", operation_id = "list_topic_settings", tag = "Topics",
     responses((status = 200, description = "All settings with their meaning, default and unit", body = TopicSettingList)))]
 async fn list_settings(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<TopicSettingList> {
@@ -188,7 +189,7 @@ fn with_reset(
         ("if-match" = Option<String>, Header, description = "Delete the topic only if it has this version (its ETag)"),
     ),
     responses(
-        (status = 204, description = "The topic is deleted, also from the disk"),
+        (status = 204, description = "The topic is deleted durably"),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`mirrored-topic`"),
@@ -206,13 +207,13 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Delete the oldest records of partitions
+/// Truncate partitions: delete their oldest records
 ///
-/// Records before the given offsets are deleted for good.
+/// Permanently deletes the records before the given offsets.
 #[utoipa::path(post, path = "/v1/topics/{topic}/truncate", operation_id = "truncate_topic", tag = "Topics", request_body = TruncateTopic,
     params(("topic" = String, Path, description = "The topic's name")),
     responses(
-        (status = 200, description = "The new start of each partition", body = TruncatedTopic),
+        (status = 200, description = "The new log start offset of each partition", body = TruncatedTopic),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`mirrored-topic`"),

@@ -43,22 +43,26 @@ pub(super) fn routes() -> ApiRouter {
     ApiRouter::default().route(operation!(open_socket))
 }
 
-/// Open a WebSocket
+/// Open a WebSocket to subscribe, query and produce
 ///
-/// Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `acknowledge`, `unsubscribe`, `produce`,
-/// `authenticate` and `ping` from the client; `welcome`, `subscribed`, `records`, `sql`, `committed`, `acknowledged`,
-/// `produced`, `caught_up`, `gap`, `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and
-/// `pong` from the server. `broker/docs/reference/websocket.md` describes all of them.
+/// Each frame is a JSON object with a `type`. The manual's page `broker/docs/reference/websocket.md` describes all of
+/// them.
+///
+/// - The client sends `subscribe`, `credit`, `commit`, `acknowledge`, `sync`, `unsubscribe`, `produce`, `authenticate`
+///   and `ping`.
+/// - The server sends `welcome`, `subscribed`, `records`, `sql`, `synced`, `committed`, `acknowledged`, `produced`,
+///   `caught_up`, `gap`, `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and `pong`.
 #[utoipa::path(get, path = "/v1/ws", operation_id = "open_socket", tag = "WebSocket",
     params(
         ("Upgrade" = Option<String>, Header, description = "`websocket`"),
         ("Connection" = Option<String>, Header, description = "`Upgrade`"),
         ("Sec-WebSocket-Version" = Option<String>, Header, description = "`13`"),
         ("Sec-WebSocket-Key" = Option<String>, Header, description = "16 random bytes as base64"),
-        ("Sec-WebSocket-Protocol" = Option<String>, Header, description = "If this header is present, it must contain `levada.v1`. A second protocol `levada.token.TOKEN` logs in"),
+        ("Sec-WebSocket-Protocol" = Option<String>, Header, description = "If this header is present, it must contain \
+            `levada.v1`. To authenticate, add `levada.token.TOKEN` as a second subprotocol"),
     ),
     responses(
-        (status = 101, description = "The connection is a WebSocket from now on"),
+        (status = 101, description = "The connection is upgraded to a WebSocket"),
         (status = 400, description = "A header of the handshake is malformed, or the protocols do not contain `levada.v1`"),
         (status = 403, description = "`cross-site`: the origin of the web page is not allowed"),
         (status = 426, description = "`upgrade-required`: the request does not ask for a WebSocket of version 13"),

@@ -34,7 +34,7 @@ impl TryFrom<String> for GrantKey {
     }
 }
 
-/// List grants, sorted by subject
+/// List grants (ACLs), sorted by subject
 #[utoipa::path(get, path = "/v1/grants", operation_id = "list_grants", tag = "Access",
     params(
         ("to" = Option<String>, Query, description = "Only the grants to this principal, `group:NAME` or `everyone`"),
@@ -61,12 +61,13 @@ pub(super) async fn list(
     Ok(Json(GrantList { grants: page.iter().map(|(key, grant)| grant_out(&key.0, grant)).collect(), next_cursor }))
 }
 
-/// Add grants
+/// Add grants (ACLs)
 ///
-/// A principal that does not exist is created. The first grant turns the login on at all nodes.
+/// The broker creates any principal that does not exist yet. Adding the first grant turns on authentication on all
+/// nodes.
 #[utoipa::path(post, path = "/v1/grants", operation_id = "add_grants", tag = "Access", request_body = ChangeGrants,
     responses(
-        (status = 200, description = "The operations that are new", body = ChangedGrants),
+        (status = 200, description = "The operations that were not granted before", body = ChangedGrants),
         (status = 409, description = "`login-off`"),
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
@@ -79,10 +80,10 @@ pub(super) async fn add(
     change(&engine, &who, &request, AccessChange::Grant).await
 }
 
-/// Revoke grants
+/// Revoke grants (ACLs)
 ///
-/// It removes operations from the grant with exactly this subject, resource, pattern and name. Another grant may still
-/// allow them.
+/// Removes operations from the grant that has exactly this subject, resource, pattern and name. Another grant may still
+/// allow the same operations.
 #[utoipa::path(post, path = "/v1/grants/revoke", operation_id = "revoke_grants", tag = "Access", request_body = ChangeGrants,
     responses(
         (status = 200, description = "The operations that were removed", body = ChangedGrants),

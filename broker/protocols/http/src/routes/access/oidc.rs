@@ -1,4 +1,4 @@
-//! The two redirects of the company login. Not here: the calls to the provider (`login`).
+//! The two redirects of single sign-on (SSO). Not here: the calls to the provider (`login`).
 //!
 //! Both are pages that a browser opens, so a failure is a redirect to the dashboard, which shows it. The browser does
 //! not send the new cookie with the last redirect, which began at another site. The dashboard's files need none, and
@@ -17,13 +17,14 @@ use crate::request::{NoParams, Params};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, OpenEngine};
 
-/// Begin the company login
+/// Begin single sign-on (SSO) with OpenID Connect
 ///
-/// A browser opens this path. It needs `--oidc-issuer`.
+/// A browser opens this path, and the broker redirects it to the identity provider. The broker must run with
+/// `--oidc-issuer`.
 #[utoipa::path(get, path = "/v1/session/oidc", operation_id = "begin_oidc_login", tag = "Access",
     responses(
-        (status = 303, description = "To the provider's page, or to `/#login-error=TEXT`"),
-        (status = 404, description = "`not-found`: the broker has no company login"),
+        (status = 303, description = "A redirect to the identity provider, or to `/#login-error=TEXT` on failure"),
+        (status = 404, description = "`not-found`: SSO is not configured"),
     ))]
 pub(super) async fn begin(
     OpenEngine(engine): OpenEngine,
@@ -40,20 +41,22 @@ pub(super) async fn begin(
     })
 }
 
-/// Finish the company login
+/// Finish single sign-on (SSO): the OpenID Connect callback
 ///
-/// The provider redirects the browser to this path; register it there. It ends in a session of `jwt:SUB`, with the
-/// groups of the ID token or of `UserInfo`. Unknown query parameters are ignored, since providers add their own.
+/// Register this path as the redirect URI at your identity provider. The broker starts a session for the principal
+/// `jwt:SUB`, with the groups from the ID token or from `UserInfo`. Unknown query parameters are ignored, because
+/// providers add their own.
 #[utoipa::path(get, path = "/v1/session/oidc/callback", operation_id = "finish_oidc_login", tag = "Access",
     params(
-        ("code" = Option<String>, Query, description = "The provider's code"),
-        ("state" = Option<String>, Query, description = "The state of the login that this browser has begun"),
-        ("iss" = Option<String>, Query, description = "The provider"),
-        ("error" = Option<String>, Query, description = "Why the provider has returned no code"),
+        ("code" = Option<String>, Query, description = "The authorization code from the provider"),
+        ("state" = Option<String>, Query, description = "The `state` value that the broker sent to the provider when \
+            this browser began to sign in"),
+        ("iss" = Option<String>, Query, description = "The provider's issuer identifier"),
+        ("error" = Option<String>, Query, description = "The provider's error, if it returned no authorization code"),
     ),
     responses(
-        (status = 303, description = "To `/` with the cookie of the session, or to `/#login-error=TEXT`"),
-        (status = 404, description = "`not-found`: the broker has no company login"),
+        (status = 303, description = "A redirect to `/` that sets the session cookie, or to `/#login-error=TEXT` on failure"),
+        (status = 404, description = "`not-found`: SSO is not configured"),
     ))]
 pub(super) async fn finish(
     State(state): State<AppState>,
@@ -102,7 +105,7 @@ async fn log_in(
 }
 
 fn oidc(visitor: &Visitor) -> Result<&Oidc, Problem> {
-    let detail = "this broker has no company login; its operator can set --oidc-issuer";
+    let detail = "this broker has no single sign-on (SSO); its operator can set --oidc-issuer";
     visitor.site.oidc.as_ref().ok_or_else(|| Problem::new(ErrorCode::NotFound, detail))
 }
 
@@ -116,6 +119,6 @@ fn callback_url(visitor: &Visitor, headers: &HeaderMap) -> String {
 }
 
 fn show_error(error: &str) -> Response {
-    tracing::info!(error, "a company login failed");
+    tracing::info!(error, "single sign-on failed");
     Redirect::to(&format!("/#login-error={}", url_encode(error))).into_response()
 }

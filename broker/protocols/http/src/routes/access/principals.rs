@@ -13,7 +13,7 @@ use crate::state::{Caller, OpenEngine};
 
 /// List principals, sorted by name
 #[utoipa::path(get, path = "/v1/principals", operation_id = "list_principals", tag = "Access",
-    params(("prefix" = Option<String>, Query, description = "Only the names that begin like this"), PageParams),
+    params(("prefix" = Option<String>, Query, description = "Only principals whose names start with this prefix"), PageParams),
     responses((status = 200, description = "A page of principals", body = PrincipalList)))]
 pub(super) async fn list(
     OpenEngine(engine): OpenEngine,
@@ -51,10 +51,11 @@ pub(super) async fn describe(
 
 /// Create or change a principal
 ///
-/// The first principal turns the login on at all nodes.
+/// Creating the first principal turns on authentication on all nodes.
 #[utoipa::path(patch, path = "/v1/principals/{name}", operation_id = "alter_principal", tag = "Access",
     request_body = AlterPrincipal,
-    params(("name" = String, Path, description = "A name of `a-z 0-9 . _ -`, `jwt:SUB` or `cert:NAME`")),
+    params(("name" = String, Path, description = "The principal's name: either made of the characters `a-z 0-9 . _ -`, \
+        or `jwt:SUB`, or `cert:NAME`")),
     responses(
         (status = 200, description = "The principal", body = Principal),
         (status = 409, description = "`login-off`"),

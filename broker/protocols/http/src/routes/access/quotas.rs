@@ -15,7 +15,7 @@ use crate::state::{Caller, OpenEngine};
 /// List the quotas of principals and groups, sorted by name
 #[utoipa::path(get, path = "/v1/quotas", operation_id = "list_quotas", tag = "Access",
     params(PageParams),
-    responses((status = 200, description = "A page of the subjects that have a limit", body = QuotaList)))]
+    responses((status = 200, description = "A page of the principals and groups that have a quota", body = QuotaList)))]
 pub(super) async fn list(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
@@ -33,12 +33,13 @@ pub(super) async fn list(
 
 /// Change the quotas of a principal or group
 ///
-/// Each limit of a principal is its own, else the highest of its groups, else that of `everyone`. Each principal is
-/// counted alone, and at each node. The first limit turns the login on at all nodes.
+/// For each limit, a principal's own quota takes precedence. If it has none, the highest quota among its groups
+/// applies, and otherwise the quota of `everyone`. Usage is counted separately for each principal and on each node.
+/// Setting the first quota turns on authentication on all nodes.
 #[utoipa::path(patch, path = "/v1/quotas/{name}", operation_id = "alter_quotas", tag = "Access", request_body = AlterQuotas,
     params(("name" = String, Path, description = "A principal, `group:NAME` or `everyone`")),
     responses(
-        (status = 200, description = "All limits of the subject", body = Quotas),
+        (status = 200, description = "All quotas of the principal or group", body = Quotas),
         (status = 409, description = "`login-off`"),
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
@@ -66,7 +67,8 @@ pub(super) async fn list_storage(
 
 /// Set or remove storage quotas
 ///
-/// While the topics with a prefix have more bytes than its quota, a produce to them gets 429 `storage-quota`.
+/// A storage quota limits the total size of the topics whose names start with a prefix. While these topics exceed the
+/// quota, produce requests to them fail with 429 `storage-quota`.
 #[utoipa::path(patch, path = "/v1/storage-quotas", operation_id = "alter_storage_quotas", tag = "Access",
     request_body = StorageQuotas,
     responses(

@@ -17,9 +17,9 @@ use crate::request::{LoginBody, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenEngine};
 
-/// Describe how clients log in
+/// Describe how clients authenticate
 #[utoipa::path(get, path = "/v1/login", operation_id = "describe_login", tag = "Access",
-    responses((status = 200, description = "Whether a login is needed, and warnings for the operator", body = LoginInfo)))]
+    responses((status = 200, description = "Whether authentication is required, and warnings for the operator", body = LoginInfo)))]
 pub(super) async fn describe_login(OpenEngine(engine): OpenEngine, visitor: Visitor, _: NoParams) -> Json<LoginInfo> {
     Json(LoginInfo {
         required: engine.needs_login(),
@@ -29,14 +29,14 @@ pub(super) async fn describe_login(OpenEngine(engine): OpenEngine, visitor: Visi
     })
 }
 
-/// Log in with a browser
+/// Log in from a browser: exchange a token for a session cookie
 ///
-/// Exchanges a token, or the code of a one-time link, for a cookie. The session ends after 12 hours, or earlier with
-/// the token.
+/// Accepts a token or the code of a one-time link. The session expires after 12 hours, or earlier if the token expires
+/// or is revoked.
 #[utoipa::path(post, path = "/v1/session", operation_id = "create_session", tag = "Access", request_body = CreateSession,
     responses(
         (status = 200, description = "The principal of the session", body = Whoami,
-            headers(("set-cookie" = String, description = "The session, which scripts cannot read"))),
+            headers(("set-cookie" = String, description = "The session cookie, which scripts cannot read"))),
         (status = 401, description = "`unauthenticated`: the token or the code is not valid"),
         (status = 403, description = "`denied`: a ticket cannot log in"),
         (status = 422, description = "`invalid-field`"),
@@ -88,7 +88,7 @@ pub(super) async fn open_session(
 
 /// Log out
 ///
-/// Ends the session of the cookie at all nodes. A token stays valid.
+/// Ends the cookie's session on all nodes. The token that was used to log in stays valid.
 #[utoipa::path(delete, path = "/v1/session", operation_id = "delete_session", tag = "Access",
     responses((status = 204, description = "The session has ended, and the cookie is removed")))]
 pub(super) async fn delete(
@@ -106,9 +106,10 @@ pub(super) async fn delete(
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
 }
 
-/// Create a one-time link to the dashboard
+/// Create a one-time login link for the dashboard
 ///
-/// The link is `URL/#login=CODE`, with the URL of any node. A browser that opens it logs in as the caller.
+/// Build the link as `URL/#login=CODE`, where `URL` is the address of any node. A browser that opens the link is logged
+/// in as the caller.
 #[utoipa::path(post, path = "/v1/login-codes", operation_id = "create_login_code", tag = "Access",
     responses((status = 200, description = "The code of the link", body = LoginCode)))]
 pub(super) async fn create_code(
@@ -125,7 +126,7 @@ pub(super) async fn create_code(
     }))
 }
 
-/// Describe the caller and what it may do
+/// Describe the caller and its permissions
 #[utoipa::path(get, path = "/v1/whoami", operation_id = "describe_caller", tag = "Access",
     responses((status = 200, description = "The caller", body = Whoami)))]
 pub(super) async fn whoami(

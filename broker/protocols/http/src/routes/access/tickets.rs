@@ -21,14 +21,16 @@ use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, NeedsReserve, OpenBackend};
 
-/// Create a ticket for a web page
+/// Create a scoped, short-lived token (ticket) for a web page
 ///
-/// A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads its `topics`, runs
-/// its `queries` by name, and stores values in the topics of its `writes`. It allows nothing else. It works at any
-/// node, and only while the caller has these permissions. It ends with the caller's credential at the latest.
+/// A page on any origin can send the ticket as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. The bearer can
+/// read the topics in `topics`, run the queries in `queries` by name, and write values to the topics in `writes`. The
+/// ticket allows nothing else. It works on every node, but only as long as the caller still has these permissions, and
+/// it never outlives the caller's own credential.
 ///
-/// Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and
-/// `length`. `warnings` has what is probably a mistake in a valid query. Log them, because the page does not get them.
+/// The broker validates each query by planning it, with `NULL` in place of the values that the page will supply. An
+/// error in the SQL has the fields `line`, `column` and `length`. The response's `warnings` field lists probable
+/// mistakes in valid queries. Log these warnings, because the page never receives them.
 #[utoipa::path(post, path = "/v1/tickets", operation_id = "create_ticket", tag = "Access", request_body = CreateTicket,
     responses(
         (status = 201, description = "The ticket", body = CreatedTicket),

@@ -15,14 +15,16 @@ use crate::state::{Caller, OpenEngine};
 
 /// Create a token
 ///
-/// It has all permissions of its principal. A principal may create its own tokens. Those of others, and `groups`, need
-/// the permission to alter the cluster. The first principal turns the login on at all nodes.
+/// A token has all the permissions of its principal. Any principal may create tokens for itself. Creating a token for
+/// another principal, or setting `groups`, requires `alter` on the cluster. Creating the first principal turns on
+/// authentication on all nodes.
 ///
-/// A caller with a company login can name its own principal, `jwt:SUB`. That token has the groups of the login, and
-/// ends with the login, after 12 hours at most. It has no description, is in no list, and does not work with SCRAM.
+/// A caller who signed in with single sign-on (SSO) can create a token for their own principal, `jwt:SUB`. Such a token
+/// has the groups of the SSO session and expires with that session, after at most 12 hours. It has no description, does
+/// not appear in the list of tokens, and does not work with SCRAM.
 #[utoipa::path(post, path = "/v1/tokens", operation_id = "create_token", tag = "Access", request_body = CreateToken,
     responses(
-        (status = 201, description = "The token, which is shown only here", body = CreatedToken),
+        (status = 201, description = "The token. Its secret is returned only in this response", body = CreatedToken),
         (status = 409, description = "`login-off`"),
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
@@ -49,7 +51,7 @@ pub(super) async fn create(
 
 /// List tokens, sorted by id
 ///
-/// A principal that may not alter the cluster gets only its own.
+/// A caller without `alter` on the cluster sees only its own tokens.
 #[utoipa::path(get, path = "/v1/tokens", operation_id = "list_tokens", tag = "Access",
     params(("principal" = Option<String>, Query, description = "Only the tokens of this principal"), PageParams),
     responses((status = 200, description = "A page of tokens, without their secrets", body = TokenList)))]
@@ -67,13 +69,14 @@ pub(super) async fn list(
     Ok(Json(TokenList { tokens, next_cursor }))
 }
 
-/// Replace a token
+/// Rotate a token
 ///
-/// The new token has the principal, the description and the lifetime of the old one, which ends after `grace_ms`.
+/// The new token has the same principal, description and lifetime as the old one. The old token expires after
+/// `grace_ms`.
 #[utoipa::path(post, path = "/v1/tokens/{id}/rotate", operation_id = "rotate_token", tag = "Access", request_body = RotateToken,
     params(("id" = String, Path, description = "The token's id")),
     responses(
-        (status = 201, description = "The new token, which is shown only here", body = CreatedToken),
+        (status = 201, description = "The new token. Its secret is returned only in this response", body = CreatedToken),
         (status = 404, description = "`token-not-found`"),
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
@@ -89,7 +92,7 @@ pub(super) async fn rotate(
 
 /// Revoke a token
 ///
-/// Its sessions, tickets and open connections end too.
+/// Revoking a token also ends the sessions, tickets and open connections that depend on it.
 #[utoipa::path(delete, path = "/v1/tokens/{id}", operation_id = "revoke_token", tag = "Access",
     params(("id" = String, Path, description = "The token's id")),
     responses(

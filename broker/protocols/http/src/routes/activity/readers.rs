@@ -18,10 +18,10 @@ use crate::request::Params;
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenBackend};
 
-/// List the readers of topics
+/// List the consumers (readers) of topics
 ///
-/// Readers are consumer groups, processors, and the open WebSocket subscriptions, event streams and queries of all
-/// nodes. A client that reads with single requests and has no group is not listed, because the broker keeps nothing of
+/// Lists consumer groups and processors, and the open WebSocket subscriptions, event streams and queries on all nodes.
+/// A client that polls with individual requests and has no group is not listed, because the broker keeps no state for
 /// it.
 #[utoipa::path(get, path = "/v1/readers", operation_id = "list_readers", tag = "Read",
     params(("topic" = Option<String>, Query, description = "Only the readers of this topic")),

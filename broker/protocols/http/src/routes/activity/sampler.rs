@@ -32,7 +32,7 @@ struct Snapshot {
     processors: ProcessorTotals,
 }
 
-/// Adds a sample to the ring in each interval, also without viewers: the first viewer wants to see the past. Never
+/// Adds a sample to the ring in each interval, also without subscribers: the first one wants to see the past. Never
 /// returns.
 pub(crate) async fn take_samples(state: AppState) {
     let _vital = Vital;
@@ -104,7 +104,7 @@ fn sample(state: &AppState, engine: &Engine, before: &Snapshot, now: &Snapshot) 
             (sample.state == ProcessorState::Failed, sample.lag, sample.records_in)
         }),
     };
-    // Viewers continue after a time, so it must grow even if the clock goes back.
+    // Subscribers continue after a time, so it must grow even if the clock goes back.
     let time = engine.now().0.max(state.samples().newest_time() + 1);
     let interval_ms = u64::try_from((now.at - before.at).as_millis()).unwrap_or(u64::MAX).max(1);
     Sample { time, interval_ms, broker, topics, groups, processors, omitted, cluster: None }

@@ -15,9 +15,11 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Turn on TLS between the nodes
 ///
-/// All nodes must run. They exchange their keys, and then accept no call without TLS: the shared secret ends for ever.
-/// Clients notice nothing. The first principal and the first invitation do this too. It needs a login, also on a broker
-/// that has none.
+/// All nodes must be running. They exchange keys, and from then on refuse calls from each other without TLS. This
+/// cannot be undone, and the cluster's shared secret stops working. Clients are not affected. Creating the first
+/// principal or the first invitation also turns on TLS between the nodes.
+///
+/// The caller must authenticate, even if the broker does not otherwise require authentication.
 #[utoipa::path(post, path = "/v1/cluster/secure", operation_id = "secure_cluster", tag = "Cluster",
     responses((status = 204, description = "The nodes call each other only over TLS")))]
 async fn secure(
@@ -29,9 +31,9 @@ async fn secure(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Invite a node
+/// Invite a node to join the cluster
 ///
-/// One node can join with the invitation, within an hour. This turns on TLS between the nodes.
+/// An invitation lets one node join, and is valid for an hour. Creating it also turns on TLS between the nodes.
 #[utoipa::path(post, path = "/v1/cluster/invitations", operation_id = "create_invitation", tag = "Cluster",
     responses((status = 201, description = "The invitation. It is a secret, and is shown once", body = NodeInvitation)))]
 async fn invite(

@@ -24,9 +24,9 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(dry_run))
 }
 
-/// Describe the last rebalance, and all partitions that move
+/// Describe the latest replica rebalance, and all partitions that are being moved
 ///
-/// It also works without a quorum, and can then be out of date.
+/// This request also works without a quorum, but the response may then be out of date.
 #[utoipa::path(get, path = "/v1/cluster/rebalance", operation_id = "describe_rebalance", tag = "Cluster",
     responses((status = 200, description = "The rebalance as this node sees it", body = Rebalance)))]
 async fn describe(
@@ -37,14 +37,14 @@ async fn describe(
     Ok(Json(rebalance(engine.describe_rebalance(&who).await?)))
 }
 
-/// Begin a rebalance
+/// Begin a rebalance of replicas and leaders
 ///
-/// It spreads the replicas and leaders of each topic over the nodes, and copies as little as it can. If one runs, that
-/// one continues, with the new limit.
+/// Spreads each topic's replicas and leaders over the nodes, copying as little data as possible. If a rebalance is
+/// already running, it continues with the new `bytes_per_second` limit.
 #[utoipa::path(post, path = "/v1/cluster/rebalance", operation_id = "begin_rebalance", tag = "Cluster",
     request_body = BeginRebalance,
     responses(
-        (status = 200, description = "The rebalance; it is done at once if nothing has to move", body = Rebalance),
+        (status = 200, description = "The rebalance; it finishes immediately if nothing has to move", body = Rebalance),
         (status = 409, description = "`rebalance-blocked`"),
         (status = 422, description = "`invalid-field`"),
     ))]
@@ -64,7 +64,7 @@ async fn begin(
 ///
 /// Partitions that have moved stay where they are. The others keep their old replicas.
 #[utoipa::path(delete, path = "/v1/cluster/rebalance", operation_id = "abort_rebalance", tag = "Cluster",
-    responses((status = 200, description = "The last rebalance, which does not run", body = Rebalance)))]
+    responses((status = 200, description = "The latest rebalance, which is not running", body = Rebalance)))]
 async fn abort(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
@@ -74,7 +74,7 @@ async fn abort(
     Ok(Json(rebalance(engine.cancel_rebalance(&who).await?)))
 }
 
-/// Plan a rebalance, and change nothing
+/// Preview a rebalance (dry run)
 #[utoipa::path(post, path = "/v1/cluster/rebalance/dry-run", operation_id = "dry_run_rebalance", tag = "Cluster",
     responses(
         (status = 200, description = "What a rebalance would do", body = RebalancePlan),

@@ -37,7 +37,7 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Describe the cluster
 ///
-/// It also works without a quorum, and then has a `warning`.
+/// This request also works without a quorum. The response then has a `warning`.
 #[utoipa::path(get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "Cluster",
     responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
 async fn describe(
@@ -69,10 +69,10 @@ async fn describe(
     }))
 }
 
-/// Drain a node
+/// Drain (decommission) a node
 ///
-/// Its leaders and replicas begin to move to other nodes. A replica stays if no other node can take it: `obstacles` in
-/// the description of the cluster says so at once.
+/// Starts moving the node's leaderships and replicas to other nodes. A replica stays where it is if no other node can
+/// take it. `GET /v1/cluster` immediately reports such a problem in `obstacles`.
 #[utoipa::path(post, path = "/v1/cluster/nodes/{node}/drain", operation_id = "drain_node", tag = "Cluster",
     params(("node" = u32, Path, description = "The node's id")),
     responses(
@@ -107,13 +107,13 @@ async fn resume(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Remove a drained or dead node for ever
+/// Permanently remove a drained or dead node
 #[utoipa::path(delete, path = "/v1/cluster/nodes/{node}", operation_id = "remove_node", tag = "Cluster",
     params(("node" = u32, Path, description = "The node's id")),
     responses(
-        (status = 204, description = "The node is removed; if it runs, it stops"),
+        (status = 204, description = "The node is removed; if it is running, it stops"),
         (status = 404, description = "`node-not-found`"),
-        (status = 409, description = "`node-in-use`: it is not drained, or no other node has all its committed records"),
+        (status = 409, description = "`node-in-use`: the node is not drained, or no other node has all its committed records"),
     ))]
 async fn remove(
     OpenEngine(engine): OpenEngine,
@@ -125,9 +125,10 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Move a partition to other nodes
+/// Reassign a partition to other nodes
 ///
-/// Old replicas are deleted when all new ones are in sync. To cancel a reassignment, name the old replicas again.
+/// The old replicas are deleted once all new ones are in sync. To cancel a reassignment, reassign the partition to its
+/// old replicas.
 #[utoipa::path(post, path = "/v1/cluster/reassign", operation_id = "reassign_partition", tag = "Cluster",
     request_body = ReassignPartition,
     responses(
@@ -147,9 +148,11 @@ async fn reassign(
     Ok(Json(ChangedPartitions { partitions: vec![partition(&changed)] }))
 }
 
-/// Elect leaders
+/// Elect preferred leaders, or run an unclean election
 ///
-/// The first replica of each partition becomes its leader, if it is in sync. The controller also does this by itself.
+/// Makes each partition's first replica its leader, if that replica is in sync. The controller also does this
+/// automatically. With `unclean`, each partition that has no leader instead gets any live replica as its leader, and
+/// loses the acknowledged records that this replica lacks.
 #[utoipa::path(post, path = "/v1/cluster/elect", operation_id = "elect_leaders", tag = "Cluster", request_body = ElectLeaders,
     responses(
         (status = 200, description = "The partitions that have a new leader", body = ChangedPartitions),
@@ -175,10 +178,11 @@ async fn elect(
 
 /// Finalize an upgrade
 ///
-/// Nodes with `--hold-upgrade` keep the feature level of the cluster until this call. Afterwards no node can return to
-/// the older version. While a node is down or not upgraded, the call fails with `upgrade-pending`.
+/// If nodes run with `--hold-upgrade`, the cluster keeps its old feature level until you send this request. Afterwards,
+/// no node can be rolled back to the older version. The request fails with `upgrade-pending` while any node is down or
+/// not yet upgraded.
 #[utoipa::path(post, path = "/v1/cluster/finalize", operation_id = "finish_upgrade", tag = "Cluster",
-    responses((status = 204, description = "The cluster has the feature level of its programs")))]
+    responses((status = 204, description = "The cluster uses the feature level of the release that its nodes run")))]
 async fn finalize(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,

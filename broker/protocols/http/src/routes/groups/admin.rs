@@ -16,7 +16,7 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::forecast::forecast_fields;
 use crate::state::{Caller, OpenEngine};
 
-/// List groups, sorted by name
+/// List consumer groups, sorted by name
 #[utoipa::path(get, path = "/v1/groups", operation_id = "list_groups", tag = "Consumer groups",
     params(PageParams),
     responses((status = 200, description = "A page of groups", body = GroupList)))]
@@ -33,9 +33,9 @@ pub(super) async fn list(
     Ok(Json(GroupList { groups, next_cursor }))
 }
 
-/// Describe a group: its members, its committed offsets and its lag
+/// Describe a consumer group: its members, committed offsets and lag
 #[utoipa::path(get, path = "/v1/groups/{group}", operation_id = "describe_group", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 200, description = "The group", body = GroupDescription),
         (status = 404, description = "`group-not-found`"),
@@ -68,13 +68,13 @@ pub(super) async fn describe(
     }))
 }
 
-/// Delete a group without members, with its committed offsets
+/// Delete an empty consumer group and its committed offsets
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "delete_group", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
-        (status = 204, description = "Deleted, durably"),
+        (status = 204, description = "The group is deleted durably"),
         (status = 404, description = "`group-not-found`"),
-        (status = 409, description = "`group-not-empty`: members are active"),
+        (status = 409, description = "`group-not-empty`: the group has active members"),
     ))]
 pub(super) async fn delete(
     OpenEngine(engine): OpenEngine,
@@ -88,7 +88,7 @@ pub(super) async fn delete(
 
 /// List the committed offsets of a group
 #[utoipa::path(get, path = "/v1/groups/{group}/offsets", operation_id = "describe_group_offsets", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 200, description = "The committed offsets, by topic and partition", body = GroupOffsets),
         (status = 404, description = "`group-not-found`"),
@@ -103,13 +103,17 @@ pub(super) async fn offsets(
     Ok(Json(GroupOffsets { group: group.to_string(), offsets: offsets.into_iter().map(committed).collect() }))
 }
 
-/// Change the committed offsets of a group, all or none
+/// Set or reset the committed offsets of a group
+///
+/// The change is atomic: either all offsets are committed, or none.
 #[utoipa::path(put, path = "/v1/groups/{group}/offsets", operation_id = "set_group_offsets", tag = "Consumer groups", request_body = SetGroupOffsets,
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
-        (status = 200, description = "The new offsets, which are on the disk, or (`dry_run`) the offsets that would be committed",
+        (status = 200, description = "The new offsets, which are stored durably. With `dry_run`, the offsets that \
+            would be committed",
             body = SetGroupOffsetsResult),
-        (status = 409, description = "`group-not-empty`: the group has active members; `inconsistent-protocol`: a queue has the name"),
+        (status = 409, description = "`group-not-empty`: the group has active members; `inconsistent-protocol`: the \
+            name belongs to a queue"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the topic or partition does not exist, or the offset is beyond its end"),
     ))]
 pub(super) async fn set_offsets(
@@ -129,12 +133,13 @@ pub(super) async fn set_offsets(
 
 /// Set the assignor of a group
 ///
-/// It replaces the assignors that the members want, except those of Kafka's classic protocol. The group need not exist.
-/// For Kafka's tools, this is the group's setting `consumer.assignor`.
+/// This assignor overrides the ones that the members request, except for members that use Kafka's classic group
+/// protocol. The group does not have to exist yet. Kafka's tools see the assignor as the group setting
+/// `consumer.assignor`.
 #[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
-        (status = 204, description = "Set, durably"),
+        (status = 204, description = "The assignor is stored durably"),
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
 pub(super) async fn set_assignor(
@@ -151,8 +156,8 @@ pub(super) async fn set_assignor(
 
 /// Let the members of a group choose its assignor again
 #[utoipa::path(delete, path = "/v1/groups/{group}/assignor", operation_id = "reset_group_assignor", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
-    responses((status = 204, description = "The group has no assignor of its own, durably")))]
+    params(("group" = String, Path, description = "The group's name")),
+    responses((status = 204, description = "The group's own assignor is removed durably")))]
 pub(super) async fn reset_assignor(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,

@@ -25,18 +25,19 @@ use crate::state::{Caller, OpenEngine};
 /// All but the unreserved characters of URLs (RFC 3986).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Join a group
+/// Join a consumer group
 ///
-/// This request never waits: the member gets its partitions with its first fetch. The group removes a member that does
-/// not fetch, commit or send heartbeats within its session time-out, or that does not fetch within its
-/// `max_poll_interval_ms`.
+/// This request does not wait for an assignment: the member receives its partitions with its first fetch. The group
+/// removes a member that sends no fetch, commit or heartbeat within its session timeout, or that does not fetch within
+/// its `max_poll_interval_ms`.
 #[utoipa::path(post, path = "/v1/groups/{group}/members", operation_id = "join_group", tag = "Consumer groups", request_body = JoinGroup,
-    params(("group" = String, Path, description = "The group's name; the same rule as for topics")),
+    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 201, description = "The group has a new member", body = JoinedGroup,
             headers(("location" = String, description = "The path of the member"))),
         (status = 404, description = "`topic-not-found`, with the topics that do not exist"),
-        (status = 409, description = "`inconsistent-protocol`: a queue has the name, or the members use another protocol; `group-full`"),
+        (status = 409, description = "`inconsistent-protocol`: the name belongs to a queue, or the members use another \
+            protocol; `group-full`"),
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
 pub(super) async fn join(
@@ -60,10 +61,10 @@ pub(super) async fn join(
     Ok((StatusCode::CREATED, location, Json(joined)).into_response())
 }
 
-/// Send a heartbeat
+/// Send a group member's heartbeat
 ///
-/// A fetch or commit counts as a heartbeat too. A member that only sends heartbeats for longer than its
-/// `max_poll_interval_ms` is removed.
+/// A fetch or a commit also counts as a heartbeat. Heartbeats alone do not keep a member in the group for longer than
+/// its `max_poll_interval_ms`.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat_group", tag = "Consumer groups",
     params(
         ("group" = String, Path, description = "The group's name"),
@@ -85,17 +86,18 @@ pub(super) async fn heartbeat(
     Ok(Json(conversion::heartbeat(&membership)))
 }
 
-/// Commit offsets as a member
+/// Commit offsets as a group member
 ///
-/// Either with the cursor of a fetch, which commits everything that was delivered up to it, or with offsets. The
-/// committed offset is the one to read next. Each partition is accepted if the member has owned it since the delivery.
+/// Send either explicit offsets or the cursor from a fetch. A cursor commits everything that was delivered up to that
+/// cursor. As in Kafka, the committed offset is the next offset to read. The broker accepts the commit for a partition
+/// if the member has owned that partition ever since the records were delivered.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/commit", operation_id = "commit_group", tag = "Consumer groups", request_body = CommitGroup,
     params(
         ("group" = String, Path, description = "The group's name"),
         ("member" = String, Path, description = "The member's id"),
     ),
     responses(
-        (status = 200, description = "The committed offsets, which are stored, and the rejected ones (`refused`)", body = CommittedGroup),
+        (status = 200, description = "The offsets that were committed, and in `refused` those that were rejected", body = CommittedGroup),
         (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`illegal-generation`: nothing was accepted; `fenced-instance`"),
         (status = 410, description = "`cursor-gone`: the cursor belongs to another group"),
@@ -139,19 +141,21 @@ fn commit_request(group: &GroupName, commit: CommitGroup) -> Result<CommitWhat, 
     }
 }
 
-/// Reject records
+/// Reject records: copy them to the dead-letter topic (DLQ)
 ///
-/// Copies records that a member cannot process to the topic `<topic>.dead-letter`. Each copy has the key, value and
-/// headers of its record, and the headers `error`, `original_topic`, `original_partition`, `original_offset`,
-/// `original_timestamp` (milliseconds since 1970), `group` and `attempts`. A record is copied once, also if the request
-/// is sent several times. The request commits nothing: the member continues as after any other record.
+/// Copies records that a member cannot process to the topic `<topic>.dead-letter`. Each copy keeps the record's key,
+/// value and headers. The broker adds the headers `error`, `original_topic`, `original_partition`, `original_offset`,
+/// `original_timestamp` (milliseconds since 1970), `group` and `attempts`.
+///
+/// A record is copied only once, even if you repeat the request. The request does not commit any offsets: the member
+/// continues and commits as it would after any other record.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/reject", operation_id = "reject_records", tag = "Consumer groups", request_body = RejectRecords,
     params(
         ("group" = String, Path, description = "The group's name"),
         ("member" = String, Path, description = "The member's id"),
     ),
     responses(
-        (status = 200, description = "The copies, which are on the disk", body = DeadLetters),
+        (status = 200, description = "The dead letters, which are stored durably", body = DeadLetters),
         (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`illegal-generation`: the member does not own the partitions; `fenced-instance`"),
         (status = 503, description = "`not-enough-replicas`, `overloaded`: try again"),
@@ -182,15 +186,15 @@ fn reject_request(reject: RejectRecords) -> Result<levada_engine::RejectRecords,
     Ok(levada_engine::RejectRecords { records, reason: reject.reason, attempts: reject.attempts })
 }
 
-/// Leave a group
+/// Leave a consumer group
 #[utoipa::path(delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leave_group", tag = "Consumer groups",
     params(
         ("group" = String, Path, description = "The group's name"),
         ("member" = String, Path, description = "The member's id"),
     ),
     responses(
-        (status = 204, description = "The member has left; others get its partitions at once"),
-        (status = 404, description = "`unknown-member`: the member was removed before"),
+        (status = 204, description = "The member has left; its partitions are reassigned immediately"),
+        (status = 404, description = "`unknown-member`: the member has already been removed"),
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
     ))]
 pub(super) async fn leave(

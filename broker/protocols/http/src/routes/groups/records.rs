@@ -30,16 +30,18 @@ struct MemberParams {
     member: String,
 }
 
-/// Read as a member
+/// Fetch records as a group member
 ///
-/// Waits at most `wait_ms` for records, and for the assignment. The same cursor returns the same records again until
-/// they are committed, except those of partitions that the member has lost. Without a cursor, and in partitions that
-/// are new to the member, it begins at the committed offsets, or else where the group started. The next fetch gives up
-/// the partitions in `revoked`.
+/// Waits up to `wait_ms` for an assignment and for records. Until the records are committed, repeating a request with
+/// the same cursor returns them again, except for partitions that the member has lost.
+///
+/// Without a cursor, and in newly assigned partitions, reading begins at the committed offset, or at the group's start
+/// position if there is none. The member's next fetch releases the partitions that the response lists in `revoked`.
 #[utoipa::path(get, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group", tag = "Consumer groups",
     params(
         MemberParams,
-        ("cursor" = Option<String>, Query, description = "The cursor of the member's last response; empty for none", pattern = "^[A-Za-z0-9_-]*$"),
+        ("cursor" = Option<String>, Query, description = "The cursor from the member's previous response; empty if \
+            there is none", pattern = "^[A-Za-z0-9_-]*$"),
         SizeParams,
     ),
     responses(
@@ -58,10 +60,10 @@ pub(super) async fn read(
     fetch(engine, who, member, ReadParams::read(params)?, cursor).await
 }
 
-/// Read as a member, with the cursor in the body
+/// Fetch records as a group member, with the cursor in the body
 ///
-/// As with `GET`, whose URL can contain cursors of up to 64000 characters. A member that owns more than 10000
-/// partitions may get a longer one.
+/// Works like the `GET` request, but accepts cursors that are too long for a URL. A URL can carry a cursor of up to
+/// 64,000 characters, and a member that owns more than 10,000 partitions may receive a longer one.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group_from", tag = "Consumer groups",
     request_body = ReadGroup,
     params(MemberParams, SizeParams),

@@ -1,4 +1,4 @@
-//! The documents of inlets, and their last deliveries.
+//! The definitions of inlets, and their last deliveries.
 
 use std::cmp::Reverse;
 
@@ -17,11 +17,11 @@ use crate::request::{InletPath, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenBackend};
 
-/// List the inlets
+/// List ingest endpoints (inlets)
 ///
-/// Each inlet that has got a request has its `health`, from all nodes.
+/// Each inlet that has received a request has a `health` field, which covers all nodes.
 #[utoipa::path(get, path = "/v1/inlets", operation_id = "list_inlets", tag = "Inlets",
-    responses((status = 200, description = "The inlets whose topics the client may describe", body = InletList)))]
+    responses((status = 200, description = "The inlets whose topics the caller may describe", body = InletList)))]
 pub(super) async fn list(
     OpenBackend(backend): OpenBackend,
     Caller(who): Caller,
@@ -46,20 +46,21 @@ pub(super) async fn list(
     Ok(Json(list))
 }
 
-/// Create or replace an inlet
+/// Create or replace an ingest endpoint (inlet) for incoming webhooks
 ///
-/// The inlet receives the requests of a sender at `/in/NAME` and all paths below it. It checks their signatures, and
-/// stores each delivery once. It responds with 200 only if each value is stored, or is a dead letter. The client
-/// becomes its owner.
+/// An inlet receives one sender's requests at `/in/NAME` and all paths below it. It verifies their signatures, and
+/// stores each delivery only once. It responds with 200 only if every value has been stored, either as a record or as a
+/// dead letter. The caller becomes the inlet's owner.
 #[utoipa::path(put, path = "/v1/inlets/{inlet}", operation_id = "put_inlet", tag = "Inlets",
     params(
         ("inlet" = String, Path, description = "The inlet's name"),
-        ("dry_run" = Option<bool>, Query, description = "Only check the document, and whether it changes the inlet"),
+        ("dry_run" = Option<bool>, Query, description = "Only validate the definition, and report whether it would \
+            change the inlet"),
     ),
     request_body = PutInlet,
     responses(
         (status = 200, description = "The inlet is replaced or unchanged, or this was a dry run", body = Inlet),
-        (status = 201, description = "The new inlet, which is on the disk", body = Inlet),
+        (status = 201, description = "The new inlet, which is stored durably", body = Inlet),
         (status = 409, description = "`inlets-full`"),
         (status = 422, description = "`invalid-field`, such as an unknown preset or option; `invalid-module-config`"),
     ))]
@@ -80,7 +81,7 @@ pub(super) async fn put(
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(at_origin(inlet, &origin))))
 }
 
-/// Describe an inlet
+/// Describe an ingest endpoint (inlet)
 #[utoipa::path(get, path = "/v1/inlets/{inlet}", operation_id = "describe_inlet", tag = "Inlets",
     params(("inlet" = String, Path, description = "The inlet's name")),
     responses(
@@ -97,13 +98,14 @@ pub(super) async fn describe(
     Ok(Json(at_origin(inlets.get(&who, &name, Operation::Describe).await?, &origin)))
 }
 
-/// Delete an inlet
+/// Delete an ingest endpoint (inlet)
 ///
-/// Its topic stays. A later inlet with this name does not know its ids.
+/// The inlet's topic is kept. A new inlet with the same name does not recognize the old inlet's delivery ids as
+/// duplicates.
 #[utoipa::path(delete, path = "/v1/inlets/{inlet}", operation_id = "delete_inlet", tag = "Inlets",
     params(("inlet" = String, Path, description = "The inlet's name")),
     responses(
-        (status = 204, description = "Deleted, durably"),
+        (status = 204, description = "The inlet is deleted durably"),
         (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn delete(
@@ -116,13 +118,13 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// List the last deliveries of an inlet
+/// List the recent deliveries to an ingest endpoint (inlet)
 ///
-/// A reason can quote a value, so this needs the permission to read the topic.
+/// This request requires `read` on the inlet's topic, because the reason for a failure can quote a value.
 #[utoipa::path(get, path = "/v1/inlets/{inlet}/deliveries", operation_id = "list_inlet_deliveries", tag = "Inlets",
     params(("inlet" = String, Path, description = "The inlet's name")),
     responses(
-        (status = 200, description = "The last good and failed deliveries of each node", body = InletDeliveries),
+        (status = 200, description = "The most recent successful and failed deliveries on each node", body = InletDeliveries),
         (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn deliveries(

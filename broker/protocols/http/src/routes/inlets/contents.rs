@@ -81,7 +81,7 @@ impl Contents {
         };
         let found = match decoded {
             Ok(Some(found)) => found,
-            // These are faults of the broker.
+            // These failures are the broker's, not the sender's.
             Err(problem) if problem.retryable || problem.code == ErrorCode::ModulesOff => return Err(problem),
             // A decoder may find data in the path.
             _ if envelope.request.is_address_test() && (decoded.is_ok() || envelope.request.path.is_empty()) => {
@@ -222,7 +222,7 @@ impl Envelope {
     }
 }
 
-/// Checks the `options` of a document.
+/// Checks the `options` of a definition.
 pub(super) fn check_options(options: &BTreeMap<String, String>, state: &AppState) -> Result<(), Problem> {
     let (reader, _) = read_options(options.clone().into_iter().collect(), &HeaderMap::new(), state)?;
     reader.check_type()

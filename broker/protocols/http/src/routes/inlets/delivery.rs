@@ -1,5 +1,5 @@
-//! The owner's work for a known sender: reads its request, and stores the contents. Not here: logins and hang-ups
-//! (`door`).
+//! The owner's work for a known sender: reads its request, and stores the contents. Not here: authentication and
+//! disconnects (`door`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `/in/NAME`: the request of a sender, from its login to its response.
+//! `/in/NAME`: the request of a sender, from its authentication to its response.
 //!
 //! The gate lets these requests pass without a principal, so a cookie counts for nothing. Nothing counts for the
 //! owner until the sender is known. From then on the delivery has its own task, so that it is always listed.
@@ -186,7 +186,7 @@ fn failed(delivery: InletDelivery, problem: &Problem) -> InletDelivery {
     InletDelivery { status: problem.status, reason: Some(problem.detail.clone()), ..delivery }
 }
 
-/// Only the owner can mend these problems, and the sender should retry until then.
+/// Only the owner can fix these problems, and the sender should retry until then.
 fn as_owners_problem(ProblemResponse(problem): ProblemResponse) -> Problem {
     match problem.code {
         ErrorCode::Denied | ErrorCode::Unauthenticated | ErrorCode::TopicNotFound | ErrorCode::NoDeadLetters => {

@@ -38,7 +38,7 @@ async fn pass(state: &AppState, who: &Principal, letter: RequestLetter) -> Resul
     let body = BodyBytes(request.body.clone(), state.incoming().of(who).join());
     let mut contents = delivery::read(state, &target, &inlet, request, body, &mut InletDelivery::default()).await?;
     contents.id.get_or_insert_with(|| letter.id.clone());
-    // A new letter would be one of the other topic, where no redrive finds the inlet.
+    // A new dead letter would belong to the other topic, where no redrive finds the inlet.
     contents.is_strict |= letter.to != *inlet.topic();
     let mut stored = StoreReport::default();
     let node = backend.processors.engine();

@@ -72,7 +72,7 @@ impl Storing<'_> {
             && contents.whole.body.is_empty()
             && let Some(problem) = values.unreadable.problems.first()
         {
-            // Without its head, the letter would have nothing of the request.
+            // Without its head, the dead letter would have nothing of the request.
             return Err(problem.clone());
         }
         if is_unread {
@@ -200,7 +200,7 @@ impl Planner<'_> {
         firsts.chunks(OPEN_APPENDS_MAX).chain(repeats.chunks(OPEN_APPENDS_MAX)).map(<[_]>::to_vec).collect()
     }
 
-    /// The letters, with what a redrive needs.
+    /// The dead letters, with what a redrive needs.
     fn letters(&self, invalid: &[InvalidRecord]) -> Vec<RefusedRecord> {
         let mut letters: Vec<_> = invalid.iter().map(|record| letter_of(record, None)).collect();
         if !letters.is_empty() && self.storing.has_origins() {
@@ -264,7 +264,7 @@ impl Planner<'_> {
         });
         let digest = digest.await;
         let key = inlet.key_of(id.as_deref().unwrap_or_default());
-        // A request that fails again in a redrive needs a new letter.
+        // A request that fails again in a redrive needs a new dead letter.
         let redrive = redriven.map_or("", |letter| &letter.letter_key);
         Idempotence::lasting_key(format!("{digest:?} {}{redrive} {key}", letters.len()))
     }

@@ -1,4 +1,4 @@
-//! Reads the document of a processor from a request. Not here: its conversion and its checks (`levada_processors`).
+//! Reads the definition of a processor from a request. Not here: its conversion and its checks (`levada_processors`).
 
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
@@ -12,10 +12,10 @@ use crate::request::{content_type, read_json, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::state::AppState;
 
-/// A body that is the document of a processor.
+/// A body that is the definition of a processor.
 pub(super) struct DocumentBody(pub(super) Document);
 
-/// A document, with the options of a dry run.
+/// A definition, with the options of a dry run.
 pub(super) struct Document {
     pub(super) spec: ProcessorSpec,
     pub(super) from: Option<String>,
@@ -27,7 +27,7 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// The document, which must have no options of a dry run.
+    /// The definition, which must have no options of a dry run.
     pub(super) fn without_options(self) -> Result<ProcessorSpec, Problem> {
         let options = [
             ("/from", self.from.is_some()),
@@ -71,7 +71,7 @@ pub(super) fn without_option_names(mut problem: Problem) -> Problem {
     problem
 }
 
-/// Reads a document.
+/// Reads a definition.
 ///
 /// # Errors
 /// 400 if it is not JSON, 422 with all errors if it is invalid.

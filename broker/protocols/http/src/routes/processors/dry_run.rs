@@ -1,4 +1,4 @@
-//! `POST …/dry-run`: runs a document on stored records, and stores nothing.
+//! `POST …/dry-run`: runs a definition on stored records, and stores nothing.
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -26,14 +26,17 @@ use crate::state::{AppState, Caller, OpenProcessors};
 const RECORDS_DEFAULT: u64 = 1_000;
 /// Enough for a response without the entries of its lists.
 const ENVELOPE_BYTES: usize = 256;
-const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with today's rules: remove compare_with, or name another rules_topic in the document";
+const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with today's rules: remove compare_with, or name another rules_topic in the definition";
 
-/// Try a document
+/// Test a processor definition on stored records (dry run)
 ///
-/// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The
-/// document may be another than the processor's, and the processor need not exist. An aggregate and a stateful module
-/// begin with an empty state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against
-/// `active` before you activate it. With `rules`, it returns the rows that these changes of the rules would alter.
+/// Runs the definition on the records in its source topics, and returns the records that the processor would write.
+/// Nothing is stored. The definition may differ from the processor's current one, and the processor does not have to
+/// exist. Aggregates and stateful modules start with empty state.
+///
+/// With `compare_with`, the response contains the rows that differ between two definitions. For example, compare a
+/// definition that uses the module version `NAME@2` with `active` before you activate that version. With `rules`, the
+/// response contains the rows that the given rule changes would alter.
 #[utoipa::path(post, path = "/v1/processors/{processor}/dry-run", operation_id = "dry_run_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The name of a processor"),
@@ -42,7 +45,7 @@ const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with to
     responses(
         (status = 200, description = "The records that the processor would write", body = ProcessorDryRun),
         (status = 404, description = "`processor-not-found`: only with `compare_with` = `active`"),
-        (status = 422, description = "`invalid-field`, with all errors of the document"),
+        (status = 422, description = "`invalid-field`, with all errors in the definition"),
     ))]
 pub(super) async fn dry_run(
     State(state): State<AppState>,
@@ -101,7 +104,7 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
         return Ok(CompareWith::Active(name));
     }
     if !json.get().starts_with('{') {
-        return Err(invalid_field("/compare_with", r#"expected "active" or the document of a processor"#));
+        return Err(invalid_field("/compare_with", r#"expected "active" or the definition of a processor"#));
     }
     let spec = read(json.get().as_bytes()).map_err(without_option_names);
     let spec = spec.and_then(Document::without_options).map_err(|mut problem| {

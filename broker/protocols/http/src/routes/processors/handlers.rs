@@ -16,19 +16,23 @@ use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenProcessors};
 
-/// Create or replace a processor
+/// Create or replace a stream processor
 ///
-/// A new processor runs at once, and its start is fixed when this request returns. A new document replaces the old one
-/// at a commit, and continues with the same positions and state. If it has state, a change of `sources`, `timestamp`,
-/// `group_by`, `aggregate` or the kind or size of the windows needs a reset first.
+/// A new processor starts immediately, and its start position is fixed by the time this request returns. An existing
+/// processor switches to the new definition at a commit, and keeps its positions and state.
+///
+/// If the processor has state, you must reset it before you change `sources`, `timestamp`, `group_by`, `aggregate`, or
+/// the kind or size of its windows.
 #[utoipa::path(put, path = "/v1/processors/{processor}", operation_id = "put_processor", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name; as for topics, but with at most 200 characters")),
+    params(("processor" = String, Path, description = "The processor's name; the same rules as for topic names, but at \
+        most 200 characters")),
     request_body = ProcessorDocument,
     responses(
-        (status = 200, description = "The document is replaced, also on the disk", body = Processor),
-        (status = 201, description = "The new processor, which is on the disk", body = Processor),
+        (status = 200, description = "The definition is replaced, and stored durably", body = Processor),
+        (status = 201, description = "The new processor, which is stored durably", body = Processor),
         (status = 409, description = "`processors-full`; `processor-state-conflict` with the field that cannot change"),
-        (status = 422, description = "`invalid-field`, with all errors of the document: also topics and modules that do not exist"),
+        (status = 422, description = "`invalid-field`, with all errors in the definition, including topics and modules \
+            that do not exist"),
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
@@ -79,16 +83,16 @@ pub(super) async fn describe(
     Ok(Json(processor(&processors, info).await))
 }
 
-/// Give a processor another owner
+/// Change the owner of a processor
 ///
-/// A processor runs with the current permissions of its owner. This needs the permission to alter the cluster.
+/// A processor runs with its owner's current permissions. Changing the owner requires `alter` on the cluster.
 #[utoipa::path(put, path = "/v1/processors/{processor}/owner", operation_id = "set_processor_owner", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     request_body = SetProcessorOwner,
     responses(
         (status = 200, description = "The processor", body = Processor),
         (status = 404, description = "`processor-not-found`"),
-        (status = 422, description = "`invalid-field`: the owner is no principal"),
+        (status = 422, description = "`invalid-field`: the owner is not a principal"),
     ))]
 pub(super) async fn set_owner(
     OpenProcessors(processors): OpenProcessors,
@@ -105,10 +109,11 @@ pub(super) async fn set_owner(
 #[utoipa::path(delete, path = "/v1/processors/{processor}", operation_id = "delete_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
-        ("keep_state" = Option<bool>, Query, description = "Keep its positions and its state: a new processor with this name continues there"),
+        ("keep_state" = Option<bool>, Query, description = "Keep the positions and state, so that a new processor with \
+            the same name continues from them"),
     ),
     responses(
-        (status = 204, description = "The processor is deleted, also from the disk"),
+        (status = 204, description = "The processor is deleted durably"),
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn delete(
@@ -125,7 +130,7 @@ pub(super) async fn delete(
 
 /// Pause a processor
 ///
-/// Returns when it has stopped between two batches and its positions are committed.
+/// The request returns once the processor has stopped between two batches and committed its positions.
 #[utoipa::path(post, path = "/v1/processors/{processor}/pause", operation_id = "pause_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     responses(
@@ -144,12 +149,12 @@ pub(super) async fn pause(
 
 /// Resume a processor
 ///
-/// A processor that failed tries the same record again. If a processor does not fit a restored backup,
-/// `restore_warning` says what will be wrong.
+/// A failed processor retries the record on which it failed. If restoring a backup has left the processor inconsistent,
+/// its `restore_warning` field says what will be wrong.
 #[utoipa::path(post, path = "/v1/processors/{processor}/resume", operation_id = "resume_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     responses(
-        (status = 200, description = "The processor runs", body = Processor),
+        (status = 200, description = "The processor is running", body = Processor),
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn resume(
@@ -162,7 +167,7 @@ pub(super) async fn resume(
     Ok(Json(processor(&processors, info).await))
 }
 
-/// Change the positions of a paused processor, and discard its state
+/// Reset a paused processor: change its positions and discard its state
 #[utoipa::path(post, path = "/v1/processors/{processor}/reset", operation_id = "reset_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     request_body = ResetProcessor,

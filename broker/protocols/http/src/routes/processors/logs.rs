@@ -21,14 +21,15 @@ use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
 
 /// Read a processor's log
 ///
-/// It has errors, rejected and late records, and what the processor's modules log. The broker keeps the newest 1000
-/// lines in memory until it restarts. With `Accept: text/event-stream` the response does not end; its events are those
-/// of a module's log.
+/// The log contains errors, rejected and late records, and the messages that the processor's modules log. The broker
+/// keeps the newest 1,000 lines in memory, and loses them on a restart. With `Accept: text/event-stream`, the response
+/// is an endless stream with the same events as `GET /v1/modules/{module}/logs`.
 #[utoipa::path(get, path = "/v1/processors/{processor}/logs", operation_id = "read_processor_logs", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
         ("from" = Option<u64>, Query, description = "The number of the first line; default 0; not for an event stream"),
-        ("limit" = Option<u64>, Query, description = "Most lines; default 1000, maximum 1000; not for an event stream", minimum = 1),
+        ("limit" = Option<u64>, Query, description = "The maximum number of lines; default 1000, maximum 1000; not for \
+            an event stream", minimum = 1),
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
     responses(
@@ -37,7 +38,7 @@ use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
             (String = "text/event-stream"),
         )),
         (status = 404, description = "`processor-not-found`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,

@@ -17,18 +17,18 @@ use crate::state::{Caller, OpenProcessors};
 /// Query the state of a processor
 ///
 /// Returns committed values, sorted by key and then by window. A closed window stays in the state for one more window
-/// length; older ones are only in the sink. A paused or failed processor answers too. While the state is being
-/// restored, the response is 503.
+/// length. Older windows are available only in the sink topic. You can also query a paused or failed processor. While
+/// the state is being restored, the request fails with 503.
 #[utoipa::path(get, path = "/v1/processors/{processor}/state", operation_id = "read_processor_state", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
         ("key" = Option<String>, Query, description = "Only this group key"),
-        ("prefix" = Option<String>, Query, description = "Only keys that begin with this text"),
+        ("prefix" = Option<String>, Query, description = "Only keys that start with this prefix"),
         ("key_from" = Option<String>, Query, description = "Only this key and later ones, compared by their UTF-8 bytes"),
         ("key_to" = Option<String>, Query, description = "Only keys before this one"),
         ("from" = Option<u64>, Query, description = "Only windows that start at this time or later, in milliseconds since 1970"),
         ("to" = Option<u64>, Query, description = "Only windows that start at this time or earlier"),
-        ("open" = Option<bool>, Query, description = "Only open windows, or only closed ones"),
+        ("open" = Option<bool>, Query, description = "`true` for only open windows, `false` for only closed ones"),
         ("order" = Option<String>, Query, description = "`key` (the default), or `largest`: one page with the largest numbers first"),
         PageParams,
     ),
@@ -36,7 +36,7 @@ use crate::state::{Caller, OpenProcessors};
         (status = 200, description = "A page of entries", body = StatePage),
         (status = 404, description = "`processor-not-found`"),
         (status = 409, description = "`processor-stateless`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn state(
     OpenProcessors(processors): OpenProcessors,
@@ -55,10 +55,10 @@ pub(super) async fn state(
     Ok(throttle.count_response(Json(page).into_response()))
 }
 
-/// Explain a window
+/// Explain the value of a window
 ///
-/// Returns the records and the modules that made the value of a window in the state. The broker reads these records
-/// again (at most 10000), and computes the value again to compare it.
+/// Returns the records and modules that produced the value of a window in the processor's state. The broker rereads
+/// these records (at most 10,000), recomputes the value, and compares it with the stored one.
 #[utoipa::path(get, path = "/v1/processors/{processor}/explain", operation_id = "explain_window", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The processor's name"),
@@ -69,7 +69,7 @@ pub(super) async fn state(
         (status = 200, description = "The explanation", body = WindowExplanation),
         (status = 404, description = "`processor-not-found`, `window-not-found`"),
         (status = 409, description = "`processor-stateless`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn explain(
     OpenProcessors(processors): OpenProcessors,
@@ -122,7 +122,7 @@ impl TryFrom<String> for Cursor {
     }
 }
 
-/// The warnings about a processor's result, as texts and with their codes.
+/// The warnings about a processor's result, as strings and with their codes.
 async fn warnings(
     processors: &ProcessorService,
     who: &Principal,

@@ -11,19 +11,19 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::groups::group_start;
 use crate::state::{Caller, OpenEngine};
 
-/// Create a queue, or replace its settings
+/// Create a work queue (share group), or replace its settings
 ///
-/// The start of a new queue becomes offsets when this request returns. Its dead letters go to the topic
-/// `TOPIC.dead-letter`, unless `config` names another one.
+/// The start position of a new queue is resolved to offsets by the time this request returns. Dead letters go to the
+/// topic `TOPIC.dead-letter`, unless `config` names another topic.
 #[utoipa::path(put, path = "/v1/queues/{queue}", operation_id = "put_queue", tag = "Queues",
     params(QueueParams),
     request_body = PutQueue,
     responses(
-        (status = 200, description = "The settings are replaced, also on the disk", body = Queue),
-        (status = 201, description = "The new queue, which is on the disk", body = Queue),
+        (status = 200, description = "The settings are replaced, and stored durably", body = Queue),
+        (status = 201, description = "The new queue, which is stored durably", body = Queue),
         (status = 404, description = "`topic-not-found`"),
-        (status = 409, description = "`queue-conflict`: the queue has another `topic` or `order`; `inconsistent-protocol`: a consumer \
-            group has the name; `queues-full`"),
+        (status = 409, description = "`queue-conflict`: the queue exists with a different `topic` or `order`; \
+            `inconsistent-protocol`: the name belongs to a consumer group; `queues-full`"),
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`"),
     ))]
 pub(super) async fn put(
@@ -42,7 +42,7 @@ pub(super) async fn put(
 /// List queues, sorted by name
 #[utoipa::path(get, path = "/v1/queues", operation_id = "list_queues", tag = "Queues",
     params(PageParams),
-    responses((status = 200, description = "A page of queues, with the share groups of Kafka clients", body = QueueList)))]
+    responses((status = 200, description = "A page of queues, including the share groups of Kafka clients", body = QueueList)))]
 pub(super) async fn list(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
@@ -74,14 +74,14 @@ pub(super) async fn describe(
 
 /// Delete a queue
 ///
-/// Its topic and its dead letters stay.
+/// The queue's topic and its dead letters are kept.
 #[utoipa::path(delete, path = "/v1/queues/{queue}", operation_id = "delete_queue", tag = "Queues",
     params(QueueParams),
     responses(
-        (status = 204, description = "Deleted, durably"),
+        (status = 204, description = "The queue is deleted durably"),
         (status = 404, description = "`queue-not-found`"),
-        (status = 409, description = "`queue-conflict`: it has a webhook, or a transaction accepts some of its records; \
-            `group-not-empty`: Kafka clients are members"),
+        (status = 409, description = "`queue-conflict`: the queue has a webhook, or an open transaction is accepting \
+            some of its records; `group-not-empty`: Kafka clients are members"),
     ))]
 pub(super) async fn delete(
     OpenEngine(engine): OpenEngine,
@@ -95,7 +95,8 @@ pub(super) async fn delete(
 
 /// Pause a queue
 ///
-/// It delivers no records, to no kind of worker. Workers can still acknowledge the records that they have.
+/// A paused queue delivers no records to any kind of worker. Workers can still acknowledge the records that they have
+/// already received.
 #[utoipa::path(post, path = "/v1/queues/{queue}/pause", operation_id = "pause_queue", tag = "Queues",
     params(QueueParams),
     responses(
@@ -127,18 +128,18 @@ pub(super) async fn resume(
     Ok(Json(engine.pause_queue(&who, &name, false).await?))
 }
 
-/// Reset a queue to a new start
+/// Reset a queue to a new start position
 ///
-/// The queue forgets which records are accepted, locked or delayed, so it repeats or skips records. All receipts become
-/// invalid.
+/// The queue forgets which records were accepted, locked or delayed, so it may redeliver or skip records. All receipts
+/// become invalid.
 #[utoipa::path(post, path = "/v1/queues/{queue}/reset", operation_id = "reset_queue", tag = "Queues",
     params(QueueParams),
     request_body = ResetQueue,
     responses(
-        (status = 200, description = "The queue at its new start, which is on the disk", body = Queue),
+        (status = 200, description = "The queue at its new start position, which is stored durably", body = Queue),
         (status = 404, description = "`queue-not-found`"),
-        (status = 409, description = "`queue-conflict`: a transaction accepts some of its records; `group-not-empty`: Kafka clients \
-            are members"),
+        (status = 409, description = "`queue-conflict`: an open transaction is accepting some of the queue's records; \
+            `group-not-empty`: Kafka clients are members"),
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn reset(

@@ -9,19 +9,20 @@ use crate::request::{JsonBody, NoParams, QueuePath};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenBackend};
 
-/// Create or replace the webhook of a queue
+/// Create or replace the outgoing webhook of a queue
 ///
-/// The broker posts each record to the URL, signed as Standard Webhooks describes. A status of 2xx accepts the record,
-/// 410 pauses the queue, and any other result releases the record. The broker calls only addresses that
-/// `--webhook-allow` lists. A webhook with a `reply_topic` stores the responses, and calls only addresses that
-/// `--webhook-reply-allow` lists.
+/// The broker posts each record to the URL, signed according to the Standard Webhooks specification. A 2xx status
+/// accepts the record, 410 pauses the queue, and any other result releases the record for a retry.
+///
+/// The broker calls only the addresses that `--webhook-allow` lists. A webhook with a `reply_topic` stores the
+/// responses, and calls only the addresses that `--webhook-reply-allow` lists.
 #[utoipa::path(put, path = "/v1/queues/{queue}/webhook", operation_id = "put_webhook", tag = "Queues",
     params(QueueParams),
     request_body = PutWebhook,
     responses(
-        (status = 200, description = "The webhook is replaced, also on the disk", body = Webhook),
-        (status = 201, description = "The new webhook, which is on the disk. If the request had no `secret`, this response alone has \
-            the generated one", body = Webhook),
+        (status = 200, description = "The webhook is replaced, and stored durably", body = Webhook),
+        (status = 201, description = "The new webhook, which is stored durably. If the request had no `secret`, only \
+            this response contains the generated secret", body = Webhook),
         (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`queue-conflict`: only Kafka clients use the queue; `queues-full`: there are too many webhooks"),
         (status = 422, description = "`address-not-allowed`; `invalid-field`, such as a URL with credentials, a header that the \
@@ -56,11 +57,11 @@ pub(super) async fn describe(
 
 /// Delete the webhook of a queue
 ///
-/// The queue keeps its records for other workers.
+/// The queue keeps its records, and other workers can receive them.
 #[utoipa::path(delete, path = "/v1/queues/{queue}/webhook", operation_id = "delete_webhook", tag = "Queues",
     params(QueueParams),
     responses(
-        (status = 204, description = "Deleted, durably"),
+        (status = 204, description = "The webhook is deleted durably"),
         (status = 404, description = "`queue-not-found`, `webhook-not-found`"),
     ))]
 pub(super) async fn delete(

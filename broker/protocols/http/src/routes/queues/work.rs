@@ -14,19 +14,20 @@ use crate::routes::read::{PieceWriter, received_json};
 use crate::routes::throttle::ReadQuota;
 use crate::state::{Caller, OpenEngine};
 
-/// Receive records
+/// Receive records from a queue
 ///
-/// Locks ready records for this worker, and returns each with a `receipt`. A record returns to the queue if its lock
-/// expires before an acknowledgement. A request locks nothing while it waits. With `accept`, one request finishes the
-/// last records and gets the next.
+/// Locks available records for this worker, and returns each with a `receipt`. If a lock expires before the worker
+/// acknowledges the record, the record returns to the queue. A request holds no locks while it waits for records. With
+/// `accept`, a single request acknowledges the previous records and receives the next ones.
 #[utoipa::path(post, path = "/v1/queues/{queue}/receive", operation_id = "receive_records", tag = "Queues",
     params(QueueParams),
     request_body = Receive,
     responses(
-        (status = 200, description = "The records, whose locks are on the disk; an empty list if none is ready", body = ReceivedRecords),
+        (status = 200, description = "The records, whose locks are stored durably; an empty list if none is available", body = ReceivedRecords),
         (status = 404, description = "`queue-not-found`"),
-        (status = 409, description = "`queue-conflict`: only Kafka clients use the queue; a `PUT` gives it a topic"),
-        (status = 422, description = "`invalid-field`: a number is outside of its limits, or a receipt is malformed or repeated"),
+        (status = 409, description = "`queue-conflict`: only Kafka clients use the queue; give it a topic with `PUT \
+            /v1/queues/{queue}` first"),
+        (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
     ))]
 pub(super) async fn receive(
     OpenEngine(engine): OpenEngine,
@@ -48,18 +49,19 @@ pub(super) async fn receive(
     Ok(throttle.count_response(received_json(records, &received.refused)?))
 }
 
-/// Acknowledge received records
+/// Acknowledge records received from a queue
 ///
-/// `release` and `extend` need the record's lock. `accept` and `reject` count until the record is delivered again or
-/// dead. If they are repeated, or the record is finished, they succeed without effect.
+/// `release` and `extend` work only while the worker holds the record's lock. `accept` and `reject` also work after the
+/// lock has expired, until the queue redelivers the record or turns it into a dead letter. Repeating an accept or a
+/// reject, or sending one for a record that is already finished, succeeds and has no effect.
 #[utoipa::path(post, path = "/v1/queues/{queue}/acknowledge", operation_id = "acknowledge_records", tag = "Queues",
     params(QueueParams),
     request_body = Acknowledge,
     responses(
-        (status = 200, description = "All receipts that are not in `refused` are acknowledged, and this is on the disk", body = Acknowledged),
+        (status = 200, description = "All receipts that are not in `refused` are acknowledged durably", body = Acknowledged),
         (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`lock-lost`: all receipts are refused; `errors` has the reasons"),
-        (status = 422, description = "`invalid-field`: a number is outside of its limits, or a receipt is malformed or repeated"),
+        (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
     ))]
 pub(super) async fn acknowledge(
     OpenEngine(engine): OpenEngine,

@@ -115,8 +115,8 @@ impl EventStream {
     }
 
     /// Waits for the feed's next read, and returns the events that another stream has written for it. Nearly all
-    /// deliveries to many viewers are like this. None if anything else has happened, which [`step`](Self::step) then
-    /// finds.
+    /// deliveries to many subscribers are like this. None if anything else has happened, which [`step`](Self::step)
+    /// then finds.
     async fn follow_feed(&mut self) -> Option<Bytes> {
         loop {
             if self.state == State::AtEnd {

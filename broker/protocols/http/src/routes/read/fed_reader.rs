@@ -204,7 +204,7 @@ impl FedReader {
             return Some(Vec::new());
         }
         let bytes: usize = reads.iter().map(|(_, read, _)| read.stored_bytes()).sum();
-        // All viewers would count the same few bytes, in one counter.
+        // All subscribers would count the same few bytes, in one counter.
         let held = if bytes > UNCOUNTED_BYTES_MAX { Some(Arc::new(self.hold(bytes)?)) } else { None };
         let mut parts = Vec::with_capacity(reads.len());
         for (topic, read, from) in reads {

@@ -19,10 +19,10 @@ use crate::request::{Params, json_integer};
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 pub(crate) struct SizeParams {
-    /// Most records; default 500, maximum 10000
+    /// The maximum number of records; default 500, maximum 10000
     #[param(minimum = 1)]
     max_records: Option<u64>,
-    /// Most bytes as stored; default 1 MiB, maximum 64 MiB
+    /// The maximum number of bytes, measured as stored; default 1 MiB, maximum 64 MiB
     #[param(minimum = 1)]
     max_bytes: Option<u64>,
     /// How long to wait if there are no records, in milliseconds; default 0, maximum 60000
@@ -40,11 +40,12 @@ pub(crate) struct FilterParams {
     /// `read_committed` (the default) or `read_uncommitted`
     #[param(inline)]
     isolation: Option<IsolationWord>,
-    /// `module:NAME` or `module:NAME@2`: return only the records that this module accepts, as it changes them. The
-    /// position also moves past the others. Not with record batches
+    /// A transform module, as `module:NAME` or `module:NAME@2`. The response contains only the records that the module
+    /// keeps, with the module's changes. The read position also advances past dropped records. Not available for record
+    /// batches
     #[param(pattern = "^module:[a-zA-Z0-9._-]{1,249}(@[1-9][0-9]*)?$")]
     filter: Option<String>,
-    /// The config of the module, as JSON
+    /// The config for the `filter` module, as JSON
     filter_config: Option<String>,
 }
 

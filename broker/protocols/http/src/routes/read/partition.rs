@@ -18,19 +18,20 @@ use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
 use crate::state::{Caller, OpenEngine, PlainSocket};
 
-/// Read a partition
+/// Read (consume) records from a partition
 ///
-/// The response is JSON, one record in each line (`application/x-ndjson`), or record batches as they are stored
-/// (`application/vnd.levada.record-batch`). The last two have the offsets in headers. Record batches begin with the
-/// batch that contains the offset, and include the markers of transactions. The first record is always returned whole,
-/// however small `max_bytes` is.
+/// Depending on `Accept`, the response is JSON, one record per line (`application/x-ndjson`), or record batches exactly
+/// as they are stored (`application/vnd.levada.record-batch`). The last two formats report offsets in response headers.
+/// Record batches begin with the batch that contains the requested offset, and include transaction markers. The first
+/// record is always returned in full, even if it exceeds `max_bytes`.
 #[utoipa::path(get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "read_partition",
     tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition's number"),
-        ("offset" = Option<String>, Query, description = "Where to begin: an offset, `earliest` (the default), `latest`, \
-            `time:MS` or `time:DATE` (the first record of that time or later) or `tail:N` (the last N records)",
+        ("offset" = Option<String>, Query, description = "Where to begin: an offset, `earliest` (the default), \
+            `latest`, `time:MS` or `time:DATE` (the first record at or after that time), or `tail:N` (the last N \
+            records)",
             pattern = "^([0-9]{1,15}|earliest|latest|time:.{1,100}|tail:[0-9]{1,15})$"),
         SizeParams,
         FilterParams,
@@ -39,13 +40,17 @@ use crate::state::{Caller, OpenEngine, PlainSocket};
         (status = 200, description = "The records; an empty list if there is nothing to read yet",
             headers(
                 ("levada-next-offset" = u64, description = "The offset to read next (NDJSON and record batches)"),
-                ("levada-high-watermark" = u64, description = "The end of the partition (NDJSON and record batches)"),
-                ("levada-last-stable-offset" = u64, description = "The end for `read_committed` (NDJSON and record batches)"),
-                ("levada-log-start-offset" = u64, description = "The first offset (NDJSON and record batches)"),
+                ("levada-high-watermark" = u64, description = "The high watermark, which is the end of the partition \
+                    (NDJSON and record batches)"),
+                ("levada-last-stable-offset" = u64, description = "The last stable offset, where a `read_committed` \
+                    read ends (NDJSON and record batches)"),
+                ("levada-log-start-offset" = u64, description = "The first offset in the partition (NDJSON and record \
+                    batches)"),
                 ("levada-aborted-transactions" = Option<String>, description = "Record batches with `read_committed`: a JSON list of \
                     `{\"producer_id\",\"first_offset\",\"last_offset\"}`, the first 64 aborted transactions in the response. Ignore \
                     their batches"),
-                ("levada-gaps" = Option<String>, description = "The JSON list `gaps` (NDJSON and record batches)"),
+                ("levada-gaps" = Option<String>, description = "The `gaps` field of the JSON response, as a JSON array \
+                    (NDJSON and record batches)"),
             ),
             content(
                 (PartitionRecords = "application/json"),
@@ -55,8 +60,8 @@ use crate::state::{Caller, OpenEngine, PlainSocket};
         (status = 404, description = "`topic-not-found`, `partition-not-found`, `module-not-found`"),
         (status = 410, description = "`offset-out-of-range`: the offset is below `log_start_offset`"),
         (status = 416, description = "`offset-beyond-end`: the offset is beyond `high_watermark`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1; `invalid-module-config`: the filter is not a transform, or \
-            does not accept the config"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1; `invalid-module-config`: the \
+            filter is not a transform, or does not accept the config"),
     ))]
 pub(super) async fn read_partition(
     OpenEngine(engine): OpenEngine,

@@ -19,7 +19,7 @@ impl ReadPermissions {
     /// Checks that the client may still read.
     ///
     /// # Errors
-    /// When it has lost a permission or its login.
+    /// When it has lost a permission, or its credential is no longer valid.
     pub(crate) fn check(&self) -> Result<(), Denied> {
         let filter = self.filter.iter().map(|filter| Resource::Module(&filter.name));
         let mut resources = self.topics.iter().map(Resource::Topic).chain(filter);

@@ -37,10 +37,11 @@ const OMISSIONS: HeaderName = HeaderName::from_static("levada-omissions");
 /// Proxies reject a response whose headers have more than 4 KiB together.
 const OMISSIONS_BYTES_MAX: usize = 2_000;
 
-/// Read one record
+/// Read one record by its offset
 ///
-/// With `raw` the body is the record's value. Its type is the record's header `content-type`, or else
-/// `application/octet-stream`. Browsers download types that they would run.
+/// With `raw`, the response body is the record's value. Its media type comes from the record's `content-type` header,
+/// and defaults to `application/octet-stream`. If a browser would execute that media type, the broker makes the browser
+/// download the value instead.
 #[utoipa::path(get, path = "/v1/topics/{topic}/partitions/{partition}/records/{offset}", operation_id = "read_record",
     tag = "Read",
     params(
@@ -59,7 +60,7 @@ const OMISSIONS_BYTES_MAX: usize = 2_000;
         (status = 204, description = "With `raw`: the record is a tombstone, which has no value"),
         (status = 404, description = "`topic-not-found`, `partition-not-found`, `no-record` (nothing was stored there, or it was aborted or compacted)"),
         (status = 410, description = "`offset-out-of-range`: the offset is below `log_start_offset`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn read_record(
     OpenEngine(engine): OpenEngine,
@@ -95,20 +96,27 @@ pub(super) async fn read_record(
     Ok(throttle.count_response(respond(RecordWriter::new(&fetched), found, form)))
 }
 
-/// Look up a key
+/// Look up the latest record with a key
 ///
-/// Returns the last committed record with this key, in any partition, as a read of one record does. So a compacted
-/// topic is a key-value store. The first look-up at a node reads the whole topic to build an index of its keys. If that
-/// takes more than 20 seconds, the response is 503, and the node continues. If processors or queries write the topic
-/// and it lacks records, the header `Levada-Omissions` says so, also for a key without a record. So it does if the key
-/// is in two partitions, or if the default retention has deleted rows of a table.
+/// Returns the latest committed record with this key from any partition, in the same format as a read of one record.
+/// You can therefore use a compacted topic as a key-value store.
+///
+/// The first lookup on a node reads the whole topic to build an index of its keys. If that takes more than 20 seconds,
+/// the request fails with 503 and the node continues to build the index.
+///
+/// If the answer may be wrong, the response has the header `Levada-Omissions`, even when the key has no record. There
+/// are three causes:
+///
+/// - A processor or query writes to the topic, and its result is missing records.
+/// - The key occurs in more than one partition.
+/// - The topic is a table, and the default retention has deleted some of its rows.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The key as text"),
         ("key_base64" = Option<String>, Query, description = "The key as base64, instead of `key`"),
-        ("wait_ms" = Option<u64>, Query, description = "How long to wait for the processors that write the topic, so that the \
-            result has the effect of all earlier writes; default 0, maximum 60000"),
+        ("wait_ms" = Option<u64>, Query, description = "How long to wait for the processors that write to the topic to \
+            catch up, so that the result reflects all earlier writes; default 0, maximum 60000"),
         ("raw" = Option<bool>, Query, description = "Return only the value"),
         ("format" = inline(Option<FormatWord>), Query, description = "Return the value in this form: `text` or `base64`; not with `raw`"),
     ),
@@ -117,7 +125,8 @@ pub(super) async fn read_record(
             (ReadRecord = "application/json"),
             (inline(Binary) = "*/*"),
         ), headers(
-            ("levada-omissions" = String, description = "The late, skipped, failed and lost records that the topic lacks, if any"),
+            ("levada-omissions" = String, description = "The late, skipped, failed and lost records that are missing \
+                from the topic, if any"),
         )),
         (status = 404, description = "`topic-not-found`, `no-record` (the key has no record, or its last one is a tombstone)"),
     ))]
@@ -157,7 +166,7 @@ pub(super) async fn find_record(
     Ok(response)
 }
 
-/// The start of a text, with escapes for all characters that a header cannot have.
+/// The start of a string, with escapes for all characters that a header cannot have.
 fn header_text(text: &str) -> HeaderValue {
     let mut ascii = String::new();
     for char in text.chars() {

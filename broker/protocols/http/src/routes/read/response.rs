@@ -54,7 +54,7 @@ pub(super) fn ndjson(mut fetched: Fetched, form: ValueForm) -> Result<Response, 
     Ok(response)
 }
 
-/// A JSON object with the list `records`, and `rest` as its other members (`"name":value,…`).
+/// A JSON object with the list `records`, and `rest` as its other fields (`"name":value,…`).
 pub(super) fn json(mut reads: Vec<Fetched>, form: ValueForm, rest: &str) -> Result<Response, Problem> {
     let gaps: Vec<Gap> = reads.iter().flat_map(gaps).collect();
     list(reads.iter_mut().map(|read| RecordsToWrite::new(None, read)).collect(), &gaps, form, rest)

@@ -20,23 +20,25 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
-/// Read a topic
+/// Read (consume) records from a topic, or stream them as Server-Sent Events (SSE)
 ///
-/// Returns records of all partitions, those of each partition in order. To continue, send the `cursor` of the response
-/// as `from`.
+/// Returns records from all partitions, in order within each partition. To continue, send the response's `cursor` as
+/// `from`.
 ///
-/// With `Accept: text/event-stream`, as a browser's `EventSource` sends it, the response is a stream that does not end;
-/// it has no `max_records`, `max_bytes` and `wait_ms`. Records are events without a name (`data`: the record, `id`: the
-/// cursor after it). The other events are `gap` (offsets that cannot be read any more), `heartbeat` and `problem`. A
-/// `problem` with an `id` is about one record on which the filter failed, and the stream continues after that record;
-/// one without an `id` is the last event. `Last-Event-ID` continues after that event and wins over `from`. An error
-/// that may pass also comes as a `problem` and not as a status, because browsers do not connect again after an error
-/// status.
+/// With `Accept: text/event-stream`, which a browser's `EventSource` sends, the response is an endless stream. A stream
+/// does not take `max_records`, `max_bytes` or `wait_ms`. Each record is an unnamed event whose `data` is the record
+/// and whose `id` is the cursor after it. `Last-Event-ID` resumes after that event, and takes precedence over `from`.
+///
+/// The named events are `gap` (offsets that can no longer be read), `heartbeat` and `problem`. A `problem` with an `id`
+/// reports a record on which the filter failed, and the stream continues after that record. A `problem` without an `id`
+/// ends the stream. A transient error also arrives as a `problem` event rather than an HTTP status, because browsers do
+/// not reconnect after an error status.
 #[utoipa::path(get, path = "/v1/topics/{topic}/records", operation_id = "read_topic", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("from" = Option<String>, Query, description = "Where to begin: `earliest` (the default), `latest` (the default \
-            of an event stream), `time:MS`, `time:DATE`, `tail:N` (the last N records of each partition), or a cursor",
+        ("from" = Option<String>, Query, description = "Where to begin: `earliest` (the default), `latest` (the \
+            default for an event stream), `time:MS`, `time:DATE`, `tail:N` (the last N records of each partition), or \
+            a cursor",
             pattern = "^(earliest|latest|time:.{1,100}|tail:[0-9]{1,15}|[A-Za-z0-9_-]{28,})$"),
         SizeParams,
         FilterParams,
@@ -50,8 +52,8 @@ use crate::state::{AppState, Caller, OpenEngine};
         (status = 404, description = "`topic-not-found`, `module-not-found`"),
         (status = 410, description = "`cursor-gone`: the cursor belongs to another topic, or to one that was deleted; `offset-out-of-range`"),
         (status = 416, description = "`offset-beyond-end`: the cursor is beyond the end"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1; `invalid-module-config`: the filter is not a transform, or \
-            does not accept the config"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1; `invalid-module-config`: the \
+            filter is not a transform, or does not accept the config"),
     ))]
 pub(super) async fn read_topic(
     State(state): State<AppState>,
@@ -130,10 +132,10 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
     })
 }
 
-/// Find the offsets of a time
+/// Find offsets by timestamp
 ///
-/// In each partition, this is the offset of the first record with this time or a later one. If there is none, it is the
-/// end of the partition.
+/// For each partition, returns the offset of the first record whose timestamp is at or after `time`. If there is no
+/// such record, returns the end of the partition.
 #[utoipa::path(get, path = "/v1/topics/{topic}/offsets", operation_id = "find_offsets", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
@@ -142,7 +144,7 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
     responses(
         (status = 200, description = "An offset for each partition", body = Offsets),
         (status = 404, description = "`topic-not-found`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn find_offsets(
     OpenEngine(engine): OpenEngine,

@@ -16,23 +16,25 @@ use crate::request::{Params, TopicPath, accepts, invalid_value};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
 
-/// Read the volume of a topic over time
+/// Count a topic's records over time (histogram)
 ///
-/// A bucket counts the offsets from the position `time:START` to the position `time:END`, in all partitions. So
-/// transaction markers and aborted or compacted records count too. A record that is older than one before it counts in
-/// the bucket of that newer record. A count that takes more than 15 seconds ends with 503 `overloaded`.
+/// Each bucket counts the offsets between the positions `time:START` and `time:END`, summed over all partitions.
+/// Because it counts offsets, it includes transaction markers, aborted records and records that compaction has removed.
+/// A record whose timestamp is older than that of a preceding record counts in the bucket of that preceding record. If
+/// counting takes more than 15 seconds, the request fails with 503 `overloaded`.
 #[utoipa::path(get, path = "/v1/topics/{topic}/volume", operation_id = "read_volume", tag = "Read",
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("from" = Option<u64>, Query, description = "The start, in milliseconds since 1970 or as a date; by default the time of the first record"),
         ("to" = Option<u64>, Query, description = "The end, which is not included; by default now"),
-        ("buckets" = Option<u64>, Query, minimum = 1, description = "Most buckets: 100 by default, at most 1000, and at most 20000 \
-            divided by the number of partitions. Their length is a whole number of milliseconds, so there may be fewer"),
+        ("buckets" = Option<u64>, Query, minimum = 1, description = "The maximum number of buckets: 100 by default, at \
+            most 1000, and at most 20000 divided by the number of partitions. A bucket spans a whole number of \
+            milliseconds, so the response may have fewer buckets"),
     ),
     responses(
         (status = 200, description = "The buckets", body = TopicVolume),
         (status = 404, description = "`topic-not-found`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn read_volume(
     OpenEngine(engine): OpenEngine,

@@ -17,10 +17,12 @@ use crate::request::{RegistryParams, SchemaIdPath, no_schema, segment};
 use crate::response::{ConfluentProblem, Json};
 use crate::state::{Caller, OpenEngine};
 
-/// List the versions of the subjects whose topics the client may describe
+/// List the schema versions of all subjects
+///
+/// Includes only the subjects whose topics the caller may describe.
 #[utoipa::path(get, path = "/schemas", operation_id = "list_schemas", tag = "Schemas",
     params(Prefix, Deleted, ("latestOnly" = Option<bool>, Query, nullable = false, description = "Only the latest version of each subject"), Paging),
-    responses((status = 200, description = "The versions with their schemas, by subject and number", body = Vec<SubjectSchema>)))]
+    responses((status = 200, description = "The versions with their schemas, sorted by subject and version", body = Vec<SubjectSchema>)))]
 pub(super) async fn list(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
@@ -46,25 +48,25 @@ pub(super) async fn list(
     Ok(response.await)
 }
 
-/// List the languages of schemas
+/// List the supported schema types
 #[utoipa::path(get, path = "/schemas/types", operation_id = "list_schema_types", tag = "Schemas",
-    responses((status = 200, description = "Their names", body = Vec<String>)))]
+    responses((status = 200, description = "The names of the schema types", body = Vec<String>)))]
 pub(super) async fn list_types() -> Json<&'static [&'static str]> {
     Json(SchemaType::NAMES)
 }
 
-/// List the contexts
+/// List the schema contexts
 #[utoipa::path(get, path = "/contexts", operation_id = "list_schema_contexts", tag = "Schemas",
-    responses((status = 200, description = "Only the default one, `.`", body = Vec<String>)))]
+    responses((status = 200, description = "Only the default context, `.`", body = Vec<String>)))]
 pub(super) async fn list_contexts() -> Json<[&'static str; 1]> {
     Json(["."])
 }
 
-/// Describe a schema
+/// Describe a schema by its id
 #[utoipa::path(get, path = "/schemas/ids/{id}", operation_id = "describe_schema", tag = "Schemas",
     params(IdSegment, Format, Described),
     responses(
-        (status = 200, description = "The schema, also if it is deleted softly", body = SchemaContent),
+        (status = 200, description = "The schema, even if it is soft-deleted", body = SchemaContent),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn describe(
@@ -86,11 +88,11 @@ pub(super) async fn describe(
     }))
 }
 
-/// Describe the schema with a GUID
+/// Describe a schema by its GUID
 #[utoipa::path(get, path = "/schemas/guids/{guid}", operation_id = "describe_schema_by_guid", tag = "Schemas",
     params(("guid" = String, Path, description = "The schema's GUID"), Format),
     responses(
-        (status = 200, description = "The schema, also if it is deleted softly", body = SchemaContent),
+        (status = 200, description = "The schema, even if it is soft-deleted", body = SchemaContent),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn describe_by_guid(
@@ -108,7 +110,7 @@ pub(super) async fn describe_by_guid(
 #[utoipa::path(get, path = "/schemas/ids/{id}/schema", operation_id = "read_schema", tag = "Schemas",
     params(IdSegment, Format),
     responses(
-        (status = 200, description = "Only its text", content((String = "text/plain"), (Value = "application/json"))),
+        (status = 200, description = "Only the text of the schema", content((String = "text/plain"), (Value = "application/json"))),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn read_text(
@@ -121,11 +123,11 @@ pub(super) async fn read_text(
     Ok(bare_text(formatted(&engine, &who, id, &found.schema, &params).await?))
 }
 
-/// List the subjects that have a schema
+/// List the subjects under which a schema is registered
 #[utoipa::path(get, path = "/schemas/ids/{id}/subjects", operation_id = "list_schema_subjects", tag = "Schemas",
     params(IdSegment, Deleted, Paging),
     responses(
-        (status = 200, description = "Those whose topics the client may describe", body = Vec<String>),
+        (status = 200, description = "The subjects whose topics the caller may describe", body = Vec<String>),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn list_subjects(
@@ -140,11 +142,11 @@ pub(super) async fn list_subjects(
     Ok(Json(params.page(subjects)))
 }
 
-/// List the versions that have a schema
+/// List the subject versions that use a schema
 #[utoipa::path(get, path = "/schemas/ids/{id}/versions", operation_id = "list_schema_versions", tag = "Schemas",
     params(IdSegment, Deleted, Paging),
     responses(
-        (status = 200, description = "Those whose topics the client may describe", body = Vec<SubjectVersion>),
+        (status = 200, description = "The versions of the subjects whose topics the caller may describe", body = Vec<SubjectVersion>),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn list_versions(

@@ -15,19 +15,19 @@ const INVALID_CONFIG: u32 = 42203;
 /// The same for an invalid mode.
 const INVALID_MODE: u32 = 42204;
 
-/// Describe the config of the registry
+/// Describe the schema registry's global config, such as the compatibility level
 #[utoipa::path(get, path = "/config", operation_id = "describe_registry_config", tag = "Schemas",
     responses((status = 200, description = "The config", body = RegistryConfig)))]
 pub(super) async fn describe_config(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<RegistryConfig> {
     Ok(config_of(engine.registry_settings(&who, None).await?[0]))
 }
 
-/// Change the config of the registry
+/// Change the schema registry's global config, such as the compatibility level
 #[utoipa::path(put, path = "/config", operation_id = "alter_registry_config", tag = "Schemas",
     request_body = AlterRegistryConfig,
     responses(
-        (status = 200, description = "The change", body = AlterRegistryConfig),
-        (status = 422, description = "42203: invalid config; 42205: the mode forbids it"),
+        (status = 200, description = "The settings that were changed", body = AlterRegistryConfig),
+        (status = 422, description = "42203: invalid config; 42205: the current mode forbids the change"),
     ))]
 pub(super) async fn alter_config(
     OpenEngine(engine): OpenEngine,
@@ -37,11 +37,11 @@ pub(super) async fn alter_config(
     change_config(&engine, &who, None, body).await
 }
 
-/// Reset the config of the registry
+/// Reset the schema registry's global config
 #[utoipa::path(delete, path = "/config", operation_id = "delete_registry_config", tag = "Schemas",
     responses(
-        (status = 200, description = "The config that it had", body = RegistryConfig),
-        (status = 422, description = "42205: the mode forbids it"),
+        (status = 200, description = "The previous config", body = RegistryConfig),
+        (status = 422, description = "42205: the current mode forbids the change"),
     ))]
 pub(super) async fn delete_config(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<RegistryConfig> {
     Ok(config_of(engine.change_registry_settings(&who, None, SettingsChange::DeleteConfig).await?))
@@ -52,7 +52,7 @@ pub(super) async fn delete_config(OpenEngine(engine): OpenEngine, Caller(who): C
     params(SubjectSegment, DefaultToGlobal),
     responses(
         (status = 200, description = "The config", body = RegistryConfig),
-        (status = 404, description = "40408: the subject has none of its own"),
+        (status = 404, description = "40408: the subject has no config of its own"),
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn describe_subject_config(
@@ -72,12 +72,13 @@ pub(super) async fn describe_subject_config(
 
 /// Change the config of a subject
 ///
-/// The subject needs no version yet.
+/// The subject does not need to have any versions yet.
 #[utoipa::path(put, path = "/config/{subject}", operation_id = "alter_subject_config", tag = "Schemas",
     params(SubjectSegment), request_body = AlterRegistryConfig,
     responses(
-        (status = 200, description = "The change", body = AlterRegistryConfig),
-        (status = 422, description = "42203: invalid config; 42205: the mode forbids it; 42208: invalid subject"),
+        (status = 200, description = "The settings that were changed", body = AlterRegistryConfig),
+        (status = 422, description = "42203: invalid config; 42205: the current mode forbids the change; 42208: \
+            invalid subject"),
     ))]
 pub(super) async fn alter_subject_config(
     OpenEngine(engine): OpenEngine,
@@ -92,9 +93,9 @@ pub(super) async fn alter_subject_config(
 #[utoipa::path(delete, path = "/config/{subject}", operation_id = "delete_subject_config", tag = "Schemas",
     params(SubjectSegment),
     responses(
-        (status = 200, description = "The config that it had", body = RegistryConfig),
+        (status = 200, description = "The previous config", body = RegistryConfig),
         (status = 404, description = "40401: no such subject"),
-        (status = 422, description = "42205: the mode forbids it; 42208: invalid subject"),
+        (status = 422, description = "42205: the current mode forbids the change; 42208: invalid subject"),
     ))]
 pub(super) async fn delete_subject_config(
     OpenEngine(engine): OpenEngine,
@@ -104,14 +105,14 @@ pub(super) async fn delete_subject_config(
     Ok(config_of(engine.change_registry_settings(&who, Some(&subject), SettingsChange::DeleteConfig).await?))
 }
 
-/// Describe the mode of the registry
+/// Describe the schema registry's global mode
 #[utoipa::path(get, path = "/mode", operation_id = "describe_registry_mode", tag = "Schemas",
     responses((status = 200, description = "The mode", body = ModeBody)))]
 pub(super) async fn describe_mode(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<ModeBody> {
     Ok(mode_of(engine.registry_settings(&who, None).await?[0].mode))
 }
 
-/// Set the mode of the registry
+/// Set the schema registry's global mode
 #[utoipa::path(put, path = "/mode", operation_id = "set_registry_mode", tag = "Schemas",
     params(Force), request_body = ModeBody,
     responses(
@@ -127,9 +128,9 @@ pub(super) async fn set_mode(
     change_mode(&engine, &who, None, &body, params.force).await
 }
 
-/// Reset the mode of the registry
+/// Reset the schema registry's global mode
 #[utoipa::path(delete, path = "/mode", operation_id = "delete_registry_mode", tag = "Schemas",
-    responses((status = 200, description = "The mode that it had", body = ModeBody)))]
+    responses((status = 200, description = "The previous mode", body = ModeBody)))]
 pub(super) async fn delete_mode(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<ModeBody> {
     Ok(mode_of(engine.change_registry_settings(&who, None, SettingsChange::DeleteMode).await?.mode))
 }
@@ -139,7 +140,7 @@ pub(super) async fn delete_mode(OpenEngine(engine): OpenEngine, Caller(who): Cal
     params(SubjectSegment, DefaultToGlobal),
     responses(
         (status = 200, description = "The mode", body = ModeBody),
-        (status = 404, description = "40409: the subject has none of its own"),
+        (status = 404, description = "40409: the subject has no mode of its own"),
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn describe_subject_mode(
@@ -177,7 +178,7 @@ pub(super) async fn set_subject_mode(
 #[utoipa::path(delete, path = "/mode/{subject}", operation_id = "delete_subject_mode", tag = "Schemas",
     params(SubjectSegment),
     responses(
-        (status = 200, description = "The mode that it had", body = ModeBody),
+        (status = 200, description = "The previous mode", body = ModeBody),
         (status = 404, description = "40401: no such subject"),
         (status = 422, description = "42208: invalid subject"),
     ))]

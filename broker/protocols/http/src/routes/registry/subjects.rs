@@ -15,10 +15,12 @@ use crate::request::{RegistryParams, SchemaSubjectPath, SchemaVersionPath, SentS
 use crate::response::{ConfluentProblem, Json};
 use crate::state::{Caller, OpenEngine};
 
-/// List the subjects whose topics the client may describe
+/// List subjects
+///
+/// Includes only the subjects whose topics the caller may describe.
 #[utoipa::path(get, path = "/subjects", operation_id = "list_subjects", tag = "Schemas",
     params(Prefix, Deleted, DeletedOnly, Paging),
-    responses((status = 200, description = "Their names, sorted", body = Vec<String>)))]
+    responses((status = 200, description = "The subject names, sorted", body = Vec<String>)))]
 pub(super) async fn list(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
@@ -30,14 +32,15 @@ pub(super) async fn list(
     Ok(Json(params.page(shown.map(|versions| versions[0].subject.to_string()))))
 }
 
-/// Find the version that has a schema
+/// Look up a schema under a subject
 ///
-/// The spelling of the schema does not count.
+/// Returns the version under which the schema is registered. Differences that do not change its meaning, such as
+/// whitespace, are ignored.
 #[utoipa::path(post, path = "/subjects/{subject}", operation_id = "find_schema", tag = "Schemas",
     params(SubjectSegment, Deleted, Format, Normalize), request_body = SchemaBody,
     responses(
         (status = 200, description = "The version", body = SubjectSchema),
-        (status = 404, description = "40401: no such subject; 40403: it lacks the schema"),
+        (status = 404, description = "40401: no such subject; 40403: the schema is not registered under the subject"),
         (status = 422, description = "42201: invalid schema; 42208: invalid subject"),
     ))]
 pub(super) async fn find(
@@ -53,13 +56,16 @@ pub(super) async fn find(
 
 /// Delete a subject, with its config and mode
 ///
-/// The first deletion is soft: the schemas keep their ids, and records still decode.
+/// The first deletion is a soft delete: the schemas keep their ids, and records can still be decoded. To delete the
+/// subject permanently, repeat the request with `permanent=true`.
 #[utoipa::path(delete, path = "/subjects/{subject}", operation_id = "delete_subject", tag = "Schemas",
     params(SubjectSegment, Permanent),
     responses(
         (status = 200, description = "The deleted versions", body = Vec<u32>),
-        (status = 404, description = "40401: no such subject; 40404: it is deleted softly already; 40405: it is not yet"),
-        (status = 422, description = "42205: the mode forbids it; 42206: a schema refers to it; 42208: invalid subject"),
+        (status = 404, description = "40401: no such subject; 40404: the subject is already soft-deleted; 40405: the \
+            subject must be soft-deleted first"),
+        (status = 422, description = "42205: the current mode forbids the change; 42206: another schema references it; \
+            42208: invalid subject"),
     ))]
 pub(super) async fn delete(
     OpenEngine(engine): OpenEngine,
@@ -74,7 +80,7 @@ pub(super) async fn delete(
 #[utoipa::path(get, path = "/subjects/{subject}/versions", operation_id = "list_subject_versions", tag = "Schemas",
     params(SubjectSegment, Deleted, DeletedOnly, Paging),
     responses(
-        (status = 200, description = "Their numbers", body = Vec<u32>),
+        (status = 200, description = "The version numbers", body = Vec<u32>),
         (status = 404, description = "40401: no such subject"),
         (status = 422, description = "42208: invalid subject"),
     ))]
@@ -90,15 +96,15 @@ pub(super) async fn list_versions(
 
 /// Register a schema
 ///
-/// It becomes the next version of the subject, unless a version has it already. The same schema has the same id in all
-/// subjects.
+/// The schema becomes the subject's next version, unless it is already registered under that subject. Identical schemas
+/// have the same id in all subjects.
 #[utoipa::path(post, path = "/subjects/{subject}/versions", operation_id = "add_schema", tag = "Schemas",
     params(SubjectSegment, Normalize), request_body = SchemaBody,
     responses(
-        (status = 200, description = "Its id and version", body = RegisteredSchema),
-        (status = 409, description = "It is not compatible with the earlier versions"),
-        (status = 422, description = "42201: invalid schema; 42205: the mode or a limit forbids it, or another schema has the id; \
-            42208: invalid subject"),
+        (status = 200, description = "The schema's id and version", body = RegisteredSchema),
+        (status = 409, description = "The schema is not compatible with the earlier versions"),
+        (status = 422, description = "42201: invalid schema; 42205: the current mode or a limit forbids the change, or \
+            another schema has the id; 42208: invalid subject"),
     ))]
 pub(super) async fn register(
     OpenEngine(engine): OpenEngine,
@@ -144,7 +150,7 @@ pub(super) async fn register(
     Ok(Json(result))
 }
 
-/// Describe a version
+/// Describe a version of a subject
 #[utoipa::path(get, path = "/subjects/{subject}/versions/{version}", operation_id = "describe_subject_version",
     tag = "Schemas", params(SubjectSegment, VersionSegment, Deleted, Format),
     responses(
@@ -162,17 +168,18 @@ pub(super) async fn describe_version(
     Ok(Json(subject_schema(&found, formatted(&engine, &who, found.id, &found.schema, &params).await?, &params)))
 }
 
-/// Delete a version
+/// Delete a version of a subject
 ///
-/// The first deletion is soft: the schema keeps its id, and records still decode.
+/// The first deletion is a soft delete: the schema keeps its id, and records can still be decoded. To delete the
+/// version permanently, repeat the request with `permanent=true`.
 #[utoipa::path(delete, path = "/subjects/{subject}/versions/{version}", operation_id = "delete_subject_version",
     tag = "Schemas", params(SubjectSegment, VersionSegment, Permanent),
     responses(
-        (status = 200, description = "Its number", body = u32, content_type = "application/json"),
-        (status = 404, description = "40401: no such subject; 40402: no such version; 40406: it is deleted softly already; \
-            40407: it is not yet"),
-        (status = 422, description = "42202: invalid version; 42205: the mode forbids it; 42206: a schema refers to it; \
-            42208: invalid subject"),
+        (status = 200, description = "The number of the deleted version", body = u32, content_type = "application/json"),
+        (status = 404, description = "40401: no such subject; 40402: no such version; 40406: the version is already \
+            soft-deleted; 40407: the version must be soft-deleted first"),
+        (status = 422, description = "42202: invalid version; 42205: the current mode forbids the change; 42206: \
+            another schema references it; 42208: invalid subject"),
     ))]
 pub(super) async fn delete_version(
     OpenEngine(engine): OpenEngine,
@@ -187,7 +194,7 @@ pub(super) async fn delete_version(
 #[utoipa::path(get, path = "/subjects/{subject}/versions/{version}/schema", operation_id = "read_subject_schema",
     tag = "Schemas", params(SubjectSegment, VersionSegment, Deleted, Format),
     responses(
-        (status = 200, description = "Only its text", content((String = "text/plain"), (Value = "application/json"))),
+        (status = 200, description = "Only the text of the schema", content((String = "text/plain"), (Value = "application/json"))),
         (status = 404, description = "40401: no such subject; 40402: no such version"),
         (status = 422, description = "42202: invalid version; 42208: invalid subject"),
     ))]
@@ -201,11 +208,11 @@ pub(super) async fn read_text(
     Ok(bare_text(formatted(&engine, &who, found.id, &found.schema, &params).await?))
 }
 
-/// List the schemas that refer to a version
+/// List the schemas that reference a version
 #[utoipa::path(get, path = "/subjects/{subject}/versions/{version}/referencedby", operation_id = "list_referring_schemas",
     tag = "Schemas", params(SubjectSegment, VersionSegment, Deleted, Paging),
     responses(
-        (status = 200, description = "Their ids", body = Vec<u32>),
+        (status = 200, description = "The ids of the referencing schemas", body = Vec<u32>),
         (status = 404, description = "40401: no such subject; 40402: no such version"),
         (status = 422, description = "42202: invalid version; 42208: invalid subject"),
     ))]
@@ -219,7 +226,9 @@ pub(super) async fn list_users(
     Ok(Json(params.page(users.into_iter().map(|id| id.0))))
 }
 
-/// Check whether a subject would accept a schema
+/// Check whether a schema is compatible with a subject
+///
+/// The result says whether the subject would accept the schema.
 #[utoipa::path(post, path = "/compatibility/subjects/{subject}/versions", operation_id = "check_compatibility",
     tag = "Schemas", params(SubjectSegment, Verbose), request_body = SchemaBody,
     responses(
@@ -236,9 +245,9 @@ pub(super) async fn check(
     Ok(verdict(engine.schema_conflicts(&who, &subject, sent.schema, Versions::All).await?, &params))
 }
 
-/// Compare a schema with one version
+/// Check whether a schema is compatible with one version
 ///
-/// The subject's level of compatibility says in which direction.
+/// The subject's compatibility level determines the direction of the check.
 #[utoipa::path(post, path = "/compatibility/subjects/{subject}/versions/{version}",
     operation_id = "check_compatibility_with_version", tag = "Schemas",
     params(SubjectSegment, VersionSegment, Verbose), request_body = SchemaBody,

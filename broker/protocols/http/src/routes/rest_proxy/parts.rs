@@ -12,21 +12,21 @@ use utoipa::ToSchema;
 use crate::problems::invalid_field;
 use crate::request::digits;
 
-/// What the data of a key or a value is.
+/// The format of a key's or a value's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub(super) enum ProxyFormat {
     /// Bytes in base64.
     Binary,
-    /// Any JSON, which is stored without spaces. A string keeps its quotes.
+    /// Any JSON value, which is stored without whitespace. A string keeps its quotes.
     Json,
     /// Text, which is stored as UTF-8.
     String,
-    /// Avro's own JSON. A union may also be its bare value.
+    /// Avro's JSON encoding. A union may also be written as its bare value.
     Avro,
-    /// The JSON of a Protobuf schema's first message.
+    /// The JSON form of the first message in a Protobuf schema.
     Protobuf,
-    /// JSON that fits a JSON Schema.
+    /// JSON that conforms to a JSON Schema.
     JsonSchema,
 }
 

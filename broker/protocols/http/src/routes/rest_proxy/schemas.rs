@@ -27,7 +27,7 @@ pub(super) enum SubjectChoice {
     By(SubjectNameStrategy),
 }
 
-/// How the name of a subject is made.
+/// How the name of the subject is derived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[expect(clippy::enum_variant_names, reason = "these are Confluent's names")]
@@ -37,7 +37,7 @@ pub(super) enum SubjectNameStrategy {
     TopicName,
     /// The full name of the record or message, or the title of a JSON Schema.
     RecordName,
-    /// The topic, a hyphen and that name.
+    /// The topic name, a hyphen, and the name that `RECORD_NAME` would use.
     TopicRecordName,
 }
 

@@ -35,7 +35,7 @@ use crate::routes::throttle::pause;
 use crate::state::{AppState, Caller, OpenEngine};
 use object::{Form, ProxyObject};
 
-/// The result of one object.
+/// The result for one record of the request.
 #[derive(Serialize, ToSchema)]
 struct ProxyReport {
     /// 200 if the record is stored. Otherwise the only other field is `message`.
@@ -44,7 +44,7 @@ struct ProxyReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     message: Option<String>,
-    /// The one of the path.
+    /// The cluster id from the request's path.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     cluster_id: Option<String>,
@@ -57,7 +57,7 @@ struct ProxyReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     offset: Option<u64>,
-    /// The stored time, like `2026-01-31T12:00:00Z`.
+    /// The stored timestamp, like `2026-01-31T12:00:00Z`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     timestamp: Option<String>,
@@ -72,7 +72,7 @@ struct ProxyReport {
 struct ProxyPartReport {
     #[serde(rename = "type")]
     format: ProxyFormat,
-    /// Its stored bytes.
+    /// The stored size in bytes.
     size: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
@@ -103,13 +103,14 @@ struct Upload {
     to: Destination,
     intake: Intake,
     is_empty: bool,
-    /// After a text that is not JSON, nothing shows where the next object begins.
+    /// After malformed JSON, nothing shows where the next object begins.
     is_lost: bool,
 }
 
-/// List the cluster (v3)
+/// List clusters (Confluent REST Proxy v3)
 ///
-/// Producers read `data[0].cluster_id` for their path. The same is at `/kafka/v3/clusters`.
+/// The list contains only this cluster. Producers read `data[0].cluster_id` to build the path of their produce
+/// requests. This operation is also available at `/kafka/v3/clusters`.
 #[utoipa::path(
     get,
     path = "/v3/clusters",
@@ -129,23 +130,25 @@ pub(super) async fn list_clusters(OpenEngine(engine): OpenEngine) -> Json<Value>
     Json(json!({ "kind": "KafkaClusterList", "metadata": { "self": "/v3/clusters", "next": null }, "data": [cluster] }))
 }
 
-/// Store a stream of records (v3)
+/// Produce a stream of records (Confluent REST Proxy v3)
 ///
-/// The body has one object or more, one after the other. The response has a line for each, also while the body
-/// continues. An invalid record is rejected alone, so check each `error_code`. A text that is not JSON ends the stream.
-/// The same is under `/kafka/v3`.
+/// The body is a sequence of one or more JSON objects, one per record. The broker responds with one line per object,
+/// and starts doing so while it is still receiving the body. An invalid record does not affect the others, so check
+/// `error_code` in every line. Malformed JSON ends the stream. This operation is also available under `/kafka/v3`.
 #[utoipa::path(
     post,
     path = "/v3/clusters/{cluster}/topics/{topic}/records",
     operation_id = "produce_stream_by_proxy",
     tag = "REST Proxy",
     params(
-        ("cluster" = String, Path, description = "Any id, so that a producer can keep that of its old cluster"),
+        ("cluster" = String, Path, description = "Any cluster id is accepted, so a producer can keep the id of its old \
+            cluster"),
         ("topic" = String, Path, description = "The topic's name"),
     ),
     request_body = ProxyObject,
     responses(
-        (status = 200, description = "A line for each object. Without a Content-Length, the errors of other statuses are lines too", body = ProxyReport),
+        (status = 200, description = "One line per object. If the request has no Content-Length, errors that would \
+            otherwise set the status are also reported as lines", body = ProxyReport),
         (status = 404, description = "40403: the topic does not exist"),
         (status = 422, description = "The body is empty"),
     )

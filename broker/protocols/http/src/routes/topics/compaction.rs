@@ -18,25 +18,29 @@ use crate::state::{Caller, OpenEngine};
 
 /// Compact a topic now
 ///
-/// First closes the active segments, so that all records can be compacted, except those that `min.compaction.lag.ms`
-/// keeps. The compaction continues if the client does not wait for it.
+/// The broker first rolls the active segments, so that all records can be compacted, except those that
+/// `min.compaction.lag.ms` protects. The compaction continues even if the client does not wait for it.
 ///
-/// Damaged records stop the compaction of their partition. If there is no copy of the file to restore, compact the
-/// topic once with `accept_loss=true`: these records are given up, and readers still get the gap. For the broker's own
-/// topics only this form of the request is accepted.
+/// Damaged records stop the compaction of their partition. If you have no copy of the damaged file to restore, compact
+/// the topic once with `accept_loss=true`. The damaged records are then discarded, and readers still see a gap in their
+/// place. For internal topics, the broker accepts this request only with `accept_loss=true`.
 #[utoipa::path(post, path = "/v1/topics/{topic}/compact", operation_id = "compact_topic", tag = "Topics",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("wait_ms" = Option<u64>, Query, description = "How long to wait for the end; default 30000, maximum 30000; 0 only starts the compaction"),
-        ("accept_loss" = Option<bool>, Query, description = "Give up damaged records instead of failing; default `false`"),
+        ("wait_ms" = Option<u64>, Query, description = "How long to wait for the compaction to finish; default 30000, \
+            maximum 30000; 0 only starts the compaction"),
+        ("accept_loss" = Option<bool>, Query, description = "Discard damaged records instead of failing; default `false`"),
     ),
     responses(
         (status = 200, description = "All partitions are compacted", body = CompactedTopic),
-        (status = 202, description = "The compaction continues; the response has the partitions that are done", body = CompactedTopic),
+        (status = 202, description = "The compaction continues; the response lists the partitions that are finished", body = CompactedTopic),
         (status = 403, description = "`internal-topic`"),
         (status = 404, description = "`topic-not-found`"),
-        (status = 409, description = "`not-compacted`: the topic's `cleanup.policy` does not compact; `damaged-records`: records of a partition are damaged, so it was not changed; others may be compacted"),
-        (status = 503, description = "`compaction-failed`: a partition could not be compacted, and was not changed; others may be compacted; `partition-unavailable`"),
+        (status = 409, description = "`not-compacted`: the topic's `cleanup.policy` does not compact; \
+            `damaged-records`: a partition has damaged records and was left unchanged, but other partitions may have \
+            been compacted"),
+        (status = 503, description = "`compaction-failed`: a partition could not be compacted and was left unchanged, \
+            but other partitions may have been compacted; `partition-unavailable`"),
     ))]
 pub(super) async fn compact(
     OpenEngine(engine): OpenEngine,

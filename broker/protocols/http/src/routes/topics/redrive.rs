@@ -13,34 +13,36 @@ use crate::request::{JsonBody, NoParams, TopicPath};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, Caller, OpenEngine};
 
-/// Send dead letters back
+/// Redrive dead letters (DLQ) to their original topic
 ///
-/// Each dead letter of this topic becomes a new record of its original topic, with the original key, value, headers and
-/// timestamp. Its header `redrive_count` counts how often it was sent back. Dead letters that arrive during a run wait
-/// for the next run.
+/// Each dead letter in this topic becomes a new record in its original topic, with the original key, value, headers and
+/// timestamp. The header `redrive_count` counts how often the record has been redriven. Dead letters that arrive during
+/// a run are left for the next run.
 ///
-/// All other readers of that topic then get the record twice. The response names them, also that of a dry run, and
-/// their stored results are marked. With `to_queue`, the dead letter of a queue or webhook returns to that queue alone,
-/// which needs the permission to alter the queue. A dead letter that is a whole request to an inlet passes through the
-/// inlet's present document, with your permissions.
+/// Every other consumer of the original topic sees a redriven record twice. The response lists these consumers, even
+/// for a dry run, and a redrive adds a warning to their stored results. With `to_queue`, a dead letter from a queue or
+/// webhook returns to that queue only, which requires `alter` on the queue. A dead letter that holds a whole request to
+/// an ingest endpoint (inlet) is processed again with the inlet's current definition and the caller's permissions.
 ///
-/// Every writer of the topic can write the header `original_topic`. So without `to`, a dead letter in `T.dead-letter`
-/// goes only to T. One in a topic that a processor names goes only to a source of that processor to which its owner may
-/// write. Others are skipped.
+/// Any producer can forge the header `original_topic`, so without `to` the broker restricts the targets. A dead letter
+/// in `T.dead-letter` can go only to the topic `T`. A dead letter in a processor's own dead-letter topic can go only to
+/// a source of that processor, and only if the processor's owner may write to that source. All other dead letters are
+/// skipped.
 ///
-/// A request handles at most 1,000 dead letters, for about `wait_ms`. While `remaining` of the response is not empty,
-/// send it with the next request. A request is safe to repeat: within a day, no dead letter is stored twice.
+/// One request handles at most 1,000 dead letters, and runs for up to about `wait_ms`. If the response's `remaining` is
+/// not empty, send it in the next request to continue the run. It is safe to repeat a request: within a day, no dead
+/// letter is stored twice.
 ///
-/// The committed offsets of the group `redrive.TOPIC` keep the progress: the dead letters below them were sent or
-/// skipped, and the next run begins there.
+/// The broker records its progress as the committed offsets of the group `redrive.TOPIC`. The dead letters below these
+/// offsets have been redriven or skipped, and the next run begins there.
 #[utoipa::path(post, path = "/v1/topics/{topic}/redrive", operation_id = "redrive_dead_letters", tag = "Topics",
     request_body = Redrive,
-    params(("topic" = String, Path, description = "The topic of the dead letters")),
+    params(("topic" = String, Path, description = "The dead-letter topic")),
     responses(
         (status = 200, description = "What happened to each dead letter, and what remains", body = RedriveReport),
         (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`group-not-empty`: the group `redrive.TOPIC` has members"),
-        (status = 422, description = "`invalid-field`, also if `from` or `to` is required and absent"),
+        (status = 422, description = "`invalid-field`, which includes a missing `from` or `to` where one is required"),
     ))]
 pub(super) async fn redrive(
     State(state): State<AppState>,
@@ -53,14 +55,15 @@ pub(super) async fn redrive(
     Ok(Json(engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?, Some(&state)).await?))
 }
 
-/// Accept that a result counts redriven records twice
+/// Accept the duplicates from a redrive, and clear their warning
 ///
-/// A redrive leaves a flaw in the topic that gets a record twice, and in the stored results that count it. Their
-/// readers are warned. This removes the flaw from one topic. No row changes.
+/// A redrive marks the topic that receives a record for the second time, and every stored result that counts the record
+/// twice. Readers of a marked topic get a warning. This request clears the mark from one topic, and changes no rows.
 #[utoipa::path(post, path = "/v1/topics/{topic}/accept-repeats", operation_id = "accept_repeats", tag = "Topics",
-    params(("topic" = String, Path, description = "The topic of the result, or the one with both copies")),
+    params(("topic" = String, Path, description = "The topic of the stored result, or the topic that contains both \
+        copies of the record")),
     responses(
-        (status = 204, description = "The result has no such flaw"),
+        (status = 204, description = "The topic has no warning about duplicates"),
         (status = 404, description = "`topic-not-found`"),
     ))]
 pub(super) async fn accept_repeats(

@@ -32,21 +32,22 @@ struct Candidate {
     has_stopped_table: bool,
 }
 
-/// Sum up topics, and describe the first ones
+/// Search and sort topics, with totals
 ///
-/// Only topics that the caller may describe count. Rates are those of the newest sample, and need `describe` on the
-/// cluster.
+/// Returns totals over all matching topics, and describes the first `limit` of them. Only topics that the caller may
+/// describe are included. Throughput comes from the newest metric sample, and requires `describe` on the cluster.
 #[utoipa::path(get, path = "/v1/topic-summary", operation_id = "describe_all_topics", tag = "Topics",
     params(
-        ("prefix" = Option<String>, Query, description = "Only topics whose names begin with this"),
-        ("search" = Option<String>, Query, description = "Only topics with this in their names, in upper or lower case"),
+        ("prefix" = Option<String>, Query, description = "Only topics whose names start with this prefix"),
+        ("search" = Option<String>, Query, description = "Only topics whose names contain this string, ignoring case"),
         ("tables" = Option<bool>, Query, description = "Only topics with an Iceberg table"),
-        ("internal" = Option<bool>, Query, description = "Also the broker's own topics"),
-        ("sort" = Option<String>, Query, pattern = "^(name|rate|records|size|attention)$", description = "`name` (the default); \
-            the highest `rate`, `records` or `size` first; or `attention`: unavailable topics, then stopped tables, then by rate"),
-        ("limit" = Option<u32>, Query, description = "Most topics to describe; default 100, maximum 1000"),
+        ("internal" = Option<bool>, Query, description = "Include internal topics"),
+        ("sort" = Option<String>, Query, pattern = "^(name|rate|records|size|attention)$", description = "`name` (the \
+            default); the highest `rate`, `records` or `size` first; or `attention`: unavailable topics, then those \
+            with a stopped Iceberg table, then by throughput"),
+        ("limit" = Option<u32>, Query, description = "The maximum number of topics to describe; default 100, maximum 1000"),
     ),
-    responses((status = 200, description = "The sums and the first topics", body = TopicSummary)))]
+    responses((status = 200, description = "The totals and the first topics", body = TopicSummary)))]
 pub(super) async fn summarize(
     State(state): State<AppState>,
     OpenBackend(backend): OpenBackend,

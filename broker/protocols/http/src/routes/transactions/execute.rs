@@ -29,20 +29,25 @@ const RECEIPTS: &str = "/accept/receipts";
 
 /// Execute a whole transaction in one request
 ///
-/// Stores records in any topics, commits offsets of a group and accepts records of a queue: all of it or nothing.
-/// Readers see the records of a partition at once, or when an earlier transaction that wrote there has ended. With an
-/// `Idempotency-Key`, a retry gets the first response and changes nothing. The broker keeps a response for a day. All
-/// responses together use at most 128 MiB, which is about 100,000 short ones; then the oldest are removed earlier, and
-/// a retry is executed again.
+/// Atomically writes records to any topics, commits a consumer group's offsets, and accepts records from a queue.
+/// Readers see a partition's new records immediately, unless an earlier transaction on that partition is still open. In
+/// that case, they see them once that transaction ends.
+///
+/// With an `Idempotency-Key`, a retry returns the first response and changes nothing. The broker keeps each response
+/// for a day, within a total of 128 MiB, which holds about 100,000 short responses. Beyond that, it removes the oldest
+/// responses early, and a retry of such a request is executed again.
 #[utoipa::path(post, path = "/v1/transactions/execute", operation_id = "execute_transaction", tag = "Transactions",
     params(
-        ("Idempotency-Key" = Option<String>, Header, description = "Execute the transaction once, also if the request is sent again. The description has the limits", min_length = 1, max_length = 255),
+        ("Idempotency-Key" = Option<String>, Header, description = "Execute the transaction only once, even if the \
+            request is retried. See the operation's description for the limits", min_length = 1, max_length = 255),
     ),
     request_body = ExecuteBody,
     responses(
-        (status = 200, description = "The transaction is committed, and this is on the disk (or it was before: see `Idempotent-Replayed`)", body = ExecutedTransaction,
-            headers(("idempotent-replayed" = Option<String>, description = "`true`: this is the response to an earlier request with the key"))),
-        (status = 403, description = "`internal-topic`: a topic is one of the broker's own"),
+        (status = 200, description = "The transaction is committed durably, by this request or an earlier one (see \
+            `Idempotent-Replayed`)", body = ExecutedTransaction,
+            headers(("idempotent-replayed" = Option<String>, description = "`true` if this is the stored response to \
+                an earlier request with the same key"))),
+        (status = 403, description = "`internal-topic`: one of the topics is internal"),
         (status = 404, description = "`topic-not-found`; `queue-not-found`; `unknown-member`: join again"),
         (status = 409, description = "`partition-retiring`; `illegal-generation`: the member does not own the partitions; \
             `group-not-empty`: the group has members, and the request has no `member_id`; `lock-lost`: a receipt is refused, \

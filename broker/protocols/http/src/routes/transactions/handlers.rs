@@ -15,14 +15,15 @@ use crate::state::{Caller, OpenEngine};
 
 /// Begin a transaction
 ///
-/// The producer id and epoch come from `POST /v1/producers` with a transactional id, or from the end of the transaction
-/// before. Each epoch has one transaction, so the same request returns the same transaction.
+/// Get the producer id and epoch from `POST /v1/producers` with a transactional id, or from the response that ended the
+/// previous transaction. Each epoch has one transaction, so repeating the request returns the same transaction.
 #[utoipa::path(post, path = "/v1/transactions", operation_id = "begin_transaction", tag = "Transactions",
     request_body = BeginTransaction,
     responses(
-        (status = 201, description = "The transaction has begun, and its time-out too", body = BegunTransaction),
+        (status = 201, description = "The transaction has begun, and its timeout is running", body = BegunTransaction),
         (status = 403, description = "`producer-fenced`: a newer epoch was assigned, because the producer was started again or the transaction has ended"),
-        (status = 409, description = "`concurrent-transactions`: this transaction, or the one before, is being ended; try again"),
+        (status = 409, description = "`concurrent-transactions`: this transaction, or the previous one, is being \
+            committed or aborted; try again"),
         (status = 422, description = "`invalid-field`; `unknown-producer`: the producer has no transactional id"),
     ))]
 pub(super) async fn begin(
@@ -39,16 +40,20 @@ pub(super) async fn begin(
 
 /// Commit a transaction
 ///
-/// Returns when the records and offsets are committed in all partitions, with the producer of the next transaction.
-/// Readers see the records of a partition at once, or when an earlier transaction that wrote there has ended
-/// (`last_stable_offset`). The same request returns the same response.
+/// The request returns once the records and offsets are committed in all partitions. The response has the producer id
+/// and epoch for the next transaction. Repeating the request returns the same response.
+///
+/// Readers see a partition's new records immediately, unless an earlier transaction on that partition is still open
+/// (see `last_stable_offset`). In that case, they see them once that transaction ends.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/commit", operation_id = "commit_transaction", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
-        (status = 200, description = "The transaction is committed, and this is on the disk", body = Producer),
-        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted it"),
+        (status = 200, description = "The transaction is committed durably", body = Producer),
+        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted \
+            the transaction"),
         (status = 404, description = "`transaction-not-found`"),
-        (status = 409, description = "`transaction-ended`: its producer, an operator or its time-out has aborted it"),
+        (status = 409, description = "`transaction-ended`: the transaction was aborted by its producer, by an operator \
+            or by its timeout"),
     ))]
 pub(super) async fn commit(
     OpenEngine(engine): OpenEngine,
@@ -62,16 +67,20 @@ pub(super) async fn commit(
 
 /// Abort a transaction
 ///
-/// Returns when readers cannot see its records and do not wait for it, with the producer of the next transaction. The
-/// same request returns the same response. An operator aborts any transaction in the same way, with the id from the
-/// list. Then its producer gets `transaction-ended`, aborts it too, and continues with the epoch of this response.
+/// The request returns once the transaction's records are hidden from readers, and readers no longer wait for the
+/// transaction. The response has the producer id and epoch for the next transaction. Repeating the request returns the
+/// same response.
+///
+/// An operator can abort any transaction with this request, using the id from `GET /v1/transactions`. The transaction's
+/// producer then gets `transaction-ended`. It must send the abort too, and continue with the epoch in the response.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/abort", operation_id = "abort_transaction", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
-        (status = 200, description = "The transaction is aborted, and this is on the disk", body = Producer),
-        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted it"),
+        (status = 200, description = "The transaction is aborted durably", body = Producer),
+        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted \
+            the transaction"),
         (status = 404, description = "`transaction-not-found`"),
-        (status = 409, description = "`transaction-ended`: it was committed"),
+        (status = 409, description = "`transaction-ended`: the transaction has already been committed"),
     ))]
 pub(super) async fn abort(
     OpenEngine(engine): OpenEngine,
@@ -83,11 +92,12 @@ pub(super) async fn abort(
     Ok(Json(producer(next)))
 }
 
-/// List transactions that are open or being ended, sorted by transactional id
+/// List transactions that are open or being completed, sorted by transactional id
 ///
-/// Each transaction has its first 100 partitions and their number. If a coordinator cannot be read now, its
-/// transactions are missing, and `unread_coordinators` says so. The broker forgets a transaction without records and
-/// offsets when it restarts; the next request of the transaction begins it again.
+/// Each entry has the transaction's first 100 partitions and the total number of its partitions. If a coordinator is
+/// unavailable, its transactions are missing from the list, and `unread_coordinators` reports that. When the broker
+/// restarts, it forgets transactions that have no records or offsets yet. The next request in such a transaction begins
+/// it again.
 #[utoipa::path(get, path = "/v1/transactions", operation_id = "list_transactions", tag = "Transactions",
     params(PageParams),
     responses((status = 200, description = "A page of transactions", body = TransactionList)))]

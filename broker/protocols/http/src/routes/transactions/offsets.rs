@@ -11,17 +11,18 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::groups::{group_places, read_partitions};
 use crate::state::{Caller, OpenEngine};
 
-/// Commit offsets of a group with a transaction
+/// Commit a consumer group's offsets as part of a transaction
 ///
-/// The offsets are committed with the transaction, and not if it is aborted; until then the group's offsets do not
-/// change. With `member_id` they have the same rules as the member's own commit; without it the group must have no
-/// members. Later offsets of a partition replace earlier ones of the same transaction.
+/// The group's offsets change only when the transaction commits, and stay unchanged if it aborts. With `member_id`, the
+/// same rules apply as for the member's own commits. Without `member_id`, the group must have no members. If you add
+/// several offsets for one partition to a transaction, the last one wins.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/offsets", operation_id = "add_transaction_offsets", tag = "Transactions",
     params(("transaction" = String, Path, description = "The transaction's id")),
     request_body = TransactionOffsets,
     responses(
         (status = 200, description = "The offsets are in the transaction", body = PendingOffsets),
-        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted it"),
+        (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted \
+            the transaction"),
         (status = 404, description = "`transaction-not-found`; `unknown-member`: join again"),
         (status = 409, description = "`transaction-ended`; `illegal-generation`: the member does not own the partitions; \
             `group-not-empty`: the group has members, and the request has no `member_id`"),

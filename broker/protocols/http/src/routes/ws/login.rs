@@ -1,4 +1,4 @@
-//! The login of a socket: the notification before it expires, its renewal, and its end.
+//! The credential of a socket: the notification before it expires, its renewal, and its end.
 
 use std::time::Duration;
 
@@ -10,19 +10,20 @@ use levada_model::{Denied, Principal};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// How long before the end of its login the client is notified. For a login of less than twice this time it is half of
-/// that login, so that a client with short credentials does not renew them without a pause.
+/// How long before its credential expires the client is notified. If the credential has less than twice this time left,
+/// the notice comes after half of that time, so that a client with short-lived credentials does not renew them without
+/// a pause.
 const NOTICE: Duration = Duration::from_millis(LOGIN_NOTICE_MS);
 
-/// What happens to a login.
+/// What happens to a socket's credential.
 pub(super) enum LoginEvent {
     /// It ends after this time.
     Expiring(Duration),
-    /// It has expired or was revoked, or the broker needs a login and the socket has none.
+    /// It has expired or was revoked, or the broker requires authentication and the socket has no credential.
     Ended(Denied),
 }
 
-/// Watches the login of a socket.
+/// Watches the credential of a socket.
 pub(super) struct LoginWatch {
     engine: Engine,
     who: Principal,
@@ -55,7 +56,7 @@ impl LoginWatch {
     /// Lets the socket and all its subscriptions continue with another credential. Returns the time until that ends.
     ///
     /// # Errors
-    /// When the credential is not valid, or belongs to another principal or subject. The login stays as it is.
+    /// When the credential is not valid, or belongs to another principal or subject. The old one stays in use.
     pub(super) async fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
         self.engine.prepare_login(Presented::Bearer(credential)).await;
         let new = self.engine.authenticate(Presented::Bearer(credential), self.who.source().clone())?;
@@ -74,7 +75,7 @@ fn first_event(engine: &Engine, who: &Principal) -> BoxFuture<'static, LoginEven
 /// Without `notice`, the client was already notified.
 async fn next_event(engine: Engine, who: Principal, notice: Option<Duration>) -> LoginEvent {
     let changed = Notify::new();
-    // The check runs after each change. A change can also move the end of the login: the rotation of a token does.
+    // The check runs after each change. A change can also move the credential's expiry: the rotation of a token does.
     let check = || {
         changed.notify_one();
         engine.check_login(&who)

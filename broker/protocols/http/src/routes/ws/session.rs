@@ -46,7 +46,7 @@ const SERVER: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
 const CHECKS: u32 = 4;
 /// How long the peer may take to read the reason of a close, unless it is a slow reader.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
-/// After the end of its login, a socket waits so long for its last frames, and as long for its close.
+/// After its credential has ended, a socket waits this long for its last frames, and as long for its close.
 const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
 /// While the checks of a produce take long, the client gets a ping at this interval.
@@ -55,7 +55,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW: Close = Close { code: 4008, reason: "the client read nothing for --ws-slow-reader-timeout-ms" };
 const TOO_MANY_ERRORS: Close = Close { code: 1008, reason: "100 frames in a row were invalid" };
 const ENDLESS: Close = Close { code: 1008, reason: "a message did not end within message_timeout_ms" };
-const LOGIN_ENDED: Close = Close { code: 1008, reason: "the socket has no valid login; connect with a new credential" };
+const LOGIN_ENDED: Close =
+    Close { code: 1008, reason: "the socket is not authenticated; connect with a new credential" };
 const GOING_AWAY: Close = Close { code: 1001, reason: "the server is shutting down" };
 
 const MESSAGE_TIMEOUT: Duration = Duration::from_millis(WS_MESSAGE_TIMEOUT_MS);
@@ -203,7 +204,7 @@ impl Session {
         }
     }
 
-    /// Sends why the login has ended, and the responses to the produces that the engine has accepted before.
+    /// Sends why the credential has ended, and the responses to the produces that the engine has accepted before.
     async fn send_last_frames(&mut self, denied: &Denied) {
         self.respond(&ServerFrame::Error { id: None, problem: Box::new(problems::denied(denied)) });
         loop {
@@ -285,7 +286,7 @@ impl Session {
 
     fn on_delivery(&mut self, delivery: Delivery) -> Option<End> {
         if delivery.is_last {
-            // A subscription may see the end of the login first. The client gets one error for all of them.
+            // A subscription may see the end of the credential first. The client gets one error for all of them.
             if let Err(denied) = self.engine.check_login(&self.who) {
                 return Some(End::Login(denied));
             }

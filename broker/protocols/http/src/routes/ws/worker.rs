@@ -42,7 +42,7 @@ struct Worker {
     receiving: Option<BoxFuture<'static, Result<Vec<ReceivedPart>, Problem>>>,
     /// Records that are locked and not sent yet.
     records: Option<PieceWriter>,
-    /// The responses to acknowledgements. Several run at once, so that they share a sync.
+    /// The responses to acknowledgements. Several run at once, so that they share an fsync.
     acknowledging: FuturesOrdered<BoxFuture<'static, Outgoing>>,
     /// Frames that need no credit.
     ready: Vec<Outgoing>,

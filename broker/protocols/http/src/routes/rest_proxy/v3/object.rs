@@ -19,13 +19,13 @@ use crate::routes::rest_proxy::schemas::{Selection, SubjectChoice, SubjectNameSt
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"key": {"type": "STRING", "data": "a"}, "value": {"type": "JSON", "data": {"total": 12}}}))]
 pub(super) struct ProxyObject {
-    /// Its partition. If it is absent, the partitioner chooses one.
+    /// The record's partition. If it is absent, the partitioner chooses one.
     #[serde(default, deserialize_with = "number")]
     partition_id: Option<u32>,
     headers: Option<Vec<ProxyHeader>>,
     key: Option<ProxyPart>,
     value: Option<ProxyPart>,
-    /// Its time, like `2026-01-31T12:00:00Z`, or as a number of seconds since 1970; default: now.
+    /// The record's timestamp, like `2026-01-31T12:00:00Z`, or as a number of seconds since 1970; default: now.
     #[schema(value_type = Option<String>)]
     timestamp: Option<Box<RawValue>>,
 }
@@ -35,13 +35,12 @@ pub(super) struct ProxyObject {
 #[serde(deny_unknown_fields)]
 struct ProxyHeader {
     name: String,
-    /// Its bytes in base64.
+    /// The header's value in base64.
     #[schema(value_type = Option<String>)]
     value: Option<Box<RawValue>>,
 }
 
-/// A key or a value. Without any field about a schema, and without a `type`, it has the latest schema of the topic's
-/// subject.
+/// A key or a value. If it has neither a `type` nor any schema field, it uses the latest schema of the topic's subject.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ProxyPart {
@@ -56,7 +55,7 @@ struct ProxyPart {
     /// A version of the subject.
     #[serde(default, deserialize_with = "number")]
     schema_version: Option<u32>,
-    /// The text of a schema to register in the subject. It needs a `type`.
+    /// A schema, as a string, to register under the subject. It requires `type`.
     schema: Option<String>,
     /// The key or the value; none if it is null or absent.
     #[schema(value_type = Option<Value>)]
