@@ -85,6 +85,30 @@ async fn the_response_has_notes_on_doubtful_input_and_none_on_good_input() {
 }
 
 #[tokio::test]
+async fn a_body_for_the_records_route_is_stored_as_one_value_with_a_note() {
+    let harness = Harness::start(|_| {}).await;
+    let list = json!({ "records": [{ "key": "a", "value": 1 }, { "key": "b", "value": 2 }] });
+    for (media, body) in [(JSON, format!("{list:#}")), (FORM, list.to_string())] {
+        let answer = send(&harness, "t/values", media, body).await.expect(200).json();
+        let note = answer["notes"][0].as_str().unwrap_or_default();
+        assert!(note.contains("POST /v1/topics/t/records"), "{answer}");
+    }
+    assert_eq!(column(&harness, "t", "value").await, json!([list, list]));
+
+    for (query, body) in [
+        ("?format=whole", list.clone()),
+        ("?values_pointer=/batch", json!({ "batch": [list] })),
+        ("", json!({ "records": [] })),
+        ("", json!({ "records": [1, 2] })),
+        ("", json!({ "records": [{ "value": 21.5, "unit": "C" }] })),
+        ("", json!({ "records": [{ "value": 1 }], "total": 1 })),
+    ] {
+        let answer = send(&harness, &format!("t/values{query}"), JSON, body.to_string()).await.expect(200).json();
+        assert_eq!(answer.get("notes"), None, "{query} {body}");
+    }
+}
+
+#[tokio::test]
 async fn a_webhook_gets_its_time_and_headers_and_is_stored_once() {
     let harness = Harness::start(|_| {}).await;
     let path = "/v1/topics/t/values?time_pointer=/created&time_unit=s&keep_headers=X-Event,x-absent";

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
-use levada_api::{ErrorCode, Problem};
+use levada_api::{ErrorCode, Problem, parse_records};
 use levada_engine::{Encoding, Idempotence, ProduceRecord};
 use levada_input_formats::{Door, Reader};
 use levada_model::limits::{PORTIONS_GROWTH_FACTOR_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{HeldBytes, Record, RecordPart};
+use levada_model::{HeldBytes, Record, RecordPart, TopicName};
 use levada_threads::{CpuWork, run_for};
 
 use super::portions::{Collector, LaterPortions, PortionEnd, Values};
@@ -37,6 +37,7 @@ pub(crate) struct ValuesReader {
 
 /// A body, with all that decides its records.
 struct ValuesBody {
+    topic: TopicName,
     bytes: Bytes,
     held: HeldBytes,
     reading: Reading,
@@ -111,6 +112,7 @@ impl ValuesReader {
             Some(_) => (bytes_max, memory.reserve(bytes_max, REQUEST_RECORDS_MAX).await?),
             None => (body.len() + schema_bytes, memory.reserve_for(&body, b"{,\n").await?),
         };
+        let topic = topic.clone();
         let read = run_for(who, CpuWork::Unpack, work_bytes, move || {
             if let Some((schema, wire)) = schema
                 && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
@@ -118,7 +120,7 @@ impl ValuesReader {
                 reading.set_schema(schema.csv_schema(message, wire));
             }
             let collector = Collector { door, common, encoding: encoding.shared(), trace, on_error, once, bytes_max };
-            let mut values = ValuesBody { bytes: body, held, reading, collector }.read()?;
+            let mut values = ValuesBody { topic, bytes: body, held, reading, collector }.read()?;
             values.share = share;
             Ok(values)
         });
@@ -193,7 +195,23 @@ impl ValuesBody {
         } else {
             reader.key_note().map(str::to_owned).into_iter().collect()
         };
+        values.notes.extend(self.record_list_note(&values));
         Ok((values, others))
+    }
+
+    /// The remedy if the body was meant for `…/records`. The sender of an inlet cannot choose another route.
+    fn record_list_note(&self, values: &Values) -> Option<String> {
+        if self.collector.door == Door::Inlet || !self.reading.takes_top_level_json() {
+            return None;
+        }
+        let first = values.request.records.first()?.record.value.as_ref()?;
+        is_record_list(first).then(|| {
+            format!(
+                "this route takes {{\"records\":[…]}} as a single value; POST /v1/topics/{}/records stores each of its \
+                records, with its own key",
+                self.topic
+            )
+        })
     }
 
     fn open(&self, payload: &Bytes) -> Result<(Values, Reader<'static>, PortionEnd), Problem> {
@@ -227,4 +245,10 @@ impl ValuesBody {
         let accepts_batches = self.reading.has_values_pointer() || self.collector.on_error == OnError::DeadLetter;
         accepts_batches && !has_lost_rows && !payload.trim_ascii().is_empty()
     }
+}
+
+/// Whether a value is a valid body for `…/records`. Other values are recognized by their first bytes, without parsing.
+fn is_record_list(value: &Bytes) -> bool {
+    let fields = value.trim_ascii_start().strip_prefix(b"{").unwrap_or_default();
+    fields.trim_ascii_start().starts_with(br#""records""#) && parse_records(value).is_ok()
 }

@@ -165,6 +165,11 @@ impl Reading {
         self.options.values_pointer.is_some()
     }
 
+    /// Whether the body is JSON, and its values are not inside an envelope.
+    pub(super) fn takes_top_level_json(&self) -> bool {
+        matches!(self.options.format, Format::Json | Format::Array) && !self.has_values_pointer()
+    }
+
     pub(super) fn is_table(&self) -> bool {
         self.options.format == Format::Csv
     }
