@@ -1,9 +1,10 @@
 //! The test that derives the OpenAPI document: the descriptions of the handlers, completed with what is common to all.
 
-use levada_api::media::{JSON, PROBLEM, SCHEMA_REGISTRY, TEXT};
+use levada_api::media::{JSON, OCTET_STREAM, PROBLEM, SCHEMA_REGISTRY, TEXT, WASM};
 use levada_api::registry::ConfluentError;
 use levada_api::{ErrorCode, Problem};
 use levada_model::limits::JSON_INTEGER_MAX;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use utoipa::openapi::schema::{KnownFormat, SchemaFormat, Type};
 use utoipa::openapi::tag::TagBuilder;
@@ -19,8 +20,7 @@ use crate::routes;
 fn the_committed_document_is_the_generated_one() {
     let described =
         routes::api().descriptions.into_iter().fold(OpenApiRouter::with_openapi(skeleton()), OpenApiRouter::routes);
-    let text =
-        serde_json::to_string_pretty(&complete(&described.into_openapi())).expect("a document is plain data") + "\n";
+    let text = to_text(complete(&described.into_openapi()));
     if std::env::var_os("LEVADA_BLESS").is_some() {
         #[expect(clippy::disallowed_methods, reason = "the document is no file of the broker")]
         std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../openapi/v1.json"), text).expect("it is written");
@@ -54,48 +54,110 @@ fn skeleton() -> utoipa::openapi::OpenApi {
     document
 }
 
-const DESCRIPTION: &str = "A durable partitioned log over HTTP.\n\nNames are snake_case, times are milliseconds since 1970 \
-    (UTC), integers are below 2^53. Requests may have a date instead of a time, like `2026-01-31T12:00:00Z`; without a zone it \
-    is UTC. Unknown or repeated fields and query parameters are rejected, and the error names them.\n\n\
-    A broker that needs a login takes a token as `Authorization: Bearer TOKEN`. The dashboard has a cookie instead, and other web \
-    pages have a ticket.\n\n\
-    Every response with status 400 or above is `application/problem+json` (RFC 9457). All values of its `code` are listed at \
-    the end, under *Errors*.\n\nIf a path has responses or bodies of several media types, `content` has only the usual one, \
-    because generated clients expect one type. The description and `x-other-content` name the others.";
+const DESCRIPTION: &str = "Levada is a streaming platform that you extend with WebAssembly. Producers write events to a \
+    durable, replicated log over REST. Uploaded partitioners, assignors and windowed aggregations run inside the broker, and \
+    browser dashboards follow the results over a WebSocket. Start with *Produce* and *Read*.\n\n\
+    **Conventions.** Field names are snake_case, timestamps are milliseconds since 1970 (UTC), and integers are below 2^53. \
+    A request may give a timestamp as a date, such as `2026-01-31T12:00:00Z`. A date without a time zone is in UTC. The \
+    broker rejects unknown or repeated fields and query parameters, and names them in the error.\n\n\
+    **Authentication.** If the broker requires authentication, send a token as `Authorization: Bearer TOKEN`. The dashboard \
+    uses a session cookie instead. Other web pages use a ticket, which is a scoped, short-lived token.\n\n\
+    **Errors.** A response with status 400 or above is `application/problem+json` (RFC 9457), and *Errors* at the end lists \
+    every value of its `code`. The operations under *Schemas*, *REST Proxy* and *Iceberg* use the error formats of the APIs \
+    that they implement.\n\n\
+    **Media types.** Generated clients expect one media type for each request and response, so `content` lists only one, and \
+    `x-other-content` lists the alternatives. Send `Accept: application/json, text/plain` to receive the type in `content` \
+    wherever you have a choice. Without `Accept`, `/v1/sql` responds with NDJSON, and the schema registry labels its JSON \
+    `application/vnd.schemaregistry.v1+json`.";
 
-/// The groups of operations with their descriptions, the most important ones first.
+/// The groups of operations with their descriptions, in the order in which a newcomer needs them.
 const TAGS: [(&str, &str); 18] = [
-    ("Topics", "Create, list, change and delete topics"),
-    ("Produce", "Store records"),
-    ("Read", "Read records of a partition or a topic, also live"),
-    ("Inlets", "Receive signed webhooks and the requests of other senders at `/in/NAME`, and store each delivery once"),
-    ("Mirrors", "Keep the tables of a PostgreSQL database as tables of the broker"),
-    ("Consumer groups", "Share the partitions of topics among members, and commit offsets"),
-    ("Queues", "Share single records among workers, which acknowledge each one; or post them to a URL"),
-    ("Transactions", "Store records and commit offsets atomically"),
-    ("WebSocket", "Many subscriptions through one connection"),
-    ("Modules", "Upload, list, test and delete WebAssembly modules, which filter, change, check and partition records"),
-    ("Processors", "Filter, change and aggregate records from topic to topic, and query their windows"),
-    ("SQL", "Query topics, and keep streams and tables up to date"),
+    ("Produce", "Write records to a topic as JSON, NDJSON, CSV or raw bytes"),
+    ("Read", "Read a topic or a partition, follow a topic with server-sent events, or look up a key"),
+    ("Topics", "Create, list, configure and delete topics"),
+    ("WebSocket", "Follow topics and live queries from a browser, with many subscriptions on one connection"),
+    (
+        "Modules",
+        "Upload, test and activate WebAssembly modules and scripts, such as partitioners, assignors, validators, transforms \
+        and aggregators",
+    ),
+    (
+        "Processors",
+        "Filter, transform and aggregate records from topic to topic inside the broker, and query their windows",
+    ),
+    ("SQL", "Run one-time and live queries, and create streams, tables and materialized views"),
+    ("Consumer groups", "Share the partitions of topics among consumers, and commit offsets"),
+    (
+        "Queues",
+        "Work queues (share groups): workers acknowledge individual records, or a webhook sends them to your URL",
+    ),
+    ("Transactions", "Write records and commit offsets atomically"),
+    ("Inlets", "Ingest endpoints at `/in/NAME`, which verify and deduplicate webhooks and other senders' requests"),
+    ("Mirrors", "Change data capture (CDC) from PostgreSQL into tables in Levada"),
     (
         "Schemas",
-        "The schema registry, with Confluent's API. Its errors have Confluent's form, and it ignores unknown parameters and fields",
+        "The schema registry, compatible with Confluent's API. It uses Confluent's error format, and ignores unknown \
+        parameters and fields",
     ),
-    ("Object store", "The state of the object store, and its backups"),
+    (
+        "Access",
+        "Authentication and authorization: sessions, single sign-on (SSO), tokens, tickets, principals, grants and quotas",
+    ),
+    ("Cluster", "Nodes, rebalancing, health checks and metrics"),
+    ("Object store", "Check the cluster's object storage, and create and restore backups"),
     (
         "Iceberg",
-        "The REST catalog of Apache Iceberg, read-only, for the topics that are tables. Its errors have the form of that \
-        catalog, and it ignores unknown parameters",
+        "A read-only Apache Iceberg REST catalog of the topics that are stored as Iceberg tables. It uses Iceberg's error \
+        format, and ignores unknown parameters",
     ),
-    ("REST Proxy", "The produce calls of Confluent's REST Proxy, with its errors. They ignore all query parameters"),
-    ("Access", "Log in, and manage tokens, tickets, principals, grants and quotas"),
-    ("Cluster", "Nodes, health and metrics"),
+    (
+        "REST Proxy",
+        "The produce operations of Confluent's REST Proxy. They use Confluent's error format, and ignore all query parameters",
+    ),
 ];
+
+/// The paths that come first in the document, and so in their groups. The others follow in alphabetical order.
+const FIRST_PATHS: [&str; 7] = [
+    "/v1/topics/{topic}/records",
+    "/v1/topics/{topic}/values",
+    "/v1/topics/{topic}/raw",
+    "/v1/topics/{topic}/partitions/{partition}/records",
+    "/v1/topics",
+    "/v1/topics/{topic}",
+    "/v1/modules/{module}",
+];
+
+/// The media types that `content` keeps if a request body has several, in order of preference.
+const USUAL_REQUEST_TYPES: [&str; 3] = [JSON, OCTET_STREAM, "application/vnd.kafka.json.v2+json"];
+/// The same for a response.
+const USUAL_RESPONSE_TYPES: [&str; 3] = [WASM, TEXT, JSON];
+
+/// The document as it is written. A [`Value`] would sort the paths.
+#[derive(Serialize)]
+struct OrderedDocument {
+    #[serde(flatten)]
+    other_fields: Value,
+    #[serde(serialize_with = "serialize_paths")]
+    paths: Value,
+}
+
+fn to_text(mut document: Value) -> String {
+    let paths = document.as_object_mut().and_then(|fields| fields.remove("paths")).expect("a document has paths");
+    let ordered = OrderedDocument { other_fields: document, paths };
+    serde_json::to_string_pretty(&ordered).expect("a document is plain data") + "\n"
+}
+
+fn serialize_paths<S: Serializer>(paths: &Value, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut paths: Vec<(&String, &Value)> = paths.as_object().expect("paths are an object").iter().collect();
+    paths.sort_by_key(|(path, _)| FIRST_PATHS.iter().position(|first| *first == path.as_str()).unwrap_or(usize::MAX));
+    serializer.collect_map(paths)
+}
 
 /// All error codes as a table.
 fn errors() -> String {
     let mut text =
-        "The values of `code` in a problem.\n\n| code | status | meaning | retry |\n|---|---|---|---|\n".to_owned();
+        "The values of `code` in an error response.\n\n| code | status | meaning | retry |\n|---|---|---|---|\n"
+            .to_owned();
     for code in ErrorCode::ALL {
         let retry = if code.retryable() { "yes" } else { "no" };
         text.push_str(&format!("| `{code}` | {} | {} | {retry} |\n", code.status(), code.title()));
@@ -120,10 +182,10 @@ fn complete(document: &utoipa::openapi::OpenApi) -> Value {
         for (method, operation) in item.as_object_mut().expect("a path has operations") {
             if operation.get("responses").is_some() {
                 if let Some(body) = operation.get_mut("requestBody") {
-                    keep_usual_content(body);
+                    keep_usual_content(body, &USUAL_REQUEST_TYPES);
                 }
                 for response in operation["responses"].as_object_mut().expect("responses are an object").values_mut() {
-                    keep_usual_content(response);
+                    keep_usual_content(response, &USUAL_RESPONSE_TYPES);
                 }
                 complete_login(path, method, operation);
                 complete_responses(path, method, operation);
@@ -142,10 +204,9 @@ fn complete(document: &utoipa::openapi::OpenApi) -> Value {
 }
 
 /// Keeps one media type of a body or response; the others move to `x-other-content`.
-fn keep_usual_content(message: &mut Value) {
-    const USUAL: [&str; 2] = [TEXT, JSON];
+fn keep_usual_content(message: &mut Value, usual_types: &[&str]) {
     let Some(contents) = message.get_mut("content").and_then(Value::as_object_mut) else { return };
-    let Some(usual) = USUAL.into_iter().find(|media| contents.contains_key(*media)) else { return };
+    let Some(usual) = usual_types.iter().copied().find(|media| contents.contains_key(*media)) else { return };
     let (usual, others): (Map<_, _>, Map<_, _>) =
         std::mem::take(contents).into_iter().partition(|(media, _)| media == usual);
     *contents = usual;
@@ -154,8 +215,12 @@ fn keep_usual_content(message: &mut Value) {
     }
 }
 
-/// The registry sends JSON with its own media type, unless the client prefers the plain one.
+/// The registry accepts JSON with its own media type, and sends that type unless the client prefers the plain one.
 fn add_registry_media(operation: &mut Value) {
+    if let Some(body) = operation.get_mut("requestBody") {
+        let json = body["content"][JSON].clone();
+        body["x-other-content"][SCHEMA_REGISTRY] = json;
+    }
     for response in operation["responses"].as_object_mut().expect("responses are an object").values_mut() {
         let json = response["content"].get(JSON).or(response["x-other-content"].get(JSON)).cloned();
         response["x-other-content"][SCHEMA_REGISTRY] = json.expect("each response of the registry can be JSON");
@@ -176,14 +241,14 @@ fn add_security(document: &mut Value) {
         "basic": {
             "type": "http",
             "scheme": "basic",
-            "description": "Any user, and the token as the password, for clients that can only put it into a URL.",
+            "description": "Any user name, with the token as the password. It is for clients that can only take credentials in a URL.",
         },
         "ticket": {
             "type": "apiKey",
             "in": "query",
             "name": "ticket",
-            "description": "A ticket from `POST /v1/tickets`, never a token. It reads and queries its topics with GET, also as event \
-                streams and through the WebSocket, from a page of any origin.",
+            "description": "A ticket from `POST /v1/tickets`, never a token. With a ticket, a page of any origin can read and query \
+                the ticket's topics through GET requests, server-sent events and the WebSocket.",
         },
     });
 }

@@ -179,7 +179,8 @@ impl Contract {
     }
 }
 
-fn media_type(headers: &HeaderMap) -> String {
+/// The Content-Type without its parameters; empty if it is absent.
+pub(crate) fn media_type(headers: &HeaderMap) -> String {
     let text = headers.get(header::CONTENT_TYPE).map_or("", |value| value.to_str().expect("text"));
     text.split(';').next().unwrap_or_default().trim().to_owned()
 }

@@ -178,11 +178,11 @@ fn operations_are_named_by_verbs_and_have_one_media_type_for_each_body_and_answe
 }
 
 #[test]
-fn the_page_begins_with_topics_and_records_and_ends_with_error_codes() {
+fn the_page_begins_with_writing_and_reading_and_ends_with_error_codes() {
     let contract = Contract::load();
     let tags = contract.document()["tags"].as_array().expect("tags");
     let names: Vec<_> = tags.iter().map(|tag| tag["name"].as_str().expect("a name")).collect();
-    assert_eq!((&names[..3], names.last()), (&["Topics", "Produce", "Read"][..], Some(&"Errors")));
+    assert_eq!((&names[..3], names.last()), (&["Produce", "Read", "Topics"][..], Some(&"Errors")));
     assert!(
         tags[names.len() - 1]["description"].as_str().is_some_and(|text| text.contains("| `topic-not-found` | 404 |"))
     );

@@ -21,6 +21,7 @@ mod inlets;
 mod life;
 mod log;
 mod login;
+mod media_types;
 mod metrics;
 mod mirrors;
 mod modules;

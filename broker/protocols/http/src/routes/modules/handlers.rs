@@ -3,8 +3,8 @@
 use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use levada_api::media::WASM;
-use levada_api::{AlterModule, Module, ModuleList, PutModule};
+use levada_api::media::{JAVASCRIPT, WASM};
+use levada_api::{AlterModule, ErrorCode, Module, ModuleList, PutModule};
 use levada_model::ModuleName;
 use levada_model::limits::MODULE_TRIAL_MS_MAX;
 
@@ -14,6 +14,9 @@ use crate::problems::modules::problem;
 use crate::request::{JsonBody, ModuleBody, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
 use crate::state::{AppState, Caller, OpenEngine};
+
+/// The first bytes of every WebAssembly module and component.
+const WASM_MAGIC: &[u8] = b"\0asm";
 
 /// Upload a version of a module
 ///
@@ -25,7 +28,12 @@ use crate::state::{AppState, Caller, OpenEngine};
         ("module" = String, Path, description = "The module's name; the same rule as for topics"),
         ("activate" = Option<bool>, Query, description = "Make this version the active one"),
     ),
-    request_body(content = inline(Binary), content_type = "application/octet-stream",
+    request_body(
+        content(
+            (inline(Binary) = "application/octet-stream"),
+            (inline(Binary) = "application/wasm"),
+            (inline(Binary) = "text/javascript"),
+        ),
         description = "The module, as `application/wasm` or `application/octet-stream`; a script as `text/javascript`"),
     responses(
         (status = 200, description = "The module has a version with these bytes already", body = PutModule),
@@ -45,11 +53,19 @@ pub(super) async fn put(
 ) -> Result<(StatusCode, Json<PutModule>), ProblemResponse> {
     let activate = params.flag("activate")?;
     params.finish()?;
-    let put = match ModuleBody::from_request(request, &state).await? {
+    let body = ModuleBody::from_request(request, &state).await?;
+    let may_be_script = matches!(&body, ModuleBody::Wasm(wasm, _) if !wasm.starts_with(WASM_MAGIC));
+    let put = match body {
         ModuleBody::Wasm(wasm, _held) => engine.put_module(&who, &name, wasm, activate).await,
         ModuleBody::Script(text, _held) => engine.put_script(&who, &name, &text, activate).await,
     };
-    let put = put.map_err(problem)?;
+    let put = put.map_err(problem).map_err(|rejection| {
+        if may_be_script && rejection.code == ErrorCode::InvalidModule {
+            rejection.hint(&format!("to upload a script, send it with the Content-Type {JAVASCRIPT}"))
+        } else {
+            rejection
+        }
+    })?;
     let version = put.module.versions.into_iter().find(|version| version.version == put.version);
     let version = version.expect("it was uploaded just now");
     let response = PutModule {

@@ -47,7 +47,7 @@ use crate::state::{AppState, Caller, OpenEngine};
         ("Transaction" = Option<String>, Header, description = "Store the record in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe"),
         ("Expected-Offset" = Option<u64>, Header, description = "Store the record only if this is the partition's next offset"),
     ),
-    request_body(content = inline(Binary), content_type = "application/octet-stream", description = "The value, of any media type"),
+    request_body(content((inline(Binary) = "application/octet-stream"), (inline(Binary) = "*/*")), description = "The value, of any media type"),
     responses(
         (status = 200, description = "The record is stored, or was before (see `duplicate` and `Idempotent-Replayed`)", body = RawAnswer),
         (status = 202, description = "The record is accepted, with `acks=none`", body = RawAnswer),

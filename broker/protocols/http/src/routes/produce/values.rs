@@ -74,7 +74,12 @@ use reading::ReadingParams;
         ("Transaction" = Option<String>, Header, description = "Store the records in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe"),
         ("Expected-Offset" = Option<u64>, Header, description = "Store the records only if this is the partition's next offset"),
     ),
-    request_body(content((Value = "application/json"), (Value = "application/x-ndjson"), (String = "text/csv"))),
+    request_body(content(
+        (Value = "application/json"),
+        (Value = "application/x-ndjson"),
+        (String = "text/csv"),
+        (String = "text/plain"),
+    )),
     responses(
         (status = 200, description = "The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`)", body = ProduceAnswer),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),

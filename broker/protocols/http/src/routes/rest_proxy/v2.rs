@@ -35,22 +35,22 @@ const MEDIA_TYPES: [(&str, ProxyFormat); 6] = [
     (V2, ProxyFormat::Binary),
 ];
 
-/// Records to store. The fields about schemas count only in a format that has schemas.
+/// The records to produce. The schema fields apply only to formats that use schemas.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"records": [{"key": "a", "value": {"total": 12}}]}))]
 struct ProxyRecords {
-    /// The text of the keys' schema. It is registered in the subject `TOPIC-key`.
+    /// The key schema as a string. The broker registers it under the subject `TOPIC-key`.
     key_schema: Option<String>,
-    /// The id of a schema of that subject. It comes before the text.
+    /// The id of a schema under the subject `TOPIC-key`. It takes precedence over `key_schema`.
     #[serde(default, deserialize_with = "number")]
     key_schema_id: Option<u32>,
-    /// The text of the values' schema. It is registered in the subject `TOPIC-value`.
+    /// The value schema as a string. The broker registers it under the subject `TOPIC-value`.
     value_schema: Option<String>,
-    /// The id of a schema of that subject. It comes before the text.
+    /// The id of a schema under the subject `TOPIC-value`. It takes precedence over `value_schema`.
     #[serde(default, deserialize_with = "number")]
     value_schema_id: Option<u32>,
-    /// At least one.
+    /// The records. There must be at least one.
     records: Vec<ProxyRecord>,
 }
 
@@ -64,36 +64,37 @@ struct ProxyRecord {
     /// The value; a tombstone if it is null or absent.
     #[schema(value_type = Option<Value>)]
     value: Option<Box<RawValue>>,
-    /// Its partition. It comes before that of the path, unless the topic has `wire.format=legacy`.
+    /// The record's partition. It takes precedence over the partition in the path, unless the topic has
+    /// `wire.format=legacy`.
     #[serde(default, deserialize_with = "number")]
     partition: Option<u32>,
 }
 
-/// The result of a produce.
+/// The result of a produce request.
 #[derive(Serialize, ToSchema)]
 struct ProxyOffsets {
-    /// One for each record, in order.
+    /// One entry for each record, in the order of the request.
     offsets: Vec<ProxyOffset>,
-    /// The schema of the keys.
+    /// The id of the key schema.
     key_schema_id: Option<u32>,
-    /// The schema of the values.
+    /// The id of the value schema.
     value_schema_id: Option<u32>,
 }
 
-/// Where a record is stored, or why it is not.
+/// Where a record was stored, or why it was not stored.
 #[derive(Default, Serialize, ToSchema)]
 struct ProxyOffset {
     partition: Option<u32>,
     offset: Option<u64>,
-    /// 2 if a retry may store the record, and 1 if not.
+    /// 2 if the error is retriable, and 1 if it is not.
     error_code: Option<u32>,
     error: Option<String>,
 }
 
-/// Store records (v2)
+/// Produce records (Confluent REST Proxy v2)
 ///
-/// The Content-Type is `application/vnd.kafka.FORMAT.v2+json`, with the format `binary` (base64), `json`, `avro`,
-/// `protobuf` or `jsonschema`. If one record is invalid, none is stored.
+/// Set `Content-Type` to `application/vnd.kafka.FORMAT.v2+json`, where `FORMAT` is `binary` (base64), `json`, `avro`,
+/// `protobuf` or `jsonschema`. If any record is invalid, none is stored.
 #[utoipa::path(
     post,
     path = "/topics/{topic}",
@@ -102,12 +103,20 @@ struct ProxyOffset {
     params(
         ("topic" = String, Path, description = "The topic's name"),
     ),
-    request_body(content = ProxyRecords, content_type = "application/vnd.kafka.json.v2+json"),
+    request_body(content(
+        (ProxyRecords = "application/vnd.kafka.json.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.binary.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.avro.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.protobuf.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.jsonschema.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.v2+json"),
+    )),
     responses(
         (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
         (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist"),
         (status = 409, description = "The schema is not compatible with its subject"),
-        (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: a record does not fit its schema; 42205: the schema is invalid; 422: another field is invalid"),
+        (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: \
+            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid"),
     )
 )]
 pub(super) async fn produce_to_topic(
@@ -120,9 +129,9 @@ pub(super) async fn produce_to_topic(
     store(Target { engine, who, topic }, None, &state, request).await
 }
 
-/// Store records in one partition (v2)
+/// Produce records to one partition (Confluent REST Proxy v2)
 ///
-/// The body is that of `/topics/{topic}`.
+/// The body is the same as for `POST /topics/{topic}`.
 #[utoipa::path(
     post,
     path = "/topics/{topic}/partitions/{partition}",
@@ -130,14 +139,22 @@ pub(super) async fn produce_to_topic(
     tag = "REST Proxy",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("partition" = u32, Path, description = "The partition of the records that name none"),
+        ("partition" = u32, Path, description = "The partition for records that do not specify one"),
     ),
-    request_body(content = ProxyRecords, content_type = "application/vnd.kafka.json.v2+json"),
+    request_body(content(
+        (ProxyRecords = "application/vnd.kafka.json.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.binary.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.avro.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.protobuf.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.jsonschema.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.v2+json"),
+    )),
     responses(
         (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
         (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist"),
         (status = 409, description = "The schema is not compatible with its subject"),
-        (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: a record does not fit its schema; 42205: the schema is invalid; 422: another field is invalid"),
+        (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: \
+            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid"),
     )
 )]
 pub(super) async fn produce_to_partition(
