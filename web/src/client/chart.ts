@@ -5,6 +5,7 @@ import tokens from '../styles/tokens.css?inline';
 import { choose, formOf, type Cells, type Column, type Data } from './chart/choice';
 import { html } from './chart/elements';
 import { buildFigure } from './chart/figure';
+import { Palette } from './chart/palette';
 import { ChartView, DRAW_INTERVAL_MS } from './chart/view';
 import { query, type Query, type Row } from './levada.js';
 import type * as Api from './types/chart';
@@ -13,6 +14,9 @@ import type { ChartOptions } from './types/chart';
 const ROWS_MAX = 20_000;
 const WARNINGS_MAX = 5;
 
+/** All charts of a page share it, so that a key has one colour. */
+const palette = new Palette();
+
 export function chart(element: Element, options: ChartOptions): Chart {
   return new Chart(element, options);
 }
@@ -20,11 +24,12 @@ export function chart(element: Element, options: ChartOptions): Chart {
 export class Chart implements Api.Chart {
   readonly #options: ChartOptions;
   readonly #host = html('div', '');
-  readonly #view = new ChartView(this.#host, tokens);
+  readonly #view = new ChartView(this.#host, tokens, palette);
   readonly #systemIsDark = matchMedia('(prefers-color-scheme: dark)');
   readonly #query: Query;
   #isDisconnected = false;
   #isDrawPlanned = false;
+  #isClosed = false;
 
   constructor(element: Element, options: ChartOptions) {
     this.#options = options;
@@ -54,6 +59,8 @@ export class Chart implements Api.Chart {
   close(): void {
     this.#query.close();
     this.#systemIsDark.onchange = null;
+    this.#isClosed = true;
+    palette.release(this.#view);
   }
 
   #drawSoon() {
@@ -62,6 +69,8 @@ export class Chart implements Api.Chart {
     setTimeout(() => {
       this.#isDrawPlanned = false;
       this.#draw();
+      // The last draw can follow `close`.
+      if (this.#isClosed) palette.release(this.#view);
     }, DRAW_INTERVAL_MS);
   }
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { choose, type Data, type Wishes } from '../../src/client/chart/choice';
 import { BARS_MAX, buildFigure, formatValue, LINES_MAX } from '../../src/client/chart/figure';
 import { splitAtGaps } from '../../src/client/chart/gaps';
+import { Palette } from '../../src/client/chart/palette';
 import { thinOut, timeTicks, valueTicks } from '../../src/client/chart/scales';
 import { embeddingHtml } from '../../src/pages/sql/charts';
 
@@ -139,4 +140,30 @@ test('the lines for a page keep the text of any query', () => {
   expect(html.match(/<[/!]\S*/g)).toEqual(['</div>', '</script>']);
   const [, literal = ''] = /sql: (`[^]*`),/.exec(html) ?? [];
   expect(new Function(`return ${literal}`)()).toBe(sql);
+});
+
+test('a key has one colour in all charts of a palette, whatever else they show', () => {
+  const palette = new Palette();
+  const [left, right] = [{}, {}];
+  palette.assign(left, ['a', 'b', 'c']);
+  expect(Object.fromEntries(palette.assign(right, ['d', 'c']))).toEqual({ c: 2, d: 3 });
+  expect(Object.fromEntries(palette.assign(left, ['d', 'b']))).toEqual({ b: 1, d: 3 });
+  expect(Object.fromEntries(palette.assign(right, ['e', 'b', 'c']))).toEqual({ b: 1, c: 2, e: 0 });
+  palette.release(left);
+  palette.release(right);
+  expect(palette.assign({}, ['c']).get('c')).toBe(0);
+});
+
+test('the keys of one chart stay distinct and keep their colours when a page has more keys than colours', () => {
+  const palette = new Palette();
+  const keys = Array.from({ length: LINES_MAX }, (_, index) => `k${index}`);
+  const [full, other] = [{}, {}];
+  palette.assign(full, keys);
+  expect(palette.assign(other, ['extra']).get('extra')).toBe(0);
+  expect(Object.fromEntries(palette.assign(other, ['k0', 'k1', 'extra']))).toEqual({
+    extra: 0,
+    k0: 2,
+    k1: 1,
+  });
+  expect([...palette.assign(full, keys).values()]).toEqual(keys.map((_, index) => index));
 });

@@ -3,6 +3,7 @@
 import { html, List, setAttributes, setText, svg } from './elements';
 import { formatTime, formatValue, LINES_MAX, type Line, type Point } from './figure';
 import { splitAtGaps } from './gaps';
+import type { Colours } from './palette';
 import { thinOut, timeTicks, valueTicks, type Tick } from './scales';
 
 const HEIGHT = 240;
@@ -25,8 +26,7 @@ export class LinesView {
   #lines: Line[] = [];
   /** The times of all points, in order. */
   #times: number[] = [];
-  /** The id of the line that has each colour. A line keeps its colour while other lines come and go. */
-  #colours: (string | undefined)[] = Array.from({ length: LINES_MAX }, () => undefined);
+  #colours: Colours = new Map();
   /** Without a cursor, the legend has the newest value of each line. */
   #cursor?: number;
   #width = 0;
@@ -49,14 +49,11 @@ export class LinesView {
   }
 
   /** There must be at least one line. */
-  show(lines: Line[]): void {
+  show(lines: Line[], colours: Colours): void {
     this.#lines = lines;
+    this.#colours = colours;
     const times = new Set(lines.flatMap(({ points }) => points.map(({ time }) => time)));
     this.#times = [...times].sort((a, b) => a - b);
-    this.#colours = this.#colours.map((id) => lines.find((line) => line.id === id)?.id);
-    for (const { id } of lines) {
-      if (!this.#colours.includes(id)) this.#colours[this.#colours.indexOf(undefined)] = id;
-    }
     this.#draw();
   }
 
@@ -173,11 +170,11 @@ export class LinesView {
 
   /** Dims the other lines, for a reader who cannot tell their colours apart. */
   #stress(stressed: Line | undefined) {
-    const colour = stressed && this.#colours.indexOf(stressed.id);
-    this.#colours.forEach((_, index) => {
+    const colour = stressed && this.#colours.get(stressed.id);
+    for (let index = 0; index < LINES_MAX; index++) {
       const isDim = colour !== undefined && index !== colour;
       this.#plot.style.setProperty(`--series-${index + 1}`, isDim ? 'var(--line)' : '');
-    });
+    }
   }
 
   #pointAt(clientX: number) {
@@ -208,7 +205,7 @@ export class LinesView {
   }
 
   #colourOf({ id }: Line): string {
-    return `var(--series-${this.#colours.indexOf(id) + 1})`;
+    return `var(--series-${(this.#colours.get(id) ?? 0) + 1})`;
   }
 }
 

@@ -4,6 +4,7 @@
 import { html, List, setText } from './elements';
 import { formatValue, type Bar, type Figure } from './figure';
 import { LinesView } from './lines';
+import { Palette } from './palette';
 import styles from './view.css?inline';
 
 /** A chart needs no more draws than one in this time, however fast its rows change. */
@@ -19,9 +20,11 @@ export class ChartView {
   readonly #digits = html('b', '');
   readonly #label = html('bdi', 'label');
   readonly #number = html('p', 'number', this.#digits, ' ', this.#label);
+  readonly #palette: Palette;
 
-  /** `tokens` is the CSS of the colours, for a page that does not have them. */
-  constructor(host: HTMLElement, tokens = '') {
+  /** `tokens` is the CSS of the colours, for a page that does not have them. Charts with one `palette` share its colours. */
+  constructor(host: HTMLElement, tokens = '', palette = new Palette()) {
+    this.#palette = palette;
     // Unlike a `style` element, such a sheet is allowed by a content security policy.
     const sheet = new CSSStyleSheet();
     sheet.replaceSync(tokens + styles);
@@ -41,7 +44,8 @@ export class ChartView {
 
   #draw(figure: Figure): HTMLElement | undefined {
     if (figure.kind === 'lines' && figure.lines.length > 0) {
-      this.#lines.show(figure.lines);
+      const ids = figure.lines.map(({ id }) => id);
+      this.#lines.show(figure.lines, this.#palette.assign(this, ids));
       return this.#lines.element;
     }
     if (figure.kind === 'bars' && figure.bars.length > 0) return this.#drawBars(figure.bars);
