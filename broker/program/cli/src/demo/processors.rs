@@ -16,6 +16,7 @@ use super::TOPIC;
 pub(super) const MODULES: [&str; 3] = ["quake-energy", "quake-region", "strongest-quake"];
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 const LATE_TOPIC: &str = "quakes-late";
 const AVRO_TOPIC: &str = "quakes-avro";
 /// The second version. The first one lacks its last field.
@@ -24,12 +25,14 @@ const AVRO_SCHEMA: &str = include_str!("../../data/earthquake.avsc");
 const STATEMENTS: &str = include_str!("../../data/demo.sql");
 const LAST_QUERY: &str = "quakes_per_kind";
 
-/// Creates the processor that needs no module: earthquakes per network and hour.
+/// Creates the processor that needs no module: earthquakes per network, in windows of six hours.
 pub(super) async fn put_built_in(client: &Client) -> anyhow::Result<()> {
     create_topic(client, LATE_TOPIC, BTreeMap::new()).await?;
+    // Many reports take days to arrive. With this grace period, 15 of the feed's 1,707 records are late. That is enough
+    // to show late records, and less than the 1 % from which a processor warns.
     let per_network = json!({
         "group_by": { "json": "/network" },
-        "window": { "tumbling": { "size_ms": HOUR_MS, "grace_ms": 6 * HOUR_MS } },
+        "window": { "tumbling": { "size_ms": 6 * HOUR_MS, "grace_ms": 4 * DAY_MS } },
         "aggregate": { "count": {} },
         "late": { "topic": LATE_TOPIC },
     });
@@ -67,7 +70,6 @@ pub(super) async fn put_queries(client: &Client) -> anyhow::Result<()> {
 /// day.
 #[cfg(feature = "examples")]
 pub(super) async fn put_with_modules(client: &Client) -> anyhow::Result<()> {
-    const DAY_MS: u64 = 24 * HOUR_MS;
     // The latest report of the feed comes after 160 hours, so a week of grace counts all of them.
     let window = json!({ "tumbling": { "size_ms": DAY_MS, "grace_ms": 7 * DAY_MS } });
     let strongest = json!({

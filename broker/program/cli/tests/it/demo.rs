@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use levada_api::ProcessorState;
+use levada_client::NewRecord;
+use serde_json::{Value, json};
 
+use crate::module_proofs::broker::Broker;
 use crate::program::{FEED, Server, slowly};
 
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -86,6 +89,28 @@ fn after_a_restart_the_feed_continues() {
     values.sort_unstable();
     expected.sort_unstable();
     assert!(values == expected, "it is the start of the endless feed, each record once and byte for byte");
+}
+
+#[tokio::test]
+async fn after_a_whole_week_no_processor_warns_and_few_records_are_late() {
+    // The week is stored before the demo starts, so that no pause between records decides which of them are late.
+    let broker = Broker::new(&["--modules=false"]);
+    broker.topic("earthquakes", 1, json!({})).await;
+    let week: Vec<_> = FEED.lines().map(|line| NewRecord::json(line).expect("it is JSON")).collect();
+    broker.store("earthquakes", &week).await;
+    let (_, dir) = broker.server.terminate();
+    let dir = dir.expect("it is its own");
+
+    let broker = Broker::of(Server::on(dir.path(), &["--demo", "--demo-pace-ms=3600000", "--modules=false"]));
+    // Without modules, this is the last processor that the demo creates.
+    slowly()
+        .until("the demo has its processors", async || broker.client.processor("quakes_per_kind").await.is_ok())
+        .await;
+    for listed in broker.client.processors().await.expect("a list") {
+        let processor = broker.wait_for_no_lag(&listed.name).await;
+        assert!(processor.state == ProcessorState::Running && processor.warning.is_none(), "{processor:?}");
+    }
+    assert_eq!(broker.all("quakes-late").await.len(), 15, "of {} records", week.len());
 }
 
 #[test]
