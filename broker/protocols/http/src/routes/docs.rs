@@ -1,6 +1,7 @@
-//! `/docs`: Swagger UI, which shows the OpenAPI document. It works offline.
+//! `/docs`: the API reference, which is Swagger UI in the look of the dashboard. It works offline.
 //!
-//! Its files are unpacked from the archive of its release for each request. Not here: the document (`openapi`).
+//! Swagger UI's files are unpacked from the archive of its release for each request. Not here: the OpenAPI document
+//! (`openapi`).
 
 use std::io::Read;
 
@@ -17,6 +18,7 @@ use utoipa_swagger_ui_vendored::SWAGGER_UI_VENDORED as ARCHIVE;
 
 use super::pages::media_type;
 use crate::connection::no_route;
+use crate::options::WebFiles;
 use crate::state::AppState;
 
 /// The page may load only its own files, and use styles and images that its scripts create.
@@ -24,18 +26,20 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
     img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 
-/// Replaces the script of the archive, which shows an example from the internet.
-const INITIALIZER: &str = r##"window.onload = () => {
-  window.ui = SwaggerUIBundle({
-    url: "/openapi.json",
-    dom_id: "#swagger-ui",
-    deepLinking: true,
-    layout: "StandaloneLayout",
-    presets: [SwaggerUIBundle.presets.apis, SwaggerUIStandalonePreset],
-    plugins: [SwaggerUIBundle.plugins.DownloadUrl],
-  });
-};
-"##;
+/// The page's own files, which hide those of the archive. The example pages of the dashboard also load `frame.css`,
+/// `theme.js` and the icon.
+const OWN_FILES: WebFiles = &[
+    ("index.html", include_bytes!("docs/index.html")),
+    ("frame.css", include_bytes!("docs/frame.css")),
+    ("reference.css", include_bytes!("docs/reference.css")),
+    ("swagger-initializer.js", include_bytes!("docs/swagger-initializer.js")),
+    ("theme.js", include_bytes!("docs/theme.js")),
+    // These sources of the dashboard need no build, so a binary without the dashboard has them too.
+    ("favicon.svg", include_bytes!("../../../../../web/src/shell/favicon.svg")),
+    ("tokens.css", include_bytes!("../../../../../web/src/styles/tokens.css")),
+    ("spline-sans.woff2", include_bytes!("../../../../../web/src/styles/fonts/spline-sans.woff2")),
+    ("spline-sans-mono.woff2", include_bytes!("../../../../../web/src/styles/fonts/spline-sans-mono.woff2")),
+];
 
 pub(super) fn routes() -> Router<AppState> {
     Router::new()
@@ -47,8 +51,8 @@ pub(super) fn routes() -> Router<AppState> {
 async fn respond(Path(name): Path<String>) -> Response {
     let headers =
         [(header::CONTENT_TYPE, media_type(&name)), (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY)];
-    if name == "swagger-initializer.js" {
-        return (headers, INITIALIZER).into_response();
+    if let Some(&(_, content)) = OWN_FILES.iter().find(|(own_name, _)| *own_name == name) {
+        return (headers, content).into_response();
     }
     match run_for(&Principal::anonymous(), CpuWork::Parse, ARCHIVE.len(), move || unpack(&name)).await {
         Some(content) => (headers, content).into_response(),

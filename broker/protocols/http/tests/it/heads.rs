@@ -95,6 +95,10 @@ async fn the_documentation_works_without_a_network() {
     for file in text.split('"').filter(|part| part.starts_with("./")) {
         harness.get(&format!("/docs/{}", &file[2..])).await.expect(200);
     }
+    assert!(text.contains("<title>API reference · Levada</title>"), "{text}");
+    for file in ["tokens.css", "spline-sans.woff2", "spline-sans-mono.woff2"] {
+        harness.get(&format!("/docs/{file}")).await.expect(200);
+    }
     let initializer = harness.get("/docs/swagger-initializer.js").await.expect(200);
     assert!(String::from_utf8(initializer.body.to_vec()).expect("text").contains("/openapi.json"));
     assert!(harness.get("/docs/favicon-16x16.png").await.expect(200).body.starts_with(b"\x89PNG"));
