@@ -1,7 +1,6 @@
 import { subscribe } from '/client/levada.js';
 
-const chart = document.querySelector('canvas').getContext('2d');
-const caption = document.querySelector('p');
+const caption = document.querySelector('figcaption');
 let quakes = [];
 
 subscribe({
@@ -9,9 +8,12 @@ subscribe({
   from: 'tail:100',
   onRecords(records) {
     quakes = [...quakes, ...records].sort((a, b) => a.timestamp - b.timestamp).slice(-100);
-    chart.reset();
-    chart.fillStyle = 'teal';
-    quakes.forEach(({ value }, index) => chart.fillRect(index * 8, 280, 6, -40 * value.magnitude));
+    const columns = quakes.map(({ value }) => {
+      const column = document.createElement('div');
+      column.style.height = `${40 * value.magnitude}px`;
+      return column;
+    });
+    document.querySelector('#columns').replaceChildren(...columns);
     caption.textContent = `Newest: ${quakes.at(-1).value.place}`;
   },
   onError: (problem) => (caption.textContent = problem.detail),

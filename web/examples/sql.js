@@ -1,19 +1,19 @@
 import { query } from '/client/levada.js';
 
-const chart = document.querySelector('canvas').getContext('2d');
-const caption = document.querySelector('p');
+const caption = document.querySelector('figcaption');
 
 query({
   sql: 'LIVE SELECT network, COUNT(*) AS quakes FROM earthquakes GROUP BY network ORDER BY quakes DESC',
   onRows(rows) {
-    chart.reset();
-    chart.font = '16px sans-serif';
-    chart.fillStyle = 'teal';
-    rows.forEach(({ network, quakes }, index) => {
-      chart.fillText(network, 0, index * 30 + 17);
-      chart.fillRect(40, index * 30, (760 * quakes) / rows[0].quakes, 24);
+    const items = rows.map(({ network, quakes }) => {
+      const bar = document.createElement('div');
+      bar.style.width = `${(100 * quakes) / rows[0].quakes}%`;
+      const item = document.createElement('li');
+      item.append(`${network} `, bar, quakes);
+      return item;
     });
-    caption.textContent = rows.map(({ network, quakes }) => `${network}: ${quakes}`).join(', ');
+    document.querySelector('#bars').replaceChildren(...items);
+    caption.textContent = `Total: ${rows.reduce((sum, { quakes }) => sum + quakes, 0)}`;
   },
   onError: (problem) => (caption.textContent = problem.detail),
 });

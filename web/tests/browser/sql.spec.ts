@@ -174,13 +174,13 @@ test('a saved query shows its warning, and not as a statement that has run', asy
 test('the example page follows a query, also after a restart of the broker', async ({ page, broker }) => {
   await broker.feed('earthquakes', { count: 3 });
   await page.goto('/examples/sql.html');
-  await expect(page.locator('p')).toHaveText('ak: 2, us: 1');
+  await expect(page.locator('li')).toHaveText(['ak 2', 'us 1']);
   await broker.feed('earthquakes', { count: 1 });
-  await expect(page.locator('p')).toHaveText('ak: 3, us: 1');
+  await expect(page.locator('li')).toHaveText(['ak 3', 'us 1']);
   await broker.stop();
   await broker.start();
   await broker.feed('earthquakes', { count: 2 });
-  await expect(page.locator('p')).toHaveText('ak: 4, us: 2');
+  await expect(page.locator('li')).toHaveText(['ak 4', 'us 2']);
 });
 
 test('a result that lacks records says so in its queries, its topic and its processors', async ({
