@@ -85,7 +85,7 @@ pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
         }
         (ExprKind::String(pattern), _) if name.is("TO_CHAR") => PostgresPattern::new(pattern).ok()?.slip(),
         (ExprKind::String(old), _) if name.is("REPLACE") && old.is_empty() => {
-            Some("finds the empty text between all characters: give a text to replace")
+            Some("finds the empty string between all characters: give a string to replace")
         }
         (ExprKind::Number(start), 3) if name.is("SUBSTRING") && start == "0" => {
             Some("begins at the first character, and not before it as in PostgreSQL: write 1, or use SUBSTR")

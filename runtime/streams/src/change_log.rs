@@ -70,11 +70,11 @@ pub struct StoredCommit {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RestoreError {
     /// The log is damaged.
-    #[error("the change log has lost data at block {0}: reset the processor")]
+    #[error("the changelog has lost data at block {0}: reset the processor")]
     Missing(u64),
     /// The log is damaged, or a newer version wrote it.
     #[error(
-        "the change log has a block in an unknown format: use the version of Levada that wrote it, or reset the processor"
+        "the changelog has a block in an unknown format: use the version of Levada that wrote it, or reset the processor"
     )]
     Malformed,
     /// The log is sound, and another restore may succeed.

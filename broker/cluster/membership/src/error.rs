@@ -27,7 +27,7 @@ pub enum OpenError {
 pub enum NodeFailure {
     /// The cluster knows a registration or a write of the metadata that this directory has not made.
     #[error(
-        "this data directory is an old copy of that of node {0}, so it may lack records and votes; start with the current \
+        "this data directory is a stale copy of node {0}'s directory, so it may lack records and votes; start with the current \
          directory, or join with an empty one and run `levada cluster remove {0}`"
     )]
     OldCopy(NodeId),

@@ -162,7 +162,7 @@ impl ModuleUser {
         versions[0].run(work, caller, job)?;
         let result =
             receiver.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })?;
-        result.ok_or_else(|| ModuleBusy { reason: "the login has ended".to_owned() })
+        result.ok_or_else(|| ModuleBusy { reason: "the credential is no longer valid".to_owned() })
     }
 
     /// Says whether `waiting` still exists, and the login is still valid. The owner of a processor has no login that

@@ -116,7 +116,7 @@ impl PartitionHandle {
     pub(crate) async fn ask_store<T>(&self, call: BoxFuture<'_, Result<T, StoreError>>) -> Result<T, ColdReadError> {
         match timeout_at(Instant::now() + STORE_WAIT, call).await {
             Ok(result) => result.map_err(|error| self.store_error(&error)),
-            Err(_) => Err(self.warn(unavailable(self.index(), "the store has not answered"))),
+            Err(_) => Err(self.warn(unavailable(self.index(), "the object store has not answered"))),
         }
     }
 

@@ -168,7 +168,7 @@ impl NodeOptions {
     fn check_owner_groups(&self) -> Result<(), OptionError> {
         let Some(ms) = self.owner_groups_ms else { return Ok(()) };
         let rule = if self.jwt.is_none() && self.server.oidc.is_none() {
-            "it needs a company login; set --jwt-keys or --oidc-issuer"
+            "it needs single sign-on (SSO); set --jwt-keys or --oidc-issuer"
         } else if !(1_000..=31_536_000_000).contains(&ms) {
             "expected 1000 to 31536000000, which is one year"
         } else {

@@ -206,7 +206,10 @@ fn explain(health: &StoreHealth, failed_uploads: &[FailedUpload]) -> Option<Stri
     if let Some(FailedUpload { topic, partition, node, error }) = failed_uploads.first() {
         return Some(format!("node {node} cannot upload partition {partition} of {topic}, so its disk grows: {error}"));
     }
-    health.sweep_error.as_ref().map(|error| format!("the sweep fails, so deleted records stay in the store: {error}"))
+    health
+        .sweep_error
+        .as_ref()
+        .map(|error| format!("the sweep fails, so deleted records stay in the object store: {error}"))
 }
 
 /// Why the store is unavailable, if it is. A full one answers reads, so the last write counts too.
@@ -219,6 +222,8 @@ async fn probe(root: &StoreRoot, id: Option<StoreId>) -> Option<String> {
     };
     match timeout(DESCRIBE_WAIT, read).await {
         Ok(read) => read.err().or_else(|| root.failure()).map(|error| error.to_string()),
-        Err(_) => Some(format!("the store at {} has not answered within {} s", root.url(), DESCRIBE_WAIT.as_secs())),
+        Err(_) => {
+            Some(format!("the object store at {} has not answered within {} s", root.url(), DESCRIBE_WAIT.as_secs()))
+        }
     }
 }

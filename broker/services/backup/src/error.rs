@@ -49,11 +49,11 @@ pub enum ClaimError {
     Store(#[from] StoreError),
     /// A sweep may delete objects that the cluster would need.
     #[error(
-        "the store's owner has begun to delete what is older than the backup {0}; restore that backup or a later one"
+        "the object store's owner has begun to delete what is older than the backup {0}; restore that backup or a later one"
     )]
     Swept(BackupId),
     /// An object that the cluster would need is missing or damaged.
-    #[error("the store lacks {0}")]
+    #[error("the object store lacks {0}")]
     Lacks(Box<BadObject>),
     /// Another claim came at the same time.
     #[error("another restore or take-over of this store runs at the same time; try again when it has ended")]
@@ -116,7 +116,9 @@ pub enum RestoreError {
 impl BackupError {
     /// A take-over or a new store came between two steps.
     pub(crate) fn store_changed() -> Self {
-        Self::Conflict("another request has changed the store or its owner at the same time; try again".to_owned())
+        Self::Conflict(
+            "another request has changed the object store or its owner at the same time; try again".to_owned(),
+        )
     }
 }
 

@@ -171,7 +171,7 @@ fn to_image(
     if text.len() + document.secret.as_ref().map_or(0, |secret| secret.0.len()) > INLET_DOCUMENT_BYTES_MAX {
         return Err(InletError::field(
             "",
-            format!("the document of an inlet has at most {INLET_DOCUMENT_BYTES_MAX} bytes"),
+            format!("the definition of an inlet has at most {INLET_DOCUMENT_BYTES_MAX} bytes"),
         ));
     }
     let login = next_login(document, old, now)?;
@@ -207,7 +207,7 @@ fn next_login(document: &PutInlet, old: Option<&InletImage>, now: Timestamp) -> 
     let end = Timestamp(now.0.saturating_add_unsigned(document.old_secret_ms.unwrap_or(INLET_OLD_SECRET_MS_DEFAULT)));
     if let Some(SecretText(text)) = &document.secret {
         if text.is_empty() || text.trim() != text {
-            return Err(InletError::field("/secret", "expected a text without spaces or line breaks at its ends"));
+            return Err(InletError::field("/secret", "expected a string without spaces or line breaks at its ends"));
         }
         let given = Secret::new(text.clone());
         login = match login {

@@ -42,7 +42,7 @@ impl Document {
 /// The document as the user has given it, without the password.
 pub(crate) fn shown_document(spec: &MirrorSpec) -> Result<PutMirror, MirrorError> {
     serde_json::from_str(&spec.document)
-        .map_err(|error| MirrorError::field("", format!("the stored document: {error}")))
+        .map_err(|error| MirrorError::field("", format!("the stored definition: {error}")))
 }
 
 /// Checks a document, and returns what replaces the document of `old`.
@@ -55,7 +55,7 @@ pub(crate) fn to_spec(
     let shown = PutMirror { url: SecretText(url.to_string()), ..given.clone() };
     let document = serde_json::to_string(&shown).expect("plain data has a JSON form");
     if document.len() + url.password().map_or(0, str::len) > MIRROR_DOCUMENT_BYTES_MAX {
-        let reason = format!("the document of a mirror has at most {MIRROR_DOCUMENT_BYTES_MAX} bytes");
+        let reason = format!("the definition of a mirror has at most {MIRROR_DOCUMENT_BYTES_MAX} bytes");
         return Err(MirrorError::field("", reason));
     }
     if let Some(name) = &given.publication
@@ -78,7 +78,7 @@ fn parse_url(text: &SecretText) -> Result<DatabaseUrl, MirrorError> {
 fn check_prefix(prefix: &str, old: Option<&MirrorImage>) -> Result<(), MirrorError> {
     // The error does not repeat the value, which may be a URL with its password in the wrong field.
     let Ok(example) = TopicName::new(&format!("{prefix}orders")) else {
-        let reason = "expected the start of a topic's name: a short text of ASCII letters, digits, '.', '_' and '-'";
+        let reason = "expected the start of a topic's name: a short string of ASCII letters, digits, '.', '_' and '-'";
         return Err(MirrorError::field("/prefix", reason));
     };
     if example.is_internal() {

@@ -17,7 +17,7 @@ pub enum ProcessorError {
     #[error("there is no processor {0}")]
     NotFound(ProcessorName),
     /// Fields of the document are wrong, or name something that does not exist: JSON pointers, each with the reason.
-    #[error("{} fields of the document are wrong", .0.len())]
+    #[error("{} fields of the definition are wrong", .0.len())]
     Document(Vec<(String, String)>),
     /// With this document, records would return to a topic from which they came.
     #[error("{reason}")]

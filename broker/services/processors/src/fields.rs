@@ -133,7 +133,7 @@ impl Errors {
         ] {
             let Some(operand) = operand else { continue };
             if matches!(name, "less" | "greater") && !(operand.is_number() || operand.is_string()) {
-                self.push(format!("{pointer}/{name}"), "expected a number or a text");
+                self.push(format!("{pointer}/{name}"), "expected a number or a string");
             }
             tests.push(test(operand));
         }

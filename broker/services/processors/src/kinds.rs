@@ -22,7 +22,8 @@ use plan::{Kind, KindField};
 use properties::OperatorProperties;
 
 /// The error for a document with two operators.
-pub(crate) const ONE_KIND_RULE: &str = "a document has at most one of aggregate, join, table, rank, over and stateful";
+pub(crate) const ONE_KIND_RULE: &str =
+    "a definition has at most one of aggregate, join, table, rank, over and stateful";
 /// The error for `after` without a kind that [allows](plan::Companions::after) it.
 pub(crate) const AFTER_RULE: &str = "it needs join, table, rank, over or aggregate.sql: without them, use steps";
 

@@ -17,9 +17,9 @@ const EMPTY_END: &str = "{}}";
 /// Why the config cannot have rules.
 pub(crate) fn with_empty_rules(config: &str) -> Result<String, &'static str> {
     let members: BTreeMap<String, &RawValue> = serde_json::from_str(config)
-        .map_err(|_| "expected an object, because rules_topic adds the member rules to it")?;
+        .map_err(|_| "expected an object, because rules_topic adds the field `rules` to it")?;
     if members.contains_key("rules") {
-        return Err("the member rules comes from rules_topic: remove it here, or remove rules_topic");
+        return Err("the field `rules` comes from rules_topic: remove it here, or remove rules_topic");
     }
     let front = config.trim_end().strip_suffix('}').expect("it is an object");
     let comma = if members.is_empty() { "" } else { "," };

@@ -93,7 +93,7 @@ impl QueryService {
             live_permits: PermitPool::new(SQL_LIVE_COMPUTATIONS_MAX, "computations of live queries of this node"),
             processors,
             permits: PermitPool::new(queries_max, "queries of this node"),
-            viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
+            viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "subscribers of queries of this node"),
         });
         service.processors.set_view_queries(Arc::<Self>::downgrade(&service));
         service

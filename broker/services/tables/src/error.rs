@@ -41,7 +41,7 @@ pub(crate) enum TaskError {
     Read(PartitionIndex, FetchError),
     #[error("partition {0} cannot be read: it has no leader")]
     NoLeader(PartitionIndex),
-    #[error("another cluster uses the store, so this one writes no table; see `levada store describe`")]
+    #[error("another cluster uses the object store, so this one writes no table; see `levada store describe`")]
     TakenOver,
     #[error("{0}")]
     Node(String),

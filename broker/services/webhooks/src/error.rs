@@ -17,7 +17,7 @@ pub enum WebhookError {
     #[error("queue {0} has no webhook")]
     NotFound(GroupName),
     /// Fields of the document are wrong: JSON pointers, each with the reason.
-    #[error("{} fields of the document are wrong", .0.len())]
+    #[error("{} fields of the definition are wrong", .0.len())]
     Document(Vec<(String, String)>),
     /// No entry of `--webhook-allow`, or for replies of `--webhook-reply-allow`, can allow the URL.
     #[error("{0}")]

@@ -112,7 +112,7 @@ impl Client {
             self.state.lock().slow_link = Some(SlowLink { factor: PUT_FACTOR_MAX.min(2 * factor), bytes });
             let minutes = began.elapsed().as_secs() / 60;
             let cause = format!(
-                "{bytes} bytes were not stored within {minutes} minutes; check the link to the store. The next try waits longer"
+                "{bytes} bytes were not stored within {minutes} minutes; check the link to the object store. The next try waits longer"
             );
             return Err(self.fail(Direction::Write, path, cause));
         };

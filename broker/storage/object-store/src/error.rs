@@ -7,7 +7,7 @@ use thiserror::Error;
 pub enum StoreError {
     /// The store is down, slow or full, rejects the call, or is not this cluster's. A failed write may have had its
     /// effect.
-    #[error("the store is unavailable at {url}: {cause}")]
+    #[error("the object store is unavailable at {url}: {cause}")]
     Unavailable {
         /// What was called.
         url: String,

@@ -336,7 +336,7 @@ impl CallSite<'_> {
         match self.constant(1)? {
             Value::String(separator) => Ok(separator.into_owned()),
             _ => {
-                let detail = format!("invalid separator {argument}: expected a text in quotes, such as ', '");
+                let detail = format!("invalid separator {argument}: expected a string in quotes, such as ', '");
                 Err(SqlError::invalid(argument.span, detail))
             }
         }

@@ -213,7 +213,7 @@ fn a_wrong_aggregation_says_what_to_write() {
         ("LATEST_BY_OFFSET(x, 2, 3)", false, "expected TRUE to ignore NULL"),
         ("STDDEV(DISTINCT x)", false, "STDDEV cannot have DISTINCT: aggregate the rows of an inner SELECT DISTINCT"),
         ("STRING_AGG(DISTINCT k ORDER BY x)", false, "STRING_AGG with DISTINCT can be ordered only by its value"),
-        ("STRING_AGG(k, k)", false, "invalid separator k: expected a text in quotes"),
+        ("STRING_AGG(k, k)", false, "invalid separator k: expected a string in quotes"),
         ("COLLECT_SET(k ORDER BY x)", false, "COLLECT_SET has an order of its own: write ARRAY_AGG"),
         ("PERCENTILE_CONT(x)", false, "PERCENTILE_CONT needs one value and a fraction"),
         ("PERCENTILE_DISC(x, 95)", false, "invalid fraction 95: expected a constant from 0 to 1"),

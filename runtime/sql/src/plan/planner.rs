@@ -232,7 +232,7 @@ impl<'a> Planner<'a> {
     fn with_versions(&self) -> Self {
         let planner = Self { keeps_versions: true, selected_tables: RefCell::default(), ..self.again() };
         let warning = "because of FOR SYSTEM_TIME AS OF, the table with a selector also gives the row of each record's \
-                       time, so the holder keeps the records of a row that has left: write FOR CURRENT ROWS in its place";
+                       time, so the bearer keeps the records of a row that has left: write FOR CURRENT ROWS in its place";
         planner.warn(warning.to_owned());
         planner
     }

@@ -173,7 +173,7 @@ impl Membership {
     async fn expel(&self, request: PeerRequest<ReportOldCopy>) -> ((), Vec<Bytes>) {
         let image = self.metadata.image();
         if let Some((node, known)) = request.sender.and_then(|node| Some((node, image.nodes.get(node)?))) {
-            tracing::warn!(%node, "a node was started with an old copy of its data directory");
+            tracing::warn!(%node, "a node was started with a stale copy of its data directory");
             let incarnation = known.incarnation;
             let id = RegistrationId(random_id());
             let details = known.details.clone();

@@ -43,7 +43,7 @@ impl Partition {
         if leader.lacks_committed() && !was_reported {
             tracing::error!(
                 path = %self.path.display(), end = %log.end, follower = %node, committed = %high_watermark,
-                "this log is an old copy or was emptied: it lacks committed records, so another replica must lead"
+                "this replica is stale or was emptied: it lacks committed records, so another replica must lead"
             );
         }
         watchers.retain(|watcher| watcher.strong_count() > 0 && watcher.as_ptr() != Arc::as_ptr(changes));

@@ -333,7 +333,7 @@ impl<'a> Run<'a> {
             Some(origin) => self.return_to_inlet(letter, origin, to, inlets, result).await,
             None if is_whole_request(&letter.record.headers) => {
                 let reason = format!(
-                    "it is the whole body of a request, not a record: mend it, and send it to /v1/topics/{to}/values"
+                    "it is the whole body of a request, not a record: fix it, and send it to /v1/topics/{to}/values"
                 );
                 Ok(skip(result, reason))
             }
@@ -353,7 +353,7 @@ impl<'a> Run<'a> {
         let repeat = self.find_repeat(letter, to).await?;
         if self.request.to_queue && repeat.is_some() {
             result.reason = Some(format!(
-                "it is no letter of a queue, so {to} would get its record a second time: send it without to_queue"
+                "it is not a queue's dead letter, so {to} would get its record a second time: send it without to_queue"
             ));
             return Ok(RedriveOutcome::Refused);
         }

@@ -296,7 +296,7 @@ impl Display for RestoreReport {
             }
         }
         writeln!(f, "\nIn the backup of {}:", self.time.to_iso())?;
-        write_list(f, "Topics whose records stay in the store", &self.tiered_topics)?;
+        write_list(f, "Topics whose records stay in the object store", &self.tiered_topics)?;
         write_list(f, "Compacted topics, which a restore downloads", &self.compacted_topics)?;
         write_list(f, "Tables", &self.tables)?;
         writeln!(

@@ -39,7 +39,7 @@ pub enum RestoreTopicError {
     #[error("topic {0} exists; restore the topic under another name, or first delete {0} and stop its producers")]
     NameTaken(TopicName),
     /// The store does not have the requested backup.
-    #[error("there is no such backup; the backups in the store: {}", list(kept, ", "))]
+    #[error("there is no such backup; the backups in the object store: {}", list(kept, ", "))]
     NoBackup {
         /// The backups that can be restored, newest first.
         kept: Vec<BackupId>,

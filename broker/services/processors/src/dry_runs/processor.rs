@@ -73,7 +73,7 @@ pub(crate) async fn dry_run_processor(
         // Fewer records may cause as many timers, and each try would take as long.
         if report.has_many_events || other.has_many_events {
             let reason = format!(
-                "a comparison has at most {DRY_RUN_EVENTS_MAX} records and timers for each document; use an earlier until, or \
+                "a comparison has at most {DRY_RUN_EVENTS_MAX} records and timers for each definition; use an earlier until, or \
                  fewer records"
             );
             return Err(ProcessorError::Document(vec![("/compare_with".to_owned(), reason)]));

@@ -64,7 +64,7 @@ impl Documents {
             changed.topics.insert(name.clone(), changed_json);
         }
         if let Some(name) = changes.keys().next() {
-            let detail = format!("no module of the document has the rules_topic {name}");
+            let detail = format!("no module of the definition has the rules_topic {name}");
             return Err(ProcessorError::Document(vec![("/rules".to_owned(), detail)]));
         }
         let pointer = if has_changes { "/rules" } else { "" };

@@ -266,7 +266,7 @@ impl Runner {
         processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
         self.log(
             LogLevel::Info,
-            "the partitions of the source do not match the groups, or processors write them out of order: records are regrouped from now on",
+            "the partitions of the source do not match the groups, or processors write them out of order: records are repartitioned from now on",
         );
         Err(Halt::Regroup)
     }
@@ -336,7 +336,7 @@ impl Runner {
 /// Another version of the broker accepted the document.
 impl From<InvalidDocument> for Halt {
     fn from(error: InvalidDocument) -> Self {
-        Self::failed(format!("its document is invalid: {error}"))
+        Self::failed(format!("its definition is invalid: {error}"))
     }
 }
 

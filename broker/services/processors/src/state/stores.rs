@@ -299,7 +299,7 @@ impl Store {
     pub(crate) fn discard_file(&self, reason: impl Display) {
         let topic = self.shared.change_log.name();
         let partition = self.index;
-        tracing::warn!(%topic, %partition, %reason, "a copy of a task's state is dropped, and the change log is read again");
+        tracing::warn!(%topic, %partition, %reason, "a copy of a task's state is dropped, and the changelog is read again");
         self.remove_file();
     }
 

@@ -90,7 +90,7 @@ SELECT 'a_b' LIKE 'a\_b' ESCAPE '\' AND 'a\b' LIKE 'a\b' AS v; -- rows: [true]
 SELECT ROUND(0.0004e0::NUMERIC, 4) = 0 AS v; -- rows: [true] -- warning: NUMERIC alone keeps 3
 SELECT ROUND(0.126e0::NUMERIC, 2) = 0.13 AS v; -- rows: [true]
 SELECT SUBSTRING('hello', 0, 3) AS v; -- rows: ["hel"] -- warning: write 1, or use SUBSTR
-SELECT REPLACE('ab', '', 'x') AS v; -- rows: ["xaxbx"] -- warning: give a text to replace
+SELECT REPLACE('ab', '', 'x') AS v; -- rows: ["xaxbx"] -- warning: give a string to replace
 
 -- case: A range is exact for numbers that no double has
 -- stream: x (n BIGINT)

@@ -435,7 +435,7 @@ fn first_record_at(batch: &Batch, time: Timestamp, start: Offset) -> Option<(Off
     let records = match batch.records() {
         Ok(records) => records,
         Err(error) => {
-            tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be unpacked");
+            tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be decompressed");
             return None;
         }
     };

@@ -129,7 +129,7 @@ impl Search {
 
     fn find_in_batch(&self, batch: &Batch) -> Option<Stamp> {
         let records = batch.records().inspect_err(|error| {
-            tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be unpacked");
+            tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be decompressed");
         });
         let stamps = records.ok()?.map_while(Result::ok).map(|record| (record.offset, record.timestamp));
         stamps

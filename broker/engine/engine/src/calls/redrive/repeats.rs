@@ -177,7 +177,7 @@ impl Run<'_> {
         (is_table && self.engine.allows(self.who, Operation::Describe, Resource::Topic(topic))).then(|| {
             format!(
                 "the redrive stores records in {topic}, {REPLACES}, or brings back a deleted row; to keep the present rows, \
-                 send the letters to another topic (to, --to), and write only those that are still valid"
+                 send the dead letters to another topic (to, --to), and write only those that are still valid"
             )
         })
     }
@@ -212,7 +212,7 @@ impl Run<'_> {
     fn remedy(&self, image: &Image, cause: &Cause) -> String {
         match &cause.rejecter {
             Some(KnownReader::Queue(_) | KnownReader::Webhook(_)) if cause.has_first_copy => {
-                "return the letters to their queue alone (to_queue, --to-queue)".to_owned()
+                "return the dead letters to their queue alone (to_queue, --to-queue)".to_owned()
             }
             Some(KnownReader::Query(name)) if cause.has_first_copy => {
                 let is_visible =
@@ -221,7 +221,7 @@ impl Run<'_> {
                     Some(query) if is_visible => query.writes.as_str(),
                     _ => "its result",
                 };
-                format!("mend the query and REBUILD {result}, in place of the redrive")
+                format!("fix the query and REBUILD {result}, in place of the redrive")
             }
             None
             | Some(
@@ -231,7 +231,7 @@ impl Run<'_> {
                 | KnownReader::Query(_)
                 | KnownReader::Processor(_)
                 | KnownReader::IcebergTable(_),
-            ) => "send the letters to a topic that only their reader reads (to, --to)".to_owned(),
+            ) => "send the dead letters to a topic that only their reader reads (to, --to)".to_owned(),
         }
     }
 }

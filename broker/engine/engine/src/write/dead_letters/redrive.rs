@@ -147,7 +147,7 @@ impl Redrive {
                 if to.as_str() == letter.original_topic
                     && letter.group.as_ref().is_some_and(|group| group.starts_with(OF_REBUILD)) =>
             {
-                Err("a rebuild has failed on it, and its record stays where it is: mend the query, and REBUILD again"
+                Err("a rebuild has failed on it, and its record stays where it is: fix the query, and REBUILD again"
                     .to_owned())
             }
             Ok(to) => Ok(to),

@@ -271,7 +271,7 @@ fn an_old_copy_of_a_directory_stops_also_after_it_has_counted_further() {
         }
         cluster.heal();
         let reason = cluster.try_restart(3).await.expect_err("it is old");
-        assert!(reason.contains("old copy"), "{reason}");
+        assert!(reason.contains("stale copy"), "{reason}");
         let row = cluster.replicas(1, "t", 0).row;
         assert!(!row.isr.contains(&NodeId(3)) && !row.eligible.contains(&NodeId(3)), "{row:?}");
         cluster.isolate(3);

@@ -202,7 +202,7 @@ fn a_voter_that_has_forgotten_entries_stops() {
             // These two would be a majority without the topic.
             cluster.launch(3);
             let reason = cluster.try_restart(victim).await.expect_err("it is old");
-            assert!(reason.contains("old copy"), "{reason}");
+            assert!(reason.contains("stale copy"), "{reason}");
             cluster.in_sync().await;
             cluster.node(3).describe_topic(&me(), &name("later")).expect("it stays");
         });

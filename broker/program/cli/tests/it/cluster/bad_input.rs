@@ -128,7 +128,7 @@ async fn a_node_with_an_old_copy_of_its_directory_stops() {
     nodes.stop(2);
     std::fs::remove_dir_all(nodes.path(2)).expect("it is ours");
     std::fs::rename(nodes.path("copy"), nodes.path(2)).expect("it is ours");
-    assert_eq!(nodes.start_until_logged(2, "old copy").await.wait().code(), Some(1));
+    assert_eq!(nodes.start_until_logged(2, "stale copy").await.wait().code(), Some(1));
     assert_eq!(nodes.levada(1, "consume t").ok(), "1\n");
 }
 

@@ -45,7 +45,7 @@ fn an_iceberg_table_and_a_processor_begin_again_with_their_stream_and_a_changed_
     project.edit("project.toml", "not_equals = 1", "not_equals = 10");
     assert_has(
         &project.apply(""),
-        "the rows of an earlier document or module stay in copies, so their readers are warned",
+        "the rows of an earlier definition or module stay in copies, so their readers are warned",
     );
     let read = || project.server.levada(&["sql", "SELECT * FROM sums"]).err;
     assert_has(&read(), "sums is made from copies, which has rows of two definitions of its query");

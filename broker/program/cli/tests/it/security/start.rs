@@ -112,7 +112,7 @@ async fn the_keys_of_jwts_turn_the_login_on_and_wrong_settings_stop_the_start() 
         (JWT_FLAGS.replace("jwks.json", "page.html"), "for --jwt-keys: it is not JSON"),
         (JWT_FLAGS.replace("jwks.json", "ftp://127.0.0.1/keys"), "expected a file, or a URL with https"),
         (format!("{JWT_FLAGS} --owner-groups-ms=30"), "for --owner-groups-ms: expected 1000 to"),
-        ("--owner-groups-ms=60000".to_owned(), "it needs a company login"),
+        ("--owner-groups-ms=60000".to_owned(), "it needs single sign-on"),
         (JWT_FLAGS.replace("=levada", "="), "for --jwt-audience"),
         (format!("{JWT_FLAGS} --jwt-algorithms=none"), "for --jwt-algorithms: expected one of RS256"),
         (format!("{JWT_FLAGS} --jwt-algorithms=RS256"), "no public key for signatures with RS256"),

@@ -87,7 +87,10 @@ fn a_store_that_is_down_slow_or_full_is_reported_and_backups_continue_after_it()
         {
             site.bucket.set_faults(faults);
             if faults.latency.is_zero() {
-                assert_fails(node.backup_service.back_up(&me(), None).await, "the store is unavailable at s3://sim");
+                assert_fails(
+                    node.backup_service.back_up(&me(), None).await,
+                    "the object store is unavailable at s3://sim",
+                );
             }
             let described = node.backup_service.describe_store(&me()).await.expect("a description");
             assert!(described.state == StoreState::Unavailable && described.error.is_some(), "{described:?}");

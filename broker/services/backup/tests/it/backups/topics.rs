@@ -244,7 +244,7 @@ fn a_request_that_cannot_be_met_says_what_exists_and_creates_nothing() {
             ("t", "t", None, "topic t exists; restore the topic under another name".to_owned()),
             ("typo", "new", None, "no backup has the topic typo; the topics there: plain, t".to_owned()),
             ("t", "new", Some("1"), "the backup 1 does not have the topic t; the topics there: plain".to_owned()),
-            ("t", "new", Some("7"), format!("no such backup; the backups in the store: {second}, {first}")),
+            ("t", "new", Some("7"), format!("no such backup; the backups in the object store: {second}, {first}")),
             (
                 "plain",
                 "new",

@@ -62,7 +62,7 @@ fn processors_wait_for_a_hung_store_without_their_permits_and_then_process_each_
         assert_eq!(info.state, ProcessorState::Running);
         for task in info.tasks {
             assert_eq!((task.position, task.lag, task.lost), (0, 7, 0));
-            assert!(task.waiting.expect("it says why").reason.contains("the store has not answered"));
+            assert!(task.waiting.expect("it says why").reason.contains("the object store has not answered"));
         }
         site.bucket.set_faults(Faults::default());
         for sink in processors.iter().map(ProcessorName::as_str) {

@@ -35,7 +35,7 @@ pub(super) fn check_values(spec: &ProcessorSpec) -> WrongFields {
             "/commit_interval_ms",
             format!("1 to {interval_max} ms"),
         ),
-        (spec.document.len() <= bytes_max, "", format!("a document has at most {bytes_max} bytes")),
+        (spec.document.len() <= bytes_max, "", format!("a definition has at most {bytes_max} bytes")),
     ];
     let wrong = checks.into_iter().filter(|(is_right, ..)| !is_right);
     let mut wrong: Vec<_> = wrong.map(|(_, at, detail)| (at.to_owned(), detail)).collect();

@@ -159,15 +159,15 @@ impl Store {
     async fn why_unfit(&self, engine: &EngineHandle, place: &Place) -> Result<Option<&'static str>, Halt> {
         let log = self.log();
         let reason = if place.change_log != log.topic_id() {
-            "it belongs to another change log"
+            "it belongs to another changelog"
         } else if log.is_unclean_since(place.leader_epoch) {
-            "the change log had an unclean election"
+            "the changelog had an unclean election"
         } else if place.offset < log.log_start() {
             "a sweep has deleted the commits after it"
         } else if place.offset >= log.high_watermark() || !self.has_block(engine, place).await? {
-            "the change log does not have its last commit"
+            "the changelog does not have its last commit"
         } else if self.is_beyond_input(&place.note)? {
-            "it has records that are regrouped since"
+            "it has records that have since been repartitioned"
         } else {
             return Ok(None);
         };

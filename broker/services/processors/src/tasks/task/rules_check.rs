@@ -46,7 +46,7 @@ impl Task {
             // A batch that needs the rules reports this wait.
             Err(RulesError::Busy(_)) => (),
             Err(error @ RulesError::Unusable { .. }) => {
-                self.report_rules(Some(&format!("{error}; the processor continues when they are mended")));
+                self.report_rules(Some(&format!("{error}; the processor continues when they are fixed")));
                 return Err(Halt::Backoff(error.clone().into_wait_reason()));
             }
         }

@@ -112,7 +112,7 @@ impl Comparison<'_> {
                 );
                 (ResultUpdate::Add(Flaw::MixedDefinitions), remedy)
             };
-            change.notes.push(format!("the rows of an earlier document or module stay in {}{remedy}", spec.sink));
+            change.notes.push(format!("the rows of an earlier definition or module stay in {}{remedy}", spec.sink));
             updates.extend(spec.sinks().map(|sink| (sink.clone(), update.clone())));
         }
         updates

@@ -123,7 +123,7 @@ pub(super) fn first_keyless(batch: &Batch, range: Range<Offset>) -> Option<Offse
         })
     });
     if let Err(error) = read {
-        tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be unpacked");
+        tracing::warn!(base_offset = %batch.header().base_offset, %error, "records cannot be decompressed");
     }
     first
 }

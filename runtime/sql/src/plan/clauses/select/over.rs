@@ -246,7 +246,7 @@ pub(super) fn rank(
 ) -> Result<Relation, SqlError> {
     if limit > SQL_TOP_ROWS_MAX && names.planner.mode != Mode::Bounded {
         let detail = format!(
-            "a query that continues keeps at most {SQL_TOP_ROWS_MAX} rows of a top: keep fewer, or run it once"
+            "a query that continues keeps at most {SQL_TOP_ROWS_MAX} rows of a top-N: keep fewer, or run it once"
         );
         return Err(SqlError::too_large(call.span, detail));
     }

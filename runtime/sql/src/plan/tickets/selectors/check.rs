@@ -8,7 +8,7 @@ use crate::plan::planner::Mode;
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::syntax::{Expr, Name, SelectItem, parse_expression};
 
-const TOO_LATE: &str = "the query works on the rows of all customers before it tests this value, so the holder of the ticket \
+const TOO_LATE: &str = "the query works on the rows of all customers before it tests this value, so the bearer of the ticket \
     could learn about them: select the rows with `column = ?` or `(buyer = ? OR seller = ?)` in the WHERE of their source, \
     joined by AND,";
 const OR_STORE: &str = "or store the result with CREATE … AS SELECT and select from that";
@@ -68,7 +68,7 @@ impl Selection<'_> {
             let value = if needed.has_ticket_value { "?" } else { "value" };
             let by_join = self.or_by_membership();
             let detail = format!(
-                "the query reads the rows of all customers in {}, so the holder of the ticket could learn about them: \
+                "the query reads the rows of all customers in {}, so the bearer of the ticket could learn about them: \
                  select its rows with `column = {value}` too, if need be in an inner query,{by_join} {OR_STORE}",
                 Name::exact(&source.name)
             );
