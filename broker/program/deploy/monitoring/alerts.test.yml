@@ -75,7 +75,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
-              summary: 'a accepts no writes.'
+              summary: 'a is not accepting writes.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-not-ready
 
   - interval: 1m
@@ -119,7 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
-              summary: 'A drain or a partition of levada waits for an operator.'
+              summary: 'A drain or a partition of levada is waiting for an operator.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-cluster-waits-for-you
 
   - interval: 1m
@@ -175,7 +175,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'a uses more than 90 % of the files that it may open.'
+              summary: 'a uses more than 90 % of its open-file limit.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
   - interval: 1m
@@ -195,15 +195,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'a is at its limit of connections.'
+              summary: 'a has reached its connection limit.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
           - exp_labels: {severity: warning, job: levada, instance: b}
             exp_annotations:
-              summary: 'b is at its limit of connections.'
+              summary: 'b has reached its connection limit.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
           - exp_labels: {severity: warning, job: levada, instance: c}
             exp_annotations:
-              summary: 'c is at its limit of connections.'
+              summary: 'c has reached its connection limit.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
   - interval: 1m
@@ -219,7 +219,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'The limit of open files of a lowers its --max-connections.'
+              summary: 'The open-file limit of a lowers its --max-connections.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
   - interval: 1m
@@ -250,7 +250,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'The certificate of a ends in less than 14 days.'
+              summary: 'The certificate of a expires in less than 14 days.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
   - interval: 1m
@@ -282,7 +282,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'At the present rate, the disk of a is full within 4 hours.'
+              summary: 'At the current rate, the disk of a will be full within 4 hours.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
@@ -296,7 +296,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'a has little free disk space.'
+              summary: 'a is low on disk space.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
@@ -310,7 +310,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
-              summary: 'a rejects producers, because its disk is nearly full.'
+              summary: 'a is rejecting producers because its disk is nearly full.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
@@ -328,7 +328,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'More than 1 % of the syncs of a take over half a second.'
+              summary: 'More than 1 % of the fsyncs on a take over half a second.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
   - interval: 1m
@@ -342,7 +342,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
-              summary: 'A sync of a has not returned for more than 5 seconds.'
+              summary: 'An fsync on a has not returned for more than 5 seconds.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
   - interval: 1m
@@ -468,7 +468,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada, group: bills}
             exp_annotations:
-              summary: 'In 1h 30m 0s, retention removes records that the group bills has not read.'
+              summary: 'In 1h 30m 0s, retention will delete records that the group bills has not read.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
@@ -483,7 +483,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
-              summary: 'At the present rates, the group (other) never catches up.'
+              summary: 'At the current rates, the group (other) will never catch up.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
@@ -499,7 +499,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada, processor: bills}
             exp_annotations:
-              summary: 'In 1h 30m 0s, retention removes records that the processor bills has not read.'
+              summary: 'In 1h 30m 0s, retention will delete records that the processor bills has not read.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
@@ -514,7 +514,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
-              summary: 'At the present rates, the processor (other) never catches up.'
+              summary: 'At the current rates, the processor (other) will never catch up.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
@@ -568,7 +568,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, queue: stuck}
             exp_annotations:
-              summary: 'The queue stuck does not catch up. Records that wait for a worker: 7.'
+              summary: 'The queue stuck is not catching up. Records waiting for a worker: 7.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
 
   - interval: 1m
@@ -603,11 +603,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, queue: stores}
             exp_annotations:
-              summary: 'The queue stores has given up records in the last hour.'
+              summary: 'The queue stores has dead-lettered or discarded records in the last hour.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
           - exp_labels: {severity: warning, job: levada, queue: discards}
             exp_annotations:
-              summary: 'The queue discards has given up records in the last hour.'
+              summary: 'The queue discards has dead-lettered or discarded records in the last hour.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
       - {alertname: LevadaQueueDeadLetters, eval_time: 71m, exp_alerts: []}
 
@@ -664,7 +664,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, mirror: quiet}
             exp_annotations:
-              summary: 'The mirror quiet cannot keep 2 of its tables.'
+              summary: 'The mirror quiet cannot replicate 2 of its tables.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirrored-table-has-failed
 
   - interval: 1m
@@ -678,7 +678,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
-              summary: 'a cannot use the object store.'
+              summary: 'a cannot use object storage.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-unavailable
 
   - interval: 1m
@@ -693,7 +693,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
-              summary: 'Another cluster owns the object store of levada.'
+              summary: 'Another cluster has taken over the object storage of levada.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-taken-over
 
   - interval: 1m
@@ -708,7 +708,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
-              summary: 'The object store of levada has 2 missing or damaged objects.'
+              summary: 'The object storage of levada has 2 missing or damaged objects.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-damaged
       - {alertname: LevadaStoreDamaged, eval_time: 31m, exp_alerts: []}
 
@@ -737,7 +737,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
-              summary: 'Deleted records of levada stay in the object store, because its sweep fails.'
+              summary: 'Deleted records of levada remain in object storage because its sweep (garbage collection) is failing.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
   - interval: 1m
@@ -769,7 +769,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
-              summary: 'levada has no backup of the last hour.'
+              summary: 'levada has no backup from the last hour.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
   - interval: 1m
@@ -783,7 +783,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
-              summary: 'An error stops the table of orders.'
+              summary: 'An error blocks writes to the Iceberg table of orders.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
   - interval: 1m
@@ -798,7 +798,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
-              summary: 'The table of orders gets records more slowly than they arrive.'
+              summary: 'The Iceberg table of orders is writing records more slowly than they arrive.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
   - interval: 1m
@@ -812,7 +812,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
-              summary: 'Records of orders were gone before its table had them.'
+              summary: 'Records of orders were lost before they reached its Iceberg table.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values
 
   - interval: 1m
@@ -826,5 +826,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
-              summary: 'Records of orders do not fit the schema of its table.'
+              summary: 'Records of orders do not match the schema of its Iceberg table.'
               runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values

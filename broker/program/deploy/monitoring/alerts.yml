@@ -40,7 +40,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} accepts no writes.'
+          summary: '{{ $labels.instance }} is not accepting writes.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-not-ready
 
       - alert: LevadaNoController
@@ -56,7 +56,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'A drain or a partition of {{ $labels.job }} waits for an operator.'
+          summary: 'A drain or a partition of {{ $labels.job }} is waiting for an operator.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-cluster-waits-for-you
 
       - alert: LevadaVersionsDiffer
@@ -96,7 +96,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} uses more than 90 % of the files that it may open.'
+          summary: '{{ $labels.instance }} uses more than 90 % of its open-file limit.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
       - alert: LevadaConnectionsFull
@@ -109,7 +109,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} is at its limit of connections.'
+          summary: '{{ $labels.instance }} has reached its connection limit.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
       - alert: LevadaConnectionsLowered
@@ -117,7 +117,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The limit of open files of {{ $labels.instance }} lowers its --max-connections.'
+          summary: 'The open-file limit of {{ $labels.instance }} lowers its --max-connections.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
       - alert: LevadaRequestsFail
@@ -135,7 +135,7 @@ groups:
         expr: (levada_tls_certificate_expiry_seconds > 0) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: 'The certificate of {{ $labels.instance }} ends in less than 14 days.'
+          summary: 'The certificate of {{ $labels.instance }} expires in less than 14 days.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
       - alert: LevadaCertificateInvalid
@@ -156,7 +156,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'At the present rate, the disk of {{ $labels.instance }} is full within 4 hours.'
+          summary: 'At the current rate, the disk of {{ $labels.instance }} will be full within 4 hours.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaDiskLow
@@ -164,14 +164,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has little free disk space.'
+          summary: '{{ $labels.instance }} is low on disk space.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaDiskCritical
         expr: levada_disk_critical > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} rejects producers, because its disk is nearly full.'
+          summary: '{{ $labels.instance }} is rejecting producers because its disk is nearly full.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaSyncsSlow
@@ -179,14 +179,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'More than 1 % of the syncs of {{ $labels.instance }} take over half a second.'
+          summary: 'More than 1 % of the fsyncs on {{ $labels.instance }} take over half a second.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
       - alert: LevadaSyncHangs
         expr: levada_sync_pending_seconds > 5
         labels: {severity: critical}
         annotations:
-          summary: 'A sync of {{ $labels.instance }} has not returned for more than 5 seconds.'
+          summary: 'An fsync on {{ $labels.instance }} has not returned for more than 5 seconds.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
       # After a power cut, the election comes before the node's first scrape, so the counter does not rise.
@@ -256,7 +256,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'In {{ $value | humanizeDuration }}, retention removes records that the group {{ or $labels.group "(other)" }} has not read.'
+          summary: 'In {{ $value | humanizeDuration }}, retention will delete records that the group {{ or $labels.group "(other)" }} has not read.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaGroupFallsBehind
@@ -264,7 +264,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: 'At the present rates, the group {{ or $labels.group "(other)" }} never catches up.'
+          summary: 'At the current rates, the group {{ or $labels.group "(other)" }} will never catch up.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorLosesRecords
@@ -272,7 +272,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'In {{ $value | humanizeDuration }}, retention removes records that the processor {{ or $labels.processor "(other)" }} has not read.'
+          summary: 'In {{ $value | humanizeDuration }}, retention will delete records that the processor {{ or $labels.processor "(other)" }} has not read.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorFallsBehind
@@ -280,7 +280,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: 'At the present rates, the processor {{ or $labels.processor "(other)" }} never catches up.'
+          summary: 'At the current rates, the processor {{ or $labels.processor "(other)" }} will never catch up.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorFailed
@@ -309,7 +309,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: 'The queue {{ or $labels.queue "(other)" }} does not catch up. Records that wait for a worker: {{ $value }}.'
+          summary: 'The queue {{ or $labels.queue "(other)" }} is not catching up. Records waiting for a worker: {{ $value }}.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
 
       - alert: LevadaQueueLosesRecords
@@ -323,7 +323,7 @@ groups:
         expr: sum by (job, queue) (increase(levada_queue_dead_letters_total[1h]) + increase(levada_queue_discarded_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: 'The queue {{ or $labels.queue "(other)" }} has given up records in the last hour.'
+          summary: 'The queue {{ or $labels.queue "(other)" }} has dead-lettered or discarded records in the last hour.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
 
       # Without records, a webhook has no chance to succeed again.
@@ -359,7 +359,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The mirror {{ or $labels.mirror "(other)" }} cannot keep {{ $value }} of its tables.'
+          summary: 'The mirror {{ or $labels.mirror "(other)" }} cannot replicate {{ $value }} of its tables.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-mirrored-table-has-failed
 
   - name: levada-store
@@ -369,14 +369,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} cannot use the object store.'
+          summary: '{{ $labels.instance }} cannot use object storage.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-unavailable
 
       - alert: LevadaStoreTakenOver
         expr: max by (job) (levada_store_taken_over) > 0
         labels: {severity: critical}
         annotations:
-          summary: 'Another cluster owns the object store of {{ $labels.job }}.'
+          summary: 'Another cluster has taken over the object storage of {{ $labels.job }}.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-taken-over
 
       - alert: LevadaStoreDamaged
@@ -384,7 +384,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'The object store of {{ $labels.job }} has {{ $value }} missing or damaged objects.'
+          summary: 'The object storage of {{ $labels.job }} has {{ $value }} missing or damaged objects.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-damaged
 
       - alert: LevadaUploadsFail
@@ -400,7 +400,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: 'Deleted records of {{ $labels.job }} stay in the object store, because its sweep fails.'
+          summary: 'Deleted records of {{ $labels.job }} remain in object storage because its sweep (garbage collection) is failing.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
       # The value rises and falls with each upload. Here its lowest point is above its highest point of an hour ago.
@@ -420,7 +420,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.job }} has no backup of the last hour.'
+          summary: '{{ $labels.job }} has no backup from the last hour.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
       - alert: LevadaTableFails
@@ -428,7 +428,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'An error stops the table of {{ or $labels.topic "(other)" }}.'
+          summary: 'An error blocks writes to the Iceberg table of {{ or $labels.topic "(other)" }}.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
       - alert: LevadaTableFallsBehind
@@ -438,19 +438,19 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The table of {{ or $labels.topic "(other)" }} gets records more slowly than they arrive.'
+          summary: 'The Iceberg table of {{ or $labels.topic "(other)" }} is writing records more slowly than they arrive.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
       - alert: LevadaTableSkipsRecords
         expr: max by (job, topic) (delta(levada_table_skipped[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: 'Records of {{ or $labels.topic "(other)" }} were gone before its table had them.'
+          summary: 'Records of {{ or $labels.topic "(other)" }} were lost before they reached its Iceberg table.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values
 
       - alert: LevadaTableGetsBadRows
         expr: max by (job, topic) (delta(levada_table_bad_rows[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: 'Records of {{ or $labels.topic "(other)" }} do not fit the schema of its table.'
+          summary: 'Records of {{ or $labels.topic "(other)" }} do not match the schema of its Iceberg table.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values
