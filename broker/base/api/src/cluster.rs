@@ -135,7 +135,7 @@ pub enum DiskState {
 }
 
 impl DiskState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -210,7 +210,7 @@ pub struct ReassignPartition {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders"}))]
 pub struct ElectLeaders {
-    /// Only partitions of this topic; all topics if it is absent.
+    /// Only partitions of this topic. Defaults to all topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,

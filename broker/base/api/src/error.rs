@@ -13,7 +13,7 @@ pub enum Effect {
     None,
     /// The request may have been executed; check before a retry.
     Possible,
-    /// A part of the request was executed.
+    /// Part of the request was executed.
     Partial,
 }
 
@@ -28,7 +28,7 @@ struct Rule {
 
 macro_rules! codes {
     ($($name:ident = $text:literal, $status:literal, $retry:ident, $title:literal;)+) => {
-        /// The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
+        /// The error code. It determines the status, the title, `retryable` and the usual `effect`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
         #[serde(rename_all = "kebab-case")]
         pub enum ErrorCode {
@@ -72,15 +72,15 @@ codes! {
     InvalidParameter = "invalid-parameter", 400, final, "A query parameter, path segment or header is invalid or repeated.";
     UnknownParameter = "unknown-parameter", 400, final, "The query parameter does not exist.";
     InvalidTopicName = "invalid-topic-name", 400, final, "The topic name is invalid.";
-    InvalidGroupName = "invalid-group-name", 400, final, "The name of the group or queue is invalid.";
+    InvalidGroupName = "invalid-group-name", 400, final, "The group or queue name is invalid.";
     InvalidModuleName = "invalid-module-name", 400, final, "The module name is invalid.";
     InvalidProcessorName = "invalid-processor-name", 400, final, "The processor name is invalid.";
-    InvalidPrincipalName = "invalid-principal-name", 400, final, "The name of the principal, or of the group of principals, is invalid.";
+    InvalidPrincipalName = "invalid-principal-name", 400, final, "The name of the principal or principal group is invalid.";
     InvalidCursor = "invalid-cursor", 400, final, "The cursor is invalid.";
-    SqlSyntax = "sql-syntax", 400, final, "The text is not valid SQL.";
-    Unauthenticated = "unauthenticated", 401, final, "The request has no credential, or one that is invalid, expired or revoked.";
+    SqlSyntax = "sql-syntax", 400, final, "The SQL has a syntax error.";
+    Unauthenticated = "unauthenticated", 401, final, "The request's credential is missing, invalid, expired or revoked.";
     Denied = "denied", 403, final, "The request is not allowed.";
-    CrossSite = "cross-site", 403, final, "Web pages of other sites may not write here.";
+    CrossSite = "cross-site", 403, final, "Cross-site writes from web pages are not allowed.";
     InternalTopic = "internal-topic", 403, final, "Only the broker may change this topic.";
     InternalGroup = "internal-group", 403, final, "The group belongs to a processor, and only the broker may change it.";
     ProducerFenced = "producer-fenced", 403, final, "A newer epoch of the producer exists.";
@@ -90,9 +90,9 @@ codes! {
     GroupNotFound = "group-not-found", 404, final, "The group does not exist: it has no members and no committed offsets.";
     QueueNotFound = "queue-not-found", 404, final, "The queue does not exist.";
     WebhookNotFound = "webhook-not-found", 404, final, "The queue has no webhook.";
-    InletNotFound = "inlet-not-found", 404, final, "The inlet does not exist.";
-    MirrorNotFound = "mirror-not-found", 404, final, "The mirror does not exist.";
-    UnknownMember = "unknown-member", 404, final, "The group does not have this member, or no longer: join again.";
+    InletNotFound = "inlet-not-found", 404, final, "The inlet (ingest endpoint) does not exist.";
+    MirrorNotFound = "mirror-not-found", 404, final, "The mirror (change data capture from PostgreSQL) does not exist.";
+    UnknownMember = "unknown-member", 404, final, "The member is not in the group, or has been removed from it; join again.";
     UnknownSubscription = "unknown-subscription", 404, final, "The WebSocket has no subscription with this id.";
     TransactionNotFound = "transaction-not-found", 404, final, "The transaction does not exist.";
     ModuleNotFound = "module-not-found", 404, final, "The module or its version does not exist.";
@@ -100,10 +100,10 @@ codes! {
     NodeNotFound = "node-not-found", 404, final, "The cluster has no node with this id.";
     PrincipalNotFound = "principal-not-found", 404, final, "The principal does not exist.";
     TokenNotFound = "token-not-found", 404, final, "The token does not exist, or was revoked.";
-    WindowNotFound = "window-not-found", 404, final, "The state of the processor has no such key and window.";
-    BackupNotFound = "backup-not-found", 404, final, "The backup does not exist, or does not have the topic.";
+    WindowNotFound = "window-not-found", 404, final, "The processor's state has no entry for this key and window.";
+    BackupNotFound = "backup-not-found", 404, final, "The backup does not exist, or does not contain the topic.";
     SchemaNotFound = "schema-not-found", 404, final, "The subject, its version or the schema does not exist.";
-    NoRecord = "no-record", 404, final, "The offset or the key has no record.";
+    NoRecord = "no-record", 404, final, "There is no record at this offset or with this key.";
     MethodNotAllowed = "method-not-allowed", 405, final, "The path does not support this method.";
     NotAcceptable = "not-acceptable", 406, final, "The response is not available in an accepted media type.";
     RequestTimeout = "request-timeout", 408, retry, "The request's body did not arrive in time.";
@@ -112,46 +112,46 @@ codes! {
     TooManySubscriptions = "too-many-subscriptions", 409, final, "The WebSocket has the maximum number of subscriptions.";
     KeylessRecords = "keyless-records", 409, final, "The topic has records without keys, so it cannot be compacted.";
     NotCompacted = "not-compacted", 409, final, "The topic's cleanup.policy does not contain compact.";
-    DamagedRecords = "damaged-records", 409, final, "Damaged records stop the compaction of a partition until an operator restores them or accepts the loss.";
-    PartitionRetiring = "partition-retiring", 409, final, "The partition accepts no new records.";
-    OutOfOrderSequence = "out-of-order-sequence", 409, final, "The producer's sequence has a gap, or is a repetition that is too old to be recognized.";
+    DamagedRecords = "damaged-records", 409, final, "Damaged records block the partition's compaction until an operator restores them or accepts the loss.";
+    PartitionRetiring = "partition-retiring", 409, final, "The partition is retiring and accepts no new records.";
+    OutOfOrderSequence = "out-of-order-sequence", 409, final, "The producer's sequence number skips ahead, or belongs to a duplicate that is too old to be recognized.";
     FencedInstance = "fenced-instance", 409, final, "Another member joined with this member's instance id and replaced it.";
     IllegalGeneration = "illegal-generation", 409, final, "The member does not own the partitions, or lost them after the records were delivered.";
     GroupNotEmpty = "group-not-empty", 409, final, "The group has active members.";
     GroupFull = "group-full", 409, final, "The group has the maximum number of members.";
     InconsistentProtocol = "inconsistent-protocol", 409, final, "The members of the group use another protocol, or a queue and a consumer group would share a name.";
     QueueConflict = "queue-conflict", 409, final, "The state of the queue does not allow this change.";
-    QueuesFull = "queues-full", 409, final, "The maximum number of queues or webhooks is reached.";
-    InletsFull = "inlets-full", 409, final, "The maximum number of inlets is reached.";
-    MirrorsFull = "mirrors-full", 409, final, "The maximum number of mirrors is reached.";
+    QueuesFull = "queues-full", 409, final, "The maximum number of queues or webhooks has been reached.";
+    InletsFull = "inlets-full", 409, final, "The maximum number of inlets has been reached.";
+    MirrorsFull = "mirrors-full", 409, final, "The maximum number of mirrors has been reached.";
     MirrorConflict = "mirror-conflict", 409, final, "The state of the mirror does not allow this change.";
-    MirroredTopic = "mirrored-topic", 409, final, "The topic belongs to a mirror, and only the mirror may do this.";
-    MirrorTableFailed = "mirror-table-failed", 409, final, "The mirror cannot keep this table equal to that of the database.";
+    MirroredTopic = "mirrored-topic", 409, final, "The topic belongs to a mirror, and only the mirror may perform this operation.";
+    MirrorTableFailed = "mirror-table-failed", 409, final, "The mirror cannot replicate this table from the database.";
     LockLost = "lock-lost", 409, final, "The receipts are no longer valid, for example because their records were delivered again.";
     TransactionEnded = "transaction-ended", 409, final, "The transaction has already ended.";
     ConcurrentTransactions = "concurrent-transactions", 409, soon, "The producer's previous transaction is still ending.";
     TransactionOpen = "transaction-open", 409, final, "The producer has an open transaction in this partition, and the records do not belong to it.";
-    ModuleInUse = "module-in-use", 409, final, "Topics or processors use the module.";
-    ModulesFull = "modules-full", 409, final, "The maximum number of modules, or of versions of this module, is reached.";
-    TrialNotPossible = "trial-not-possible", 409, final, "The version cannot be activated with a trial.";
+    ModuleInUse = "module-in-use", 409, final, "The module is in use by topics or processors.";
+    ModulesFull = "modules-full", 409, final, "The maximum number of modules, or of versions of this module, has been reached.";
+    TrialNotPossible = "trial-not-possible", 409, final, "The version cannot be activated as a trial (canary release).";
     ModulesOff = "modules-off", 409, final, "Modules are disabled on this broker.";
     ProcessorRunning = "processor-running", 409, final, "The processor is running; pause it first.";
-    ProcessorStateConflict = "processor-state-conflict", 409, final, "The change does not fit the state of a processor; pause and reset it first.";
-    ProcessorStateless = "processor-stateless", 409, final, "The processor has no aggregate, and so no state.";
-    ProcessorsFull = "processors-full", 409, final, "The maximum number of processors is reached.";
-    QueryChanged = "query-changed", 409, soon, "A stream, table, view or function of a push query was replaced, dropped or rebuilt.";
+    ProcessorStateConflict = "processor-state-conflict", 409, final, "The change is incompatible with a processor's state; pause and reset the processor first.";
+    ProcessorStateless = "processor-stateless", 409, final, "The processor has no aggregate, so it has no state.";
+    ProcessorsFull = "processors-full", 409, final, "The maximum number of processors has been reached.";
+    QueryChanged = "query-changed", 409, soon, "A stream, table, view or function that the push query uses was replaced, dropped or rebuilt.";
     SqlNameConflict = "sql-name-conflict", 409, final, "The name of the stream, table or function is taken, or a query still uses it.";
     IncompatibleSchema = "incompatible-schema", 409, final, "The schema is not compatible with the earlier versions of its subject.";
     NodeInUse = "node-in-use", 409, final, "The cluster still needs the node.";
-    RebalanceBlocked = "rebalance-blocked", 409, final, "A rebalance cannot begin while a dead or draining node has replicas, or a node has an older version.";
-    LoginOff = "login-off", 409, final, "A node runs with --auth=off, so no principal can be stored.";
-    StoreRequired = "store-required", 409, final, "A cluster of several nodes needs --store-url for tiers, backups and tables.";
-    StoreUnused = "store-unused", 409, final, "The cluster has not used its object store yet.";
-    StoreTakenOver = "store-taken-over", 409, final, "Another cluster uses the object store, so this one writes nothing to it.";
-    StoreConflict = "store-conflict", 409, final, "The content of the object store, or the state of the cluster, does not allow this change.";
+    RebalanceBlocked = "rebalance-blocked", 409, final, "A rebalance cannot start while a dead or draining node has replicas, or a node runs an older version.";
+    LoginOff = "login-off", 409, final, "A node runs with authentication disabled (--auth=off), so principals cannot be stored.";
+    StoreRequired = "store-required", 409, final, "A multi-node cluster needs --store-url for tiered storage, backups and Iceberg tables.";
+    StoreUnused = "store-unused", 409, final, "The cluster has not used its object storage yet.";
+    StoreTakenOver = "store-taken-over", 409, final, "Another cluster has taken over the object storage, so this cluster does not write to it.";
+    StoreConflict = "store-conflict", 409, final, "The contents of object storage or the state of the cluster do not allow this change.";
     OffsetOutOfRange = "offset-out-of-range", 410, final, "The offset is before the start of the log; its record was deleted.";
     CursorGone = "cursor-gone", 410, final, "The cursor belongs to another topic or group, or to a deleted topic.";
-    PreconditionFailed = "precondition-failed", 412, final, "The topic has another version than the one in If-Match.";
+    PreconditionFailed = "precondition-failed", 412, final, "The topic's version does not match If-Match.";
     OffsetMismatch = "offset-mismatch", 412, final, "The next offset is not the expected one.";
     BodyTooLarge = "body-too-large", 413, final, "The body is larger than the limit.";
     RecordTooLarge = "record-too-large", 413, final, "A record or batch is larger than the limit.";
@@ -162,13 +162,13 @@ codes! {
     MisdirectedRequest = "misdirected-request", 421, final, "This server does not serve the host in the Host header.";
     InvalidField = "invalid-field", 422, final, "A field of the body is missing, unknown, repeated or invalid.";
     IntegerTooLarge = "integer-too-large", 422, final, "An integer is larger than 2^53 - 1.";
-    UnknownConfig = "unknown-config", 422, final, "The setting of the topic or queue does not exist.";
-    InvalidConfig = "invalid-config", 422, final, "The value of a setting of the topic or queue is invalid.";
+    UnknownConfig = "unknown-config", 422, final, "The topic or queue setting does not exist.";
+    InvalidConfig = "invalid-config", 422, final, "The value of a topic or queue setting is invalid.";
     ReservedTopicName = "reserved-topic-name", 422, final, "The name is reserved for the broker's own topics.";
     InvalidPartitionCount = "invalid-partition-count", 422, final, "The number of partitions is invalid.";
-    InvalidReplicas = "invalid-replicas", 422, final, "The nodes cannot be the replicas of the partition.";
-    InvalidOffset = "invalid-offset", 422, final, "An offset is outside of the allowed range.";
-    NoDeadLetters = "no-dead-letters", 422, final, "The topic cannot have dead letters.";
+    InvalidReplicas = "invalid-replicas", 422, final, "The nodes are not a valid replica set for the partition.";
+    InvalidOffset = "invalid-offset", 422, final, "An offset is outside the allowed range.";
+    NoDeadLetters = "no-dead-letters", 422, final, "Dead letters cannot be stored for this topic.";
     AddressNotAllowed = "address-not-allowed", 422, final, "No entry of --webhook-allow, --webhook-reply-allow or --mirror-allow allows the URL for this use.";
     MirrorCheckFailed = "mirror-check-failed", 422, final, "The broker cannot connect to the database, or the database is not ready for a mirror.";
     InvalidRecord = "invalid-record", 422, final, "A record is invalid.";
@@ -176,51 +176,51 @@ codes! {
     RecordRejected = "record-rejected", 422, final, "The topic's validator rejected a record.";
     InvalidModule = "invalid-module", 422, final, "The file is not a valid module.";
     CompileTimeout = "compile-timeout", 422, final, "The compiler ran out of CPU time for this module. The module may be valid.";
-    InvalidModuleConfig = "invalid-module-config", 422, final, "The module has the wrong world, or rejects its config.";
+    InvalidModuleConfig = "invalid-module-config", 422, final, "The module is of the wrong kind (world), or rejects its config.";
     InvalidBatch = "invalid-batch", 422, final, "The body is not a sequence of valid record batches.";
-    IdempotencyKeyReused = "idempotency-key-reused", 422, final, "The idempotency key was used with another body.";
+    IdempotencyKeyReused = "idempotency-key-reused", 422, final, "The idempotency key was already used with a different body.";
     UnknownProducer = "unknown-producer", 422, final, "The producer id and epoch were not assigned by this cluster, or not for this use.";
-    TransactionalIdsFull = "transactional-ids-full", 422, final, "The maximum number of transactional ids is reached.";
-    AccessFull = "access-full", 422, final, "The maximum number of principals, groups, tokens, grants or quotas is reached.";
-    SchemaMismatch = "schema-mismatch", 422, final, "A key or a value does not fit its schema, or the topic does not have that schema.";
+    TransactionalIdsFull = "transactional-ids-full", 422, final, "The maximum number of transactional ids has been reached.";
+    AccessFull = "access-full", 422, final, "The maximum number of principals, groups, tokens, grants or quotas has been reached.";
+    SchemaMismatch = "schema-mismatch", 422, final, "A key or value does not match its schema, or the topic does not use that schema.";
     InvalidSchema = "invalid-schema", 422, final, "The schema or one of its references is invalid, or exceeds a limit.";
-    SchemaChangeRefused = "schema-change-refused", 422, final, "The mode of the subject, a reference or a limit of the registry prevents the change.";
+    SchemaChangeRefused = "schema-change-refused", 422, final, "The subject's mode, a schema reference or a registry limit prevents the change.";
     InvalidSql = "invalid-sql", 422, final, "A statement has an unknown name or a wrong type, or is not supported.";
-    SqlTooLarge = "sql-too-large", 422, final, "A statement or its result exceeds a limit of SQL.";
-    IncompleteResult = "incomplete-result", 422, final, "A result may lack records or values, and CSV has no place for that warning.";
+    SqlTooLarge = "sql-too-large", 422, final, "A statement or its result exceeds a SQL limit.";
+    IncompleteResult = "incomplete-result", 422, final, "The result may be missing records or values, and CSV cannot carry that warning.";
     UpgradeRequired = "upgrade-required", 426, final, "This path is only for WebSockets.";
-    QuotaExceeded = "quota-exceeded", 429, retry, "The principal has reached one of its quotas at this node.";
+    QuotaExceeded = "quota-exceeded", 429, retry, "The principal has reached one of its quotas on this node.";
     StorageQuota = "storage-quota", 429, retry, "The topics with this prefix have reached their storage quota.";
     HeadersTooLarge = "headers-too-large", 431, final, "The request has too many headers, or they are too large.";
-    Internal = "internal", 500, broken, "The broker has a bug; its log has the details.";
-    UnsupportedTransferEncoding = "unsupported-transfer-encoding", 501, final, "The body has another Transfer-Encoding than chunked.";
+    Internal = "internal", 500, broken, "The broker hit a bug; its log has the details.";
+    UnsupportedTransferEncoding = "unsupported-transfer-encoding", 501, final, "The body's Transfer-Encoding is not supported; only chunked is.";
     Starting = "starting", 503, retry, "The broker is starting.";
     ShuttingDown = "shutting-down", 503, retry, "The broker is shutting down.";
-    LogFenced = "log-fenced", 503, retry, "The disk failed, hangs or is full: writes are rejected, reads continue. A full disk needs space, a failed disk a restart.";
-    DiskLow = "disk-low", 503, retry, "A node with a replica has too little free disk space: records are rejected, and so are queries whose key index needs that disk.";
+    LogFenced = "log-fenced", 503, retry, "The disk has failed, is hanging or is full: writes are rejected, but reads continue. Free space on a full disk, or restart the node after a disk failure.";
+    DiskLow = "disk-low", 503, retry, "A node that holds a replica is low on disk space: records are rejected, and so are queries whose key index needs that disk.";
     Overloaded = "overloaded", 503, retry, "Too many requests are waiting.";
     ModuleFailed = "module-failed", 503, retry, "A module failed.";
     ModuleTimeout = "module-timeout", 503, retry, "A module did not finish in time and was stopped.";
     NotEnoughReplicas = "not-enough-replicas", 503, retry, "Fewer replicas are in sync than the topic requires.";
-    NoLeader = "no-leader", 503, retry, "No replica that has all records of the partition is alive.";
+    NoLeader = "no-leader", 503, retry, "The partition has no leader, because no replica with all of its records is alive.";
     LeaderMoved = "leader-moved", 503, retry, "The leader of the partition changed during the request.";
-    LeaderSettling = "leader-settling", 503, retry, "The leader does not know yet how far the partition is committed.";
-    NoQuorum = "no-quorum", 503, retry, "The metadata cannot be changed or confirmed, because no majority of the voters responds.";
-    NodeUnreachable = "node-unreachable", 503, retry, "Another node that is needed for the request does not respond.";
-    UpgradePending = "upgrade-pending", 503, retry, "A node runs an older version, which does not know this feature.";
+    LeaderSettling = "leader-settling", 503, retry, "The leader has not yet established the partition's high watermark.";
+    NoQuorum = "no-quorum", 503, retry, "The metadata cannot be changed or confirmed, because a majority of the voters is not responding.";
+    NodeUnreachable = "node-unreachable", 503, retry, "Another node that the request needs is not responding.";
+    UpgradePending = "upgrade-pending", 503, retry, "A node runs an older version that does not support this feature.";
     InletUnavailable = "inlet-unavailable", 503, retry, "The inlet lacks its secret, or its owner lacks a permission.";
-    MirrorNotReady = "mirror-not-ready", 503, retry, "The mirror has no commit that the query can read now.";
+    MirrorNotReady = "mirror-not-ready", 503, retry, "The mirror has no consistent snapshot that the query can read at the moment.";
     CoordinatorLoading = "coordinator-loading", 503, retry, "The coordinator is loading; the request may have been executed.";
-    PartitionUnavailable = "partition-unavailable", 503, retry, "Files of the partition are missing; an operator must restore them.";
+    PartitionUnavailable = "partition-unavailable", 503, retry, "Some of the partition's files are missing; an operator must restore them.";
     StorageFailed = "storage-failed", 503, retry, "The disk could not be read.";
-    StoreUnavailable = "store-unavailable", 503, retry, "The object store does not respond, or rejects the call.";
-    StoreDamaged = "store-damaged", 503, retry, "An object of the store is missing or damaged; an operator must restore it.";
-    StoreChangeFailed = "store-change-failed", 503, retry, "The cluster cannot make a backup or change its object store now.";
+    StoreUnavailable = "store-unavailable", 503, retry, "Object storage is not responding, or rejected the request.";
+    StoreDamaged = "store-damaged", 503, retry, "An object in object storage is missing or damaged; an operator must restore it.";
+    StoreChangeFailed = "store-change-failed", 503, retry, "The cluster cannot create a backup or modify its object storage at the moment.";
     CompactionFailed = "compaction-failed", 503, retry, "A partition could not be compacted; its log is unchanged.";
 }
 
 impl ErrorCode {
-    /// The code as text.
+    /// The code as a string.
     pub fn as_str(self) -> &'static str {
         self.rule().text
     }
@@ -240,7 +240,7 @@ impl ErrorCode {
         self.rule().title
     }
 
-    /// The effect of a request that fails with it, unless the problem says otherwise.
+    /// The usual effect of a request that fails with this code. A problem can override it.
     pub(crate) fn usual_effect(self) -> Effect {
         self.rule().effect
     }

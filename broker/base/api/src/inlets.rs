@@ -28,8 +28,8 @@ pub struct PutInlet {
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
-    /// How long the replaced secret stays valid from now on; a day if it is absent. Without a new secret, it only
-    /// shortens that time.
+    /// How long the replaced secret stays valid from now on. Defaults to a day. Without a new secret, it only shortens
+    /// that time.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub old_secret_ms: Option<u64>,
@@ -41,7 +41,7 @@ pub struct PutInlet {
     /// two by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_in: Vec<String>,
-    /// The place of the id by which a repeat is stored once; `header:idempotency-key` if it is absent.
+    /// The place of the id by which a repeat is stored once. Defaults to `header:idempotency-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub id: Option<String>,
@@ -79,18 +79,18 @@ pub struct InletSignature {
     /// The text before a signature, such as `sha256=`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub prefix: String,
-    /// The hash function; `sha256` if it is absent.
+    /// The hash function. Defaults to `sha256`.
     #[serde(default)]
     pub hash: SignatureHash,
-    /// The form of a signature; `hex` if it is absent.
+    /// The form of a signature. Defaults to `hex`.
     #[serde(default)]
     pub encoding: SignatureEncoding,
     /// The form of the secret, after an optional `whsec_`. If it is absent, the text of the secret is the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub secret_encoding: Option<SignatureEncoding>,
-    /// What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`; `{body}`
-    /// if it is absent.
+    /// What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`. Defaults
+    /// to `{body}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub template: Option<String>,
@@ -99,7 +99,7 @@ pub struct InletSignature {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time: Option<String>,
-    /// How far that time may be from the broker's; 300000 if it is absent.
+    /// How far that time may be from the broker's. Defaults to 300000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_age_ms: Option<u64>,

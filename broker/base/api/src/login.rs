@@ -117,7 +117,7 @@ pub struct CreateToken {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub description: Option<String>,
-    /// How long it is valid; a year if it is absent. `null` has the effect of `never_expires`.
+    /// How long it is valid. Defaults to a year. `null` has the effect of `never_expires`.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub lifetime_ms: Option<Option<u64>>,
@@ -134,7 +134,7 @@ pub struct CreateToken {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateToken {
-    /// How long the old token still works; an hour if it is absent.
+    /// How long the old token still works. Defaults to an hour.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub grace_ms: Option<u64>,

@@ -17,7 +17,7 @@ pub struct PutMirror {
     #[serde(deserialize_with = "crate::strict::secret")]
     #[schema(value_type = String)]
     pub url: SecretText,
-    /// The publication that selects the tables, columns and rows; `levada` if it is absent.
+    /// The publication that selects the tables, columns and rows. Defaults to `levada`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub publication: Option<String>,
@@ -25,7 +25,7 @@ pub struct PutMirror {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub prefix: Option<String>,
-    /// The authorities that may sign the server's certificate, as PEM; those of the system if it is absent.
+    /// The authorities that may sign the server's certificate, as PEM. Defaults to those of the system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub ca: Option<String>,

@@ -1,6 +1,6 @@
 //! Modules: their versions, logs, statistics and dry runs, and the interface between broker and modules.
 //!
-//! Not here: a module's file, which is a body of its own.
+//! Not here: a module's file, which is sent as a raw body.
 
 mod dry_run;
 mod statistics;
@@ -19,7 +19,7 @@ pub use dry_run::{
 pub use statistics::{ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats};
 pub use templates::{ModuleTemplate, ModuleTemplateList};
 
-/// A kind of module.
+/// The kind of a module, which the API calls its world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum WorldWord {
@@ -29,36 +29,37 @@ pub enum WorldWord {
     Assignor,
     /// Filters, changes or checks records.
     Transform,
-    /// Computes a value from the records of a group.
+    /// Computes one value from the records of each group key.
     Aggregator,
-    /// Handles records and timers, with a state for each key.
+    /// Handles records and timers, and keeps state for each key.
     Stateful,
 }
 
-/// The result of an upload.
+/// The result of a module upload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PutModule {
-    /// The module.
+    /// The module's name.
     pub name: String,
-    /// The version with this file.
+    /// The version that holds the uploaded file.
     pub version: u32,
-    /// `sha256:` and 64 hex digits, computed from the file, and for a script also from its interpreter.
+    /// The digest of the file, as `sha256:` and 64 hex digits. For a script, the digest also covers its interpreter.
     pub digest: String,
-    /// Its kinds.
+    /// The module kinds (worlds) that this version implements.
     pub worlds: Vec<WorldWord>,
-    /// A JSON Schema of its config; null accepts every config.
+    /// The JSON Schema of the module's config; null if any config is accepted.
     #[schema(required = true, value_type = Option<Object>)]
     pub config_schema: Option<Value>,
     /// Size of the file.
     pub size_bytes: u64,
-    /// The version that is used if a name has no version.
+    /// The active version, which is used wherever the module is named without a version.
     pub active_version: u32,
-    /// As in a module: the uses that do not get the active version, or that it does not suit. Absent if there are none.
+    /// Warnings about uses of the module that do not get the active version, or for which that version is unsuitable.
+    /// Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// A page of modules, by name.
+/// A page of modules, ordered by name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleList {
     /// The modules.
@@ -68,36 +69,37 @@ pub struct ModuleList {
     pub next_cursor: Option<String>,
 }
 
-/// A module.
+/// A module: your own code, which the broker runs as WebAssembly.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Module {
-    /// Its name.
+    /// The module's name.
     pub name: String,
-    /// The user who uploaded its first version.
+    /// The user who uploaded the module's first version.
     pub owner: String,
-    /// The version that is used if a name has no version.
+    /// The active version, which is used wherever the module is named without a version.
     pub active_version: u32,
     /// All versions, in order.
     pub versions: Vec<ModuleVersion>,
-    /// The topics, processors and groups that use any version.
+    /// The topics, processors and groups that use any version of the module.
     pub used_by: Vec<ModuleUse>,
-    /// The trial of the last activation; null if that had none.
+    /// The trial (canary release) of the most recent activation; null if that activation had no trial.
     #[serde(default)]
     pub trial: Option<ModuleTrial>,
-    /// The CPU time of all its versions; absent at a broker of an older version.
+    /// The CPU time limits for all of the module's versions; absent if the broker runs an older version.
     #[serde(default)]
     pub time_limits: Option<ModuleTimeLimits>,
-    /// Sentences about the uses that do not get the active version, or that it does not suit. Absent if there are none.
+    /// Warnings about uses of the module that do not get the active version, or for which that version is unsuitable.
+    /// Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The limits of a module's CPU time, in milliseconds.
+/// A module's CPU time limits, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTimeLimits {
-    /// For each record, and for each MiB of input and output.
+    /// The CPU time allowed for each record, and for each MiB of input and output.
     pub record_ms: u64,
-    /// For the start of an instance, and for work that an instance does only once.
+    /// The CPU time allowed for starting an instance, and for work that an instance does only once.
     pub start_ms: u64,
     /// The largest `record_ms` that the operator allows.
     pub record_ms_max: u64,
@@ -105,77 +107,78 @@ pub struct ModuleTimeLimits {
     pub start_ms_max: u64,
 }
 
-/// A change of a module's time limits. Absent fields do not change.
+/// Changes to a module's CPU time limits. Omitted fields keep their values.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"record_ms": 500}))]
 pub struct AlterModule {
-    /// The CPU time for each record, in milliseconds. A new module has 100.
+    /// The CPU time allowed for each record, in milliseconds. A new module starts with 100.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 10, nullable = false)]
     pub record_ms: Option<u64>,
-    /// The CPU time for the start of an instance, and for work that an instance does only once. A new module has 1000.
+    /// The CPU time allowed for starting an instance, and for work that an instance does only once. A new module starts
+    /// with 1000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 10, nullable = false)]
     pub start_ms: Option<u64>,
 }
 
-/// An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it
-/// succeeds.
+/// A trial: a canary release of a module version, with automatic rollback. A call that fails is retried with the
+/// previous version. If the retry succeeds, the previous version becomes active again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTrial {
-    /// The version that is tried.
+    /// The version on trial.
     pub version: u32,
-    /// The version that repeats failed calls.
+    /// The previous version, with which failed calls are retried.
     pub previous: u32,
-    /// Whether it runs, or how it ended.
+    /// Whether the trial is running, or how it ended.
     pub state: TrialState,
-    /// When it ends or ended, in milliseconds since 1970.
+    /// When the trial ends or ended, in milliseconds since 1970.
     pub ends_at: i64,
-    /// After a rollback: where and how the version failed. The module's own message can quote a record, so only a
-    /// caller who may read the records gets it.
+    /// After a rollback: where and how the version failed. The module's own error message can quote a record, so it is
+    /// included only if you may read the records.
     #[schema(required = true)]
     pub reason: Option<String>,
 }
 
-/// The state of a trial.
+/// The state of a trial (canary release).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TrialState {
-    /// Failed calls are repeated with the previous version.
+    /// Failed calls are retried with the previous version.
     Running,
-    /// Its time is over, and the version stays active.
+    /// The trial period is over, and the version stays active.
     Passed,
-    /// The version failed where the previous one did not. The previous one is active again.
+    /// The version failed on a call that the previous version handled, so the previous version is active again.
     RolledBack,
 }
 
 /// One version of a module.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleVersion {
-    /// Its number, from 1.
+    /// The version number, starting at 1.
     pub version: u32,
-    /// `sha256:` and 64 hex digits, computed from the file, and for a script also from its interpreter.
+    /// The digest of the file, as `sha256:` and 64 hex digits. For a script, the digest also covers its interpreter.
     pub digest: String,
-    /// Its kinds.
+    /// The module kinds (worlds) that this version implements.
     pub worlds: Vec<WorldWord>,
-    /// A JSON Schema of its config; null accepts every config.
+    /// The JSON Schema of the module's config; null if any config is accepted.
     #[schema(required = true, value_type = Option<Object>)]
     pub config_schema: Option<Value>,
     /// Size of the file.
     pub size_bytes: u64,
-    /// When it was uploaded, in milliseconds since 1970.
+    /// When the version was uploaded, in milliseconds since 1970.
     pub created_at: i64,
-    /// Only of a script: the digest of its interpreter, which is a version of the module `__javascript`.
+    /// Only for a script: the digest of its interpreter, which is a version of the module `__javascript`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interpreter: Option<String>,
 }
 
-/// A use of a module.
+/// Something that uses a module, such as a topic, processor or group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleUse {
-    /// The kind of use.
+    /// How the module is used.
     pub kind: ModuleUseKind,
     /// The name of the topic, processor or group.
     pub name: String,
@@ -191,9 +194,9 @@ pub enum ModuleUseKind {
     Validator,
     /// A step of a processor.
     Processor,
-    /// An assignor of members of a group.
+    /// The assignor of a consumer group's members.
     Assignor,
-    /// A step of the webhook of a queue.
+    /// A step of a queue's webhook.
     Webhook,
     /// A module with scripts that run in this interpreter.
     Script,
@@ -201,31 +204,31 @@ pub enum ModuleUseKind {
     Inlet,
 }
 
-/// The interface between broker and modules.
+/// The WIT package that defines the interface between the broker and modules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WitPackage {
     /// Name and version of the WIT package.
     pub package: String,
-    /// Its files, the binary formats of arguments and results, and test vectors.
+    /// The package's files, including the binary formats of arguments and results, and test vectors.
     pub files: Vec<WitFile>,
-    /// The files of the package `levada:stateful@0.1.0`, which depends on this one.
+    /// The files of the package `levada:stateful@0.1.0`, which depends on the main package.
     #[serde(default)]
     #[schema(required = true)]
     pub stateful_files: Vec<WitFile>,
-    /// The files of the package `levada:contract@0.2.0`, which depends on both.
+    /// The files of the package `levada:contract@0.2.0`, which depends on the main and the stateful package.
     #[serde(default)]
     #[schema(required = true)]
     pub contract_files: Vec<WitFile>,
 }
 
-/// A file of the interface.
+/// A file of the module interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WitFile {
-    /// Its name.
+    /// The file's name.
     pub name: String,
     /// The path of this file.
     pub path: String,
-    /// Its text.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -233,7 +236,7 @@ impl WorldWord {
     /// All kinds.
     pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
 
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",
@@ -246,7 +249,7 @@ impl WorldWord {
 }
 
 impl TrialState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -257,7 +260,7 @@ impl TrialState {
 }
 
 impl ModuleUseKind {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",

@@ -1,4 +1,4 @@
-//! Problems (RFC 9457), the bodies of errors, and how their texts quote a request: shortened, and without tokens.
+//! Error bodies (problem details, RFC 9457), and how their messages quote a request: shortened, and without tokens.
 //!
 //! Not here: the codes (`error`).
 
@@ -16,25 +16,25 @@ use crate::{Effect, ErrorCode, MirrorFinding, ModuleUse, Placement, RefusedCommi
 pub struct FieldError {
     /// JSON pointer (RFC 6901) to the invalid part of the body; empty for the whole body.
     pub pointer: String,
-    /// The error.
+    /// What is wrong with this part of the body.
     pub detail: String,
 }
 
 /// An error (RFC 9457): the body of every response with status 400 or above.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// A URN that ends in the code.
+    /// A URN that ends with the error code.
     #[serde(rename = "type")]
     #[schema(value_type = String)]
     pub kind: Box<str>,
-    /// The meaning of the code.
+    /// A short description of the error code.
     #[schema(value_type = String)]
     pub title: Box<str>,
     /// The HTTP status.
     pub status: u16,
-    /// Details of this error.
+    /// A human-readable explanation of this occurrence of the error.
     pub detail: String,
-    /// The code of the error.
+    /// The machine-readable error code.
     pub code: ErrorCode,
     /// Whether the same request may succeed later.
     pub retryable: bool,
@@ -43,28 +43,28 @@ pub struct Problem {
     /// Errors in the request's body.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
-    /// Further members, which depend on the code.
+    /// Additional fields, which depend on the code.
     #[serde(flatten)]
     pub members: Box<Members>,
 }
 
-/// Further members of a [`Problem`]. Each one names the codes that it belongs to.
+/// Additional fields of a [`Problem`]. Each field's description names the error codes that it applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Members {
     /// The topic of the record on which a filter failed (`module-failed`, `module-timeout`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// The partition of this record.
+    /// The partition of the record on which a filter failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// The offset of this record. All records before it were delivered.
+    /// The offset of the record on which a filter failed. All records before it were delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// The next `from` or `cursor`, to continue after this record in all partitions. Absent if only one partition is
-    /// read.
+    /// The `from` or `cursor` value that resumes all partitions after the record on which a filter failed. Absent if
+    /// the request reads only one partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,
@@ -72,7 +72,7 @@ pub struct Members {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub log_start_offset: Option<u64>,
-    /// The end of the partition (`offset-beyond-end`).
+    /// The partition's high watermark (`offset-beyond-end`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub high_watermark: Option<u64>,
@@ -81,19 +81,19 @@ pub struct Members {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_offset: Option<u64>,
-    /// The expected sequence (`out-of-order-sequence`).
+    /// The sequence number that the broker expected (`out-of-order-sequence`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expected_sequence: Option<i32>,
-    /// The setting with the exceeded limit, or a description of the limit if no setting changes it.
+    /// The name of the setting whose limit was exceeded, or a description of the limit if it is not configurable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit: Option<String>,
-    /// The value of this limit, in bytes unless its name says otherwise.
+    /// The value of the exceeded limit, in bytes unless the name in `limit` says otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit_value: Option<u64>,
-    /// The time after which a request passes again (`quota-exceeded`).
+    /// How long to wait until the quota allows another request (`quota-exceeded`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub retry_after_ms: Option<u64>,
@@ -103,26 +103,25 @@ pub struct Members {
     /// The topics and processors that use the module (`module-in-use`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_by: Vec<ModuleUse>,
-    /// What the check of the database has found, with the statements that mend it (`mirror-check-failed`).
+    /// The findings of the database check, with the SQL statements that fix them (`mirror-check-failed`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<MirrorFinding>,
     /// The accepted values (status 406 and 415).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
-    /// The line of the body with the first error, from 1 (a produce of values or of NDJSON), or the line of the SQL
-    /// text.
+    /// The 1-based line number of the first error: in the body when producing values or NDJSON, or in the SQL text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub line: Option<u64>,
-    /// Where the error begins in this line of SQL, from 1, in characters (Unicode code points).
+    /// The 1-based column at which the SQL error starts, in characters (Unicode code points).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub column: Option<u64>,
-    /// The length of the wrong part, in characters; 0 if something is missing at the end.
+    /// The length of the invalid SQL, in characters; 0 if something is missing at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub length: Option<u64>,
-    /// The result of each record, if a produce with an `Idempotency-Key` has stored only some of them.
+    /// The result for each record, if a produce request with an `Idempotency-Key` stored only some of its records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(schema_with = crate::openapi::records::results)]
     pub records: Vec<Placement>,
@@ -167,8 +166,8 @@ impl Problem {
         self
     }
 
-    /// Adds these errors in the body (pointer and detail); if there are too many, only the first of them, and their
-    /// number.
+    /// Adds these errors in the body (pointer and detail). If there are too many, adds only the first ones and the
+    /// total count.
     #[must_use]
     pub fn at_each(mut self, errors: impl ExactSizeIterator<Item = (String, String)>) -> Self {
         let count = errors.len();
@@ -178,14 +177,15 @@ impl Problem {
         errors.take(PROBLEM_ERRORS_MAX).fold(self, |problem, (pointer, detail)| problem.at(pointer, detail))
     }
 
-    /// Adds the line of the body with the error, also to the start of the detail.
+    /// Sets the number of the body's line that has the error, and prefixes the detail with it.
     #[must_use]
     pub fn in_line(mut self, line: u64) -> Self {
         self.detail = format!("line {line}: {}", self.detail);
         self.with(|m| m.line = Some(line))
     }
 
-    /// Adds the place in a text of SQL: line and column from 1, and the length, both in characters.
+    /// Sets the position in the SQL text: the 1-based line and column, and the length. Column and length count
+    /// characters.
     #[must_use]
     pub fn in_sql(self, line: u64, column: u64, length: u64) -> Self {
         self.with(|m| (m.line, m.column, m.length) = (Some(line), Some(column), Some(length)))
@@ -198,13 +198,13 @@ impl Problem {
         self
     }
 
-    /// Adds the setting with the exceeded limit, and its value.
+    /// Sets the name and the value of the exceeded limit.
     #[must_use]
     pub fn limited(self, setting: &str, value: u64) -> Self {
         self.with(|m| (m.limit, m.limit_value) = (Some(setting.to_owned()), Some(value)))
     }
 
-    /// Sets further members, for example `.with(|m| m.next_offset = Some(12))`.
+    /// Sets additional fields, for example `.with(|m| m.next_offset = Some(12))`.
     #[must_use]
     pub fn with(mut self, set: impl FnOnce(&mut Members)) -> Self {
         set(&mut self.members);
@@ -212,7 +212,7 @@ impl Problem {
     }
 }
 
-/// A name or value of a request, for the text of an error; a long one is cut.
+/// Prepares a name or value from a request for an error message, truncating it if it is long.
 pub fn echo(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(ECHO_CHARS_MAX) {
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
@@ -220,7 +220,7 @@ pub fn echo(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Removes the middle of a text that is too long, because the beginning and the end are both useful.
+/// Removes the middle of a string that is too long, because the beginning and the end are both useful.
 fn cut(text: String, chars_max: usize) -> String {
     let text = hide_tokens(text);
     // A character has at least one byte.
@@ -235,7 +235,8 @@ fn cut(text: String, chars_max: usize) -> String {
     text.chars().take(half).chain(['…']).chain(text.chars().skip(count - half)).collect()
 }
 
-/// Errors quote the request, where a user may have pasted a token into the wrong place. Its id stays.
+/// Hides the secret part of each token, and keeps its id. Errors quote the request, where a user may have pasted a
+/// token into the wrong field.
 fn hide_tokens(mut text: String) -> String {
     let starts: Vec<_> = text.rmatch_indices("lvd_").map(|(at, prefix)| at + prefix.len()).collect();
     for start in starts {

@@ -1,4 +1,4 @@
-//! Processors: their documents, their state, queries, changes of their positions, and dry runs.
+//! Processors: their definitions, state, state queries, resets and dry runs.
 
 mod aggregation;
 mod document;

@@ -1,4 +1,4 @@
-//! The responses to produce requests and to searches by time. Not here: the records themselves.
+//! The responses to produce requests and to offset lookups by timestamp. Not here: the records themselves.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -9,13 +9,13 @@ use crate::strict::Whole;
 /// The position of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Placed {
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset; absent with `acks=none`.
+    /// The record's offset; absent with `acks=none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// Its stored timestamp, in milliseconds since 1970.
+    /// The record's stored timestamp, in milliseconds since 1970.
     pub timestamp: i64,
 }
 
@@ -25,7 +25,7 @@ pub struct Placed {
 pub enum Placement {
     /// The record was stored.
     Placed(Placed),
-    /// The record was not stored, while others of the request were.
+    /// The record was not stored, although other records in the request were.
     Failed {
         /// The error.
         problem: Box<Problem>,
@@ -37,26 +37,26 @@ pub enum Placement {
 pub struct ProduceAnswer {
     /// The results, in the order of the records.
     pub records: Vec<Placement>,
-    /// True if the producer's sequence shows that all records were stored before.
+    /// True if the producer's sequence number shows that all records had already been stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
-    /// What was probably meant otherwise, such as a timestamp in seconds, or a cell `$5` of CSV that stays text.
+    /// Notes about probable mistakes, such as a timestamp in seconds, or a CSV cell `$5` that is stored as a string.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
 
-/// The response to a produce request with one raw body.
+/// The response to a produce request whose raw body is a single record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RawAnswer {
     /// The record's partition.
     pub partition: u32,
-    /// Its offset; absent with `acks=none`.
+    /// The record's offset; absent with `acks=none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// Its stored timestamp, in milliseconds since 1970.
+    /// The record's stored timestamp, in milliseconds since 1970.
     pub timestamp: i64,
-    /// True if the producer's sequence shows that the record was stored before.
+    /// True if the producer's sequence number shows that the record had already been stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
 }
@@ -67,19 +67,19 @@ impl From<RawAnswer> for Placed {
     }
 }
 
-/// A line of the response to an NDJSON produce: one for each line of the request (see `results`), and a last one with
-/// the totals.
+/// A line of the response to an NDJSON produce request. There is one for each request line (see `results`), followed by
+/// a final line with the totals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum LineAnswer {
     /// A line was stored.
     #[schema(title = "StoredLine")]
     Stored {
-        /// The number of the line, from 1; empty lines count.
+        /// The 1-based line number in the request. Empty lines are counted.
         line: u64,
         /// The record's partition.
         partition: u32,
-        /// Its offset; absent with `acks=none`.
+        /// The record's offset; absent with `acks=none`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         offset: Option<u64>,
@@ -87,12 +87,12 @@ pub enum LineAnswer {
     /// A line was rejected.
     #[schema(title = "RefusedLine")]
     Refused {
-        /// The number of the line, from 1; empty lines count.
+        /// The 1-based line number in the request. Empty lines are counted.
         line: u64,
-        /// The error.
+        /// Why the line was rejected.
         problem: Box<Problem>,
     },
-    /// The last line.
+    /// The final line, with the totals.
     #[schema(title = "LastLine")]
     Done {
         /// True if all lines arrived. If false, the body ended early, and `problem` has the reason.
@@ -113,43 +113,44 @@ pub enum LineAnswer {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"transactional_id": "billing-1", "timeout_ms": 60_000}))]
 pub struct ProducerRequest {
-    /// A fixed name of a producer with transactions, which it keeps after a restart. Null: a producer without
-    /// transactions.
+    /// The stable name of a transactional producer, which stays the same across restarts. Null for a producer that does
+    /// not use transactions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 255)]
     pub transactional_id: Option<String>,
-    /// The producer's transactions are aborted after this time; null: 60,000, as in Kafka. Only allowed with a
-    /// `transactional_id`. The broker accepts at most its `--transaction-max-timeout-ms`, 900,000 by default.
+    /// The time after which the producer's transactions are aborted. Null means 60,000, as in Kafka. Requires a
+    /// `transactional_id`. The maximum is the broker's `--transaction-max-timeout-ms`, which defaults to 900,000.
     #[serde(default, deserialize_with = "timeout", skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 86_400_000)]
     pub timeout_ms: Option<u64>,
 }
 
-/// A producer id with its epoch. With a transactional id they belong to its next transaction; without one the id is
-/// new.
+/// A producer id and epoch. With a transactional id, they are for the producer's next transaction. Without one, the
+/// producer id is newly assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Producer {
-    /// The value of the header `Producer-Id`, also needed to begin transactions.
+    /// The value for the `Producer-Id` header. It is also needed to begin a transaction.
     pub producer_id: i64,
-    /// The value of the header `Producer-Epoch`, also needed to begin the next transaction.
+    /// The value for the `Producer-Epoch` header. It is also needed to begin the next transaction.
     pub producer_epoch: i16,
 }
 
-/// The offsets that belong to a time.
+/// The result of looking up offsets by timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Offsets {
-    /// One for each partition, in order.
+    /// One entry per partition, in partition order.
     pub offsets: Vec<PartitionOffset>,
 }
 
-/// The offset that belongs to a time in one partition.
+/// The result of looking up an offset by timestamp in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartitionOffset {
     /// The partition.
     pub partition: u32,
-    /// The first offset whose record has this timestamp or a later one; the end if there is none.
+    /// The offset of the first record at or after the requested timestamp, or the end of the partition if there is no
+    /// such record.
     pub offset: u64,
-    /// The timestamp of this record; null if there is none.
+    /// The timestamp of the record at `offset`; null if there is no such record.
     pub timestamp: Option<i64>,
 }
 

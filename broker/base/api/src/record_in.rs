@@ -1,8 +1,8 @@
-//! Reads the records of JSON produce requests in one pass, without building trees of values.
+//! Parses the records of JSON produce requests in one pass, without building trees of values.
 //!
-//! A value is stored exactly as its text, so it is only checked. serde reads the other fields from their text. Values,
-//! keys and texts without escapes share the memory of the body. Errors have a JSON pointer. Not here: checks that need
-//! a topic (sizes, partitions, times), which the engine does.
+//! A value is stored exactly as it was sent, so it is only validated. serde parses the other fields from their text.
+//! Values, keys and strings without escapes share the body's memory. Errors have a JSON pointer. Not here: checks that
+//! need a topic (sizes, partitions, timestamps), which the engine does.
 
 mod execute;
 mod fields;
@@ -38,11 +38,11 @@ const REPEATED: &str = "the field is repeated";
 pub struct RecordIn {
     /// Key, value and headers. Their bytes share the memory of the body where possible.
     pub record: Record,
-    /// The producer's time; if it is none, the record gets the current time.
+    /// The producer's timestamp. Without one, the record gets the current time.
     pub timestamp: Option<Timestamp>,
-    /// The partition; if it is none, the partitioner selects one.
+    /// The target partition. Without one, the partitioner selects the partition.
     pub partition: Option<PartitionIndex>,
-    /// What it says about the schemas of its key and its value, if anything.
+    /// The schemas that the record names for its key and value, if any.
     pub schemas: Option<Box<[PartSchema; 2]>>,
 }
 
@@ -73,7 +73,7 @@ pub enum InvalidRecords {
 }
 
 impl InvalidRecords {
-    /// Whether an object has an unknown field. Then it is often a value without a record around it.
+    /// Whether an object has an unknown field. This often means that a bare value was sent instead of a record.
     pub fn is_unknown_field(&self) -> bool {
         matches!(self, Self::Field { detail, .. } if detail.starts_with(UNKNOWN_FIELD))
     }
@@ -161,7 +161,7 @@ fn explain(text: &str, path: &Path, error: &ReadError) -> InvalidRecords {
     InvalidRecords::Field { pointer: path.pointer(), detail: without_place(&error.to_string()) }
 }
 
-/// Why the reading has stopped.
+/// Why parsing stopped.
 #[derive(Debug, Error)]
 enum ReadError {
     /// The message is for a text that is valid JSON, as [`explain`] checks.
@@ -196,7 +196,7 @@ impl ReadError {
     }
 }
 
-/// The position of the parser. After an error it is not changed any more.
+/// The position of the parser. It stops changing after an error.
 #[derive(Debug, Default)]
 struct Path(Vec<Step>);
 

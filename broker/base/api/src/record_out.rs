@@ -1,7 +1,7 @@
 //! Writes records as JSON directly into a buffer, without trees; values keep their text.
 //!
-//! If the result is sent in a produce request, the same bytes are stored: a JSON value that cannot be read back from
-//! `value` without changes has `value_text` too. Not here: which records are read.
+//! Producing the result again stores the same bytes: a JSON value that cannot be recovered exactly from `value` also
+//! has `value_text`. Not here: which records are read.
 
 use base64::Engine;
 use levada_model::json::{self, in_one_line};
@@ -15,7 +15,7 @@ pub enum ValueForm {
     Auto,
     /// UTF-8 as `value_text`, the rest as `value_base64`.
     Text,
-    /// All as `value_base64`.
+    /// All values as `value_base64`.
     Base64,
 }
 
@@ -31,13 +31,13 @@ pub struct Rendering {
 /// A record with its position.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordOut<'a> {
-    /// Its topic, if the response has records of several topics.
+    /// The record's topic, if the response has records of several topics.
     pub topic: Option<&'a TopicName>,
-    /// Its partition.
+    /// The record's partition.
     pub partition: PartitionIndex,
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its time.
+    /// The record's time.
     pub timestamp: Timestamp,
     /// Whether the timestamp comes from the producer or the broker.
     pub timestamp_type: TimestampType,
@@ -45,21 +45,21 @@ pub struct RecordOut<'a> {
     pub record: &'a Record,
 }
 
-/// What a schema makes of a key or a value.
+/// The result of decoding a key or value with a schema.
 #[derive(Clone, Copy, Debug)]
 pub enum DecodedPart<'a> {
-    /// It has no frame, or its topic does not decode it.
+    /// The bytes have no schema frame, or the topic does not decode them.
     Plain,
-    /// It is decoded.
+    /// The bytes were decoded.
     Text {
         /// JSON in one line, or the bare string of a key.
         text: &'a [u8],
-        /// Its schema.
+        /// The id of the schema.
         id: SchemaId,
-        /// Its Protobuf message.
+        /// The name of the Protobuf message.
         message: Option<&'a str>,
     },
-    /// It has a frame, and does not decode for this reason.
+    /// The bytes have a schema frame, but decoding failed for this reason.
     Failed(&'a str),
 }
 
@@ -69,7 +69,7 @@ impl RecordOut<'_> {
         self.write_decoded(rendering, [DecodedPart::Plain; 2], out);
     }
 
-    /// The same with a decoded key and value. These have both their text and their stored bytes.
+    /// Like `write_json`, with a decoded key and value. Each is written both as text and as its stored bytes.
     pub fn write_decoded(&self, rendering: Rendering, [key, value]: [DecodedPart<'_>; 2], out: &mut Vec<u8>) {
         out.push(b'{');
         if let Some(topic) = self.topic {
@@ -142,8 +142,8 @@ pub fn write_pair(out: &mut Vec<u8>, key: Option<&[u8]>, value: Option<&[u8]>, r
     out.push(b'}');
 }
 
-/// Appends bytes as one member of an object: JSON as `name`, other UTF-8 as `name_text`, the rest as `name_base64`. A
-/// comma comes first.
+/// Appends a comma and then the bytes as one field of an object: JSON as `name`, other UTF-8 as `name_text`, and
+/// anything else as `name_base64`.
 pub fn write_member(out: &mut Vec<u8>, name: &str, bytes: &[u8]) {
     if let Ok(json) = json::check(bytes) {
         write_name(out, name, "");

@@ -15,7 +15,7 @@ impl fmt::Display for UnknownWord {
     }
 }
 
-/// When a produce request gets its response (`acks`).
+/// When the broker acknowledges a produce request (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AcksWord {
@@ -29,7 +29,7 @@ pub enum AcksWord {
 }
 
 impl AcksWord {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -50,7 +50,7 @@ impl AcksWord {
     }
 }
 
-/// Which lines of an NDJSON produce get a result (`results`).
+/// Which lines of an NDJSON produce request get a result (`results`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResultsWord {
@@ -76,7 +76,8 @@ impl ResultsWord {
     }
 }
 
-/// Which records of transactions are read (`isolation`).
+/// The isolation level (`isolation`), which determines whether a read returns records from open and aborted
+/// transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationWord {

@@ -14,7 +14,7 @@ pub struct ProduceBody;
 #[derive(Debug)]
 pub struct ProduceRecord;
 
-/// A record of a whole transaction: a record with its topic.
+/// A record in a single-request transaction, with its topic.
 #[derive(Debug)]
 pub struct ExecuteRecord;
 
@@ -23,7 +23,7 @@ pub struct ExecuteRecord;
 #[cfg(feature = "openapi")]
 pub(crate) struct RecordHeader;
 
-/// A whole transaction.
+/// A single-request transaction.
 #[derive(Debug)]
 pub struct ExecuteBody;
 
@@ -31,15 +31,15 @@ pub struct ExecuteBody;
 #[derive(Debug)]
 pub struct ReadRecord;
 
-/// A record in the response to a member of a group: it has a topic.
+/// A record delivered to a group member, with its topic.
 #[derive(Debug)]
 pub struct GroupRecord;
 
-/// A record in the response to a worker of a queue: it has a receipt.
+/// A record delivered to a queue worker, with its receipt.
 #[derive(Debug)]
 pub struct QueueRecord;
 
-/// Offsets that cannot be read any more.
+/// A range of offsets that can no longer be read.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, ToSchema)]
 pub struct Gap {
     /// The partition.
@@ -48,7 +48,7 @@ pub struct Gap {
     pub from: u64,
     /// The offset after the last missing one.
     pub to: u64,
-    /// The reason.
+    /// Why the offsets are missing.
     pub cause: GapCause,
 }
 
@@ -62,14 +62,14 @@ pub enum GapCause {
     Removed,
 }
 
-/// An aborted transaction in a read of stored batches. Clients must ignore its records.
+/// An aborted transaction within the returned record batches. Clients must ignore its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, ToSchema)]
 pub struct Aborted {
-    /// The producer of its batches.
+    /// The id of the producer that wrote the transaction's batches.
     pub producer_id: i64,
     /// First offset of the transaction.
     pub first_offset: u64,
-    /// Offset of the marker that ends it.
+    /// The offset of the transaction marker that ends the transaction.
     pub last_offset: u64,
 }
 
@@ -83,9 +83,9 @@ pub struct PartitionRecords {
     pub gaps: Option<Vec<Gap>>,
     /// The offset to read next.
     pub next_offset: u64,
-    /// The offset after the last record that readers can read.
+    /// The high watermark: the offset after the last record that is visible to readers.
     pub high_watermark: u64,
-    /// The offset after the last record that `read_committed` readers can read.
+    /// The last stable offset: the offset after the last record that is visible to `read_committed` readers.
     pub last_stable_offset: u64,
     /// The first offset of the partition.
     pub log_start_offset: u64,
@@ -99,6 +99,6 @@ pub struct TopicRecords {
     /// Offsets that were skipped; absent if there are none.
     #[schema(nullable = false)]
     pub gaps: Option<Vec<Gap>>,
-    /// The cursor for the next request (`from`).
+    /// The cursor to pass as `from` in the next request.
     pub cursor: String,
 }

@@ -21,7 +21,7 @@ pub struct Redrive {
     #[serde(default, deserialize_with = "rate", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u32>, minimum = 1)]
     pub rate: Option<NonZeroU32>,
-    /// Skip dead letters that were sent back this many times; 3 if absent.
+    /// Skip dead letters that were sent back this many times. Defaults to 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_redrives: Option<u32>,
     /// Send all to this topic instead of their original topics.

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 pub struct SchemaBody {
     /// Its text. Protobuf may also be a file descriptor in base64.
     pub schema: String,
-    /// `AVRO`, `PROTOBUF` or `JSON`; `AVRO` if absent.
+    /// `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_type: Option<String>,
     /// The schemas that it uses.
@@ -68,7 +68,7 @@ pub struct SchemaContent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub guid: Option<String>,
-    /// `AVRO`, `PROTOBUF` or `JSON`; `AVRO` if absent.
+    /// `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub schema_type: Option<SchemaType>,
@@ -151,16 +151,16 @@ pub struct RegistryConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility_level: Option<Compatibility>,
-    /// `LENIENT` allows adding and removing an optional property of an open JSON object; `STRICT` if absent.
+    /// `LENIENT` allows adding and removing an optional property of an open JSON object. Defaults to `STRICT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility_policy: Option<CompatibilityPolicy>,
-    /// Whether a registration ignores the order of fields and properties; false if absent.
+    /// Whether a registration ignores the order of fields and properties. Defaults to false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub normalize: Option<bool>,
-    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid; true
-    /// if absent.
+    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid.
+    /// Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub validate_new_schemas: Option<bool>,

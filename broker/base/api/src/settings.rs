@@ -1,28 +1,28 @@
-//! Descriptions of the settings of topics.
+//! Descriptions of the topic settings.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// All settings of topics.
+/// All available topic settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopicSettingList {
-    /// The settings, by name.
+    /// The settings, ordered by name.
     pub settings: Vec<TopicSetting>,
 }
 
-/// A setting of topics.
+/// The description of a topic setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopicSetting {
-    /// Its name.
+    /// The setting's name.
     pub name: String,
-    /// Its effect, in words.
+    /// A description of what the setting does.
     pub meaning: String,
-    /// The allowed values, in words.
+    /// A description of the allowed values.
     pub rule: String,
-    /// The value in use if it is not set.
+    /// The value that applies if the setting is not set.
     pub default_value: Value,
-    /// `ms` or `bytes`; null for other values.
+    /// The unit of the value: `ms` or `bytes`; null for other settings.
     #[schema(required = true)]
     pub unit: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! SQL: a request, and the lines of its response.
 //!
-//! Not here: the language (`levada_sql`), and the parts of a processor's document that SQL adds (`processors`).
+//! Not here: the language (`levada_sql`), and the parts of a processor's definition that SQL adds (`processors`).
 
 mod apply;
 mod cell;

@@ -210,7 +210,7 @@ pub struct StoredBackup {
 pub struct RestoreTopic {
     /// Its name in the backup.
     pub topic: String,
-    /// The name of the new topic; `topic` if absent. No topic may have it.
+    /// The name of the new topic. Defaults to `topic`. No topic may have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_name: Option<String>,
     /// The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the

@@ -1,38 +1,38 @@
-//! The sums of many topics, with the first few of them. Not here: the description of one topic (`topics`).
+//! Totals over many topics, with the first few topics. Not here: the description of one topic (`topics`).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::topics::Topic;
 
-/// The topics that match a request.
+/// A summary of the topics that match a request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TopicSummary {
-    /// The sums of all these topics, whatever the limit is.
+    /// The totals over all matching topics, regardless of the limit.
     pub totals: TopicTotals,
     /// The first topics in the requested order.
     pub topics: Vec<Topic>,
 }
 
-/// Sums over topics.
+/// Totals over a set of topics.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct TopicTotals {
     /// The number of topics.
     pub topics: u64,
-    /// Topics with a tier.
+    /// Number of topics that use tiered storage.
     pub tiered_topics: u64,
-    /// Topics with a partition that is unavailable or has no leader.
+    /// Number of topics with an unavailable or leaderless partition.
     pub unavailable_topics: u64,
-    /// Active and retiring partitions.
+    /// Number of active and retiring partitions.
     pub partitions: u64,
-    /// Partitions with a replica that is not in sync.
+    /// Number of partitions with an out-of-sync replica.
     pub partitions_not_in_sync: u64,
-    /// Stored offsets. Compacted records and transaction markers also count.
+    /// Number of stored offsets, including those of transaction markers and of records that compaction has removed.
     pub offsets: u64,
-    /// Bytes on the disks, of one replica of each partition.
+    /// Bytes on local disks, counting one replica of each partition.
     pub local_bytes: u64,
-    /// Bytes in the object store.
+    /// Bytes in object storage.
     pub store_bytes: u64,
-    /// Bytes that wait for their upload.
+    /// Bytes waiting to be uploaded to object storage.
     pub pending_bytes: u64,
 }

@@ -15,14 +15,14 @@ use crate::strict::{objects, unique_names, whole, whole_if_there};
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "orders", "partitions": 3, "config": {"retention.ms": 604800000}}))]
 pub struct CreateTopic {
-    /// 1 to 249 of `a-z A-Z 0-9 . _ -`, not `.` or `..`.
+    /// The topic name: 1 to 249 characters from `a-z A-Z 0-9 . _ -`. It cannot be `.` or `..`.
     #[schema(pattern = "^[a-zA-Z0-9._-]{1,249}$")]
     pub name: String,
-    /// Number of partitions; 1 if it is absent.
+    /// Number of partitions. Defaults to 1.
     #[serde(default = "one", deserialize_with = "whole")]
     #[schema(minimum = 1, maximum = 10000)]
     pub partitions: u32,
-    /// Settings with other values than the defaults.
+    /// Topic settings that override the defaults.
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Value>,
@@ -32,18 +32,18 @@ fn one() -> u32 {
     1
 }
 
-/// A change of a topic. Absent fields and settings do not change.
+/// Changes to a topic. Omitted fields and settings keep their values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"partitions": 6, "config": {"retention.ms": 604800000}, "reset": ["segment.ms"]}))]
 pub struct AlterTopic {
-    /// Number of active partitions. More are added at once; surplus ones accept no more records, and are deleted when
-    /// they are empty.
+    /// The new number of active partitions. Partitions are added immediately. If you reduce the number, the surplus
+    /// partitions stop accepting records, and are deleted once they are empty.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 10000)]
     pub partitions: Option<u32>,
-    /// Settings to change. The value `null` resets a setting, as `reset` does. Generated clients may have no type for
-    /// it, because some of them would send null for each absent setting.
+    /// Settings to change. A `null` value resets a setting, like `reset`. Generated clients may not allow `null` here,
+    /// because some of them would send it for every omitted setting.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Option<Value>>,
@@ -52,7 +52,7 @@ pub struct AlterTopic {
     pub reset: Vec<String>,
 }
 
-/// New first offsets of partitions.
+/// A request to delete the records before given offsets.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TruncateTopic {
@@ -61,7 +61,7 @@ pub struct TruncateTopic {
     pub offsets: Vec<TruncateBefore>,
 }
 
-/// The new first offset of a partition.
+/// The new log start offset of a partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TruncateBefore {
@@ -85,37 +85,37 @@ pub struct TruncatedTopic {
 pub struct TruncatedPartition {
     /// The partition.
     pub partition: u32,
-    /// Its first offset.
+    /// The partition's log start offset.
     pub log_start_offset: u64,
 }
 
-/// The result of a requested compaction: the partitions that are finished.
+/// The result of a manual compaction, with the partitions that have finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CompactedTopic {
     /// The partitions, in order.
     pub partitions: Vec<CompactedPartition>,
 }
 
-/// A partition after a requested compaction. The numbers count the segments that were checked: all except those that
-/// `min.compaction.lag.ms` excludes.
+/// A partition after a manual compaction. The numbers cover the segments that were examined, which are all except those
+/// that `min.compaction.lag.ms` excludes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CompactedPartition {
     /// The partition.
     pub partition: u32,
-    /// Bytes of these segments before.
+    /// Size of the examined segments before compaction.
     pub before_bytes: u64,
-    /// Bytes of these segments after.
+    /// Size of the examined segments after compaction.
     pub after_bytes: u64,
-    /// Records before.
+    /// Number of records in the examined segments before compaction.
     pub before_records: u64,
-    /// Records after.
+    /// Number of records in the examined segments after compaction.
     pub after_records: u64,
     /// Offsets whose damaged records were deleted (`accept_loss`); absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<LostOffsets>,
 }
 
-/// Offsets that are now marked as lost.
+/// A range of offsets that has been marked as lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LostOffsets {
     /// The first offset.
@@ -124,7 +124,7 @@ pub struct LostOffsets {
     pub to: u64,
 }
 
-/// A page of topics, by name.
+/// A page of topics, ordered by name.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TopicList {
     /// The topics.
@@ -137,115 +137,116 @@ pub struct TopicList {
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Topic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id. A new topic with the same name gets another id.
+    /// The topic id. A topic that is recreated with the same name gets a different id.
     #[schema(format = Uuid)]
     pub id: String,
-    /// Whether the broker uses it internally.
+    /// Whether this is one of the broker's internal topics.
     pub internal: bool,
     /// Number of active partitions.
     pub partition_count: u32,
-    /// All partitions in order, also those that accept no more records.
+    /// All partitions in order, including retiring partitions, which accept no more records.
     pub partitions: Vec<Partition>,
-    /// Settings that were set.
+    /// The settings that were set explicitly.
     #[schema(value_type = TopicSettings)]
     pub config: BTreeMap<String, Value>,
-    /// All settings.
+    /// The effective value of every setting, including defaults.
     #[schema(schema_with = crate::openapi::settings::all_settings)]
     pub effective_config: BTreeMap<String, Value>,
-    /// How often murmur2 replaced the module that is the partitioner; absent if never since the broker started.
+    /// How often the broker fell back from the topic's partitioner module to murmur2; absent if that has not happened
+    /// since the broker started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partitioner_fallbacks: Option<PartitionerFallbacks>,
-    /// What retiring partitions mean for Kafka clients, how many records Kafka producers have placed without the
-    /// partitioner module since the nodes started, and why that module does not suit the topic or its writers. Absent
-    /// if nothing of this applies. A list of topics has only the first two.
+    /// Warnings about the topic; absent if none applies. They say how retiring partitions affect Kafka clients, how
+    /// many records from Kafka producers have bypassed the partitioner module since the nodes started, and why that
+    /// module does not suit the topic or its producers. A topic list includes only the first two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// If processors or queries write it: sentences about late, skipped, failed and lost records that it lacks. Absent
-    /// if there are none, and in a list.
+    /// For a topic that processors or queries write: messages about late, skipped, failed and lost records that are
+    /// missing from the topic. Absent if there are none, and in a topic list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// The warnings of `omissions`, each with its code.
+    /// The warnings in `omissions`, each with its code.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warning_details: Vec<WarningDetail>,
-    /// Sentences about its schemas, such as that the rules of a JSON Schema are not applied. Absent if there are none,
-    /// and in a list.
+    /// Notes about the topic's schemas, for example that the rules of a JSON Schema are not enforced. Absent if there
+    /// are none, and in a topic list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schema_notes: Vec<String>,
-    /// Why writes over HTTP or WebSocket were rejected or stored in part in the last day, newest first. Absent if there
-    /// are none, and in a list.
+    /// Why writes over HTTP or WebSocket were rejected or only partly stored during the last day, newest first. Absent
+    /// if there are none, and in a topic list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected_writes: Vec<RejectedWrites>,
-    /// The mirror that writes it; absent for any other topic.
+    /// The mirror (change data capture from PostgreSQL) that writes to the topic; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub mirror: Option<String>,
-    /// Its Iceberg table; absent without `iceberg.enable`.
+    /// The topic's Iceberg table; absent without `iceberg.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub table: Option<IcebergTable>,
 }
 
-/// The writes to a topic that have failed for one cause, as a whole or in part.
+/// The writes to a topic that failed, completely or partly, for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RejectedWrites {
-    /// The code of the problem.
+    /// The error code.
     pub code: String,
-    /// Number of requests. A node forgets its count when it stops.
+    /// Number of failed requests. A node loses its count when it stops.
     pub count: u64,
-    /// The time of the last one, in milliseconds since 1970.
+    /// When the last of these requests failed, in milliseconds since 1970.
     pub last_at: i64,
-    /// The detail of its problem. It can quote a value, so it is absent without the permission to read the topic.
+    /// The error's `detail`. It can quote a value, so it is absent unless you have permission to read the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub detail: Option<String>,
 }
 
-/// How often murmur2 replaced a module.
+/// How often the broker fell back from a partitioner module to murmur2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartitionerFallbacks {
-    /// Number of requests.
+    /// Number of requests that were partitioned with murmur2 instead.
     pub count: u64,
-    /// The last reason.
+    /// The reason for the most recent fallback.
     pub reason: String,
 }
 
 /// A partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Partition {
-    /// Its number.
+    /// The partition's number.
     pub partition: u32,
-    /// The node that is its leader; null if it has none.
+    /// The id of the leader node; null if the partition has no leader.
     #[schema(required = true)]
     pub leader: Option<u32>,
-    /// The leader's epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
-    /// Nodes with a copy.
+    /// The ids of the nodes that hold a replica.
     pub replicas: Vec<u32>,
-    /// Nodes whose copy is in sync.
+    /// The ids of the nodes whose replica is in sync.
     pub isr: Vec<u32>,
-    /// Its first offset.
+    /// The log start offset: the first offset in the partition.
     pub log_start_offset: u64,
-    /// The offset after the last record that readers can read.
+    /// The high watermark: the offset after the last record that is visible to readers.
     pub high_watermark: u64,
-    /// The offset after the last record that `read_committed` readers can read.
+    /// The last stable offset: the offset after the last record that is visible to `read_committed` readers.
     pub last_stable_offset: u64,
     /// Bytes of log segments on the leader's disk, without indexes.
     pub size_bytes: u64,
-    /// Whether it accepts new records.
+    /// Whether the partition accepts new records.
     pub state: PartitionState,
-    /// Why it can be neither read nor written; absent if it can.
+    /// Why the partition cannot be read or written; absent if it is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub unavailable: Option<String>,
-    /// The state of its compaction; absent if the topic is not compacted, and in a list of topics.
+    /// The partition's compaction status; absent if the topic is not compacted, and in a topic list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub compaction: Option<Compaction>,
-    /// What the store has of it; absent without `remote.storage.enable`.
+    /// The part of the partition that is in tiered storage; absent without `remote.storage.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub tier: Option<Tier>,
@@ -256,12 +257,12 @@ pub struct Partition {
 pub struct Compaction {
     /// Bytes that can be compacted now.
     pub dirty_bytes: u64,
-    /// Their share of all bytes that are compacted or can be compacted, from 0 to 1.
+    /// `dirty_bytes` as a fraction of all bytes that are compacted or can be compacted, from 0 to 1.
     #[schema(minimum = 0, maximum = 1)]
     pub dirty_ratio: f64,
-    /// Before this offset only the newest record of each key is left.
+    /// Below this offset, only the newest record of each key remains.
     pub cleaned_to: u64,
-    /// The offsets that are not compacted yet, in order, with the reasons.
+    /// The offset ranges that are not compacted yet, in order, each with the reason.
     pub uncompacted: Vec<Uncompacted>,
     /// The error of the last compaction; absent if it succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -269,14 +270,14 @@ pub struct Compaction {
     pub error: Option<CompactionError>,
 }
 
-/// Offsets that are not compacted yet.
+/// A range of offsets that is not compacted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Uncompacted {
     /// The first offset.
     pub from: u64,
     /// The offset after the last one.
     pub to: u64,
-    /// What must happen first.
+    /// What must happen before these offsets are compacted.
     pub waiting_for: WaitingFor,
 }
 
@@ -284,26 +285,26 @@ pub struct Uncompacted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum WaitingFor {
-    /// Nothing: the next compaction includes them.
+    /// Nothing: the next compaction pass includes the offsets.
     Pass,
     /// The share of dirty bytes must exceed `min.cleanable.dirty.ratio`.
     DirtyRatio,
-    /// They, or the offsets before them, must be older than `min.compaction.lag.ms`.
+    /// The records, or earlier ones, must become older than `min.compaction.lag.ms`.
     MinLag,
     /// A transaction must end.
     Undecided,
-    /// A new segment must begin.
+    /// The active segment must be rolled.
     ActiveSegment,
 }
 
 /// A failed compaction. The partition's log is unchanged, and other topics are still compacted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CompactionError {
-    /// The error.
+    /// Why the compaction failed.
     pub reason: String,
-    /// When it failed first since the last success, in milliseconds since 1970.
+    /// When compaction first failed after its last success, in milliseconds since 1970.
     pub since: i64,
-    /// When it is tried again, in milliseconds since 1970.
+    /// When compaction will be retried, in milliseconds since 1970.
     pub retry_at: i64,
 }
 
@@ -311,9 +312,10 @@ pub struct CompactionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PartitionState {
-    /// It accepts new records.
+    /// The partition accepts new records.
     Active,
-    /// Only Kafka producers can still write to it. It is deleted when it and all later partitions are empty.
+    /// Only Kafka producers can still write to the partition. It is deleted once it and all higher-numbered partitions
+    /// are empty.
     Retiring,
 }
 

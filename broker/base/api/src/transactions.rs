@@ -111,7 +111,7 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ongoing => "ongoing",

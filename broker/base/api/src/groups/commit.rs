@@ -1,4 +1,4 @@
-//! Commits of a member.
+//! Offset commits by a group member.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -7,32 +7,33 @@ use utoipa::ToSchema;
 use super::GroupPlace;
 use crate::strict::Object;
 
-/// A commit of a member.
+/// An offset commit by a group member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, try_from = "CommitFields")]
 pub enum CommitGroup {
-    /// All records that were delivered up to a cursor. Committed offsets never move back.
+    /// Commits all records that were delivered up to a cursor. Committed offsets never move backwards.
     Cursor {
         /// The cursor of a fetch.
         cursor: String,
     },
-    /// Offsets. Committed offsets may move back.
+    /// Commits explicit offsets. Committed offsets may move backwards.
     Offsets {
         /// The offset to read next, for each partition.
         offsets: Vec<GroupPlace>,
     },
 }
 
-/// A commit of a member: exactly one of `cursor` and `offsets`.
+/// An offset commit by a group member. Set exactly one of `cursor` and `offsets`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"offsets": [{"topic": "orders", "partition": 0, "offset": 10}]}))]
 pub(crate) struct CommitFields {
-    /// The cursor of a fetch: commits all records that were delivered up to it. Committed offsets never move back.
+    /// The cursor from a fetch response. All records delivered up to the cursor are committed. Committed offsets never
+    /// move backwards.
     #[serde(default)]
     #[schema(nullable = false)]
     cursor: Option<String>,
-    /// The offset to read next, for each partition. Committed offsets may move back.
+    /// The next offset to read in each partition. Committed offsets may move backwards.
     #[serde(default)]
     #[schema(nullable = false, value_type = Option<Vec<GroupPlace>>)]
     offsets: Option<Vec<Object<GroupPlace>>>,
@@ -73,7 +74,7 @@ pub struct RefusedCommit {
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// The reason.
+    /// Why the commit was rejected.
     pub reason: String,
 }
 

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use super::{AssignorConfig, GroupPartition};
 use crate::forecast::Forecast;
 
-/// A page of groups, by name.
+/// A page of consumer groups, ordered by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupList {
     /// The groups.
@@ -16,19 +16,19 @@ pub struct GroupList {
     pub next_cursor: Option<String>,
 }
 
-/// A group in a list.
+/// A summary of a consumer group, as shown in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupSummary {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// Its state.
+    /// The group's state.
     pub state: GroupState,
     /// Number of members.
     #[schema(value_type = u32)]
     pub members: usize,
 }
 
-/// The state of a group.
+/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum GroupState {
@@ -38,12 +38,12 @@ pub enum GroupState {
     Assigning,
     /// Members are giving up partitions for others.
     Reconciling,
-    /// Every member has its partitions.
+    /// Every member owns its assigned partitions.
     Stable,
 }
 
 impl GroupState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Empty => "empty",
@@ -60,7 +60,7 @@ impl GroupState {
 pub enum MemberState {
     /// The member waits for a new assignment.
     Assigning,
-    /// The member has to give up partitions, or waits for partitions of others.
+    /// The member must give up partitions, or is waiting for other members to give up theirs.
     Reconciling,
     /// The member has all its partitions.
     Stable,
@@ -69,7 +69,7 @@ pub enum MemberState {
 }
 
 impl MemberState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Assigning => "assigning",
@@ -80,14 +80,14 @@ impl MemberState {
     }
 }
 
-/// A group.
+/// A consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// Its state.
+    /// The group's state.
     pub state: GroupState,
-    /// Its generation.
+    /// The group's generation.
     pub generation: u32,
     /// The assignor; null if the group never had a member.
     #[schema(required = true)]
@@ -96,60 +96,61 @@ pub struct GroupDescription {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
-    /// Why a built-in assignor replaced the requested one; absent if it did not.
+    /// Why the group fell back from the requested assignor to a built-in one; absent if it did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub fallback: Option<AssignorFallback>,
-    /// Its members, ordered by id.
+    /// The group's members, ordered by id.
     pub members: Vec<GroupMember>,
-    /// Its committed offsets, ordered by topic and partition.
+    /// The group's committed offsets, ordered by topic and partition.
     pub offsets: Vec<GroupLag>,
-    /// When its lag is gone at the present rates: 0 if it keeps up, null if never. See `forecast`.
+    /// Estimated time until the group has no lag, at current throughput: 0 if it is keeping up, null if it will never
+    /// catch up. See `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub catch_up_ms: Option<u64>,
-    /// When retention can first remove records that it has not read, at the present rates; null if never. See
-    /// `forecast`.
+    /// Estimated time until retention can first delete records that the group has not read, at current throughput; null
+    /// if never. See `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub loss_in_ms: Option<u64>,
-    /// Whether these two are known, and what they mean; absent at a node of an older version.
+    /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean; absent if the node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub forecast: Option<Forecast>,
 }
 
-/// A failed assignor.
+/// A fallback to a built-in assignor after the requested assignor failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignorFallback {
-    /// The generation.
+    /// The group generation in which the assignor failed.
     pub generation: u32,
     /// The requested assignor.
     pub assignor: String,
-    /// The error.
+    /// Why the assignor failed.
     pub reason: String,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member's id.
     pub member_id: String,
-    /// Its fixed name, which it keeps after a restart, if it has one.
+    /// The instance id of a static member, which stays the same across restarts; null for other members.
     #[schema(required = true)]
     pub instance_id: Option<String>,
     /// The client's name (`User-Agent`).
     pub client: String,
-    /// The topics that it reads.
+    /// The topics that the member reads.
     pub topics: Vec<String>,
-    /// The partitions that it keeps.
+    /// The partitions that the member keeps.
     pub assignment: Vec<GroupPartition>,
-    /// The partitions that it has to give up.
+    /// The partitions that the member must give up.
     pub revoked: Vec<GroupPartition>,
-    /// Its state.
+    /// The member's state.
     pub state: MemberState,
-    /// Milliseconds since its last fetch. Before its first fetch, since it joined or the broker started. Null if its
-    /// fetches do not go through the group, as those of Kafka clients.
+    /// Milliseconds since the member's last fetch. Before its first fetch, the time since it joined or the broker
+    /// started. Null if its fetches do not go through the group, as with Kafka clients.
     #[schema(required = true)]
     pub last_fetch_ago_ms: Option<u64>,
     /// The member is removed when `last_fetch_ago_ms` reaches this value.
@@ -164,15 +165,15 @@ pub struct GroupLag {
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// The offset to read next.
+    /// The committed offset, which is the next offset to read.
     pub committed: u64,
-    /// The end of the partition.
+    /// The partition's high watermark.
     pub high_watermark: u64,
-    /// Number of offsets between `committed` and the last stable offset, without deleted ones.
+    /// Number of offsets between `committed` and the last stable offset, excluding deleted offsets.
     pub lag: u64,
-    /// Age of the record to read next, in milliseconds; 0 if there is none, null if it is unknown.
+    /// Age of the next record to read, in milliseconds; 0 if there is none, null if the age is unknown.
     #[schema(required = true)]
     pub lag_ms: Option<u64>,
-    /// When it was committed, in milliseconds since 1970.
+    /// When the offset was committed, in milliseconds since 1970.
     pub committed_at: i64,
 }

@@ -16,40 +16,40 @@ const SESSION_TIMEOUT_MS_DEFAULT: u64 = 45_000;
 const REBALANCE_TIMEOUT_MS_DEFAULT: u64 = 60_000;
 const MAX_POLL_INTERVAL_MS_DEFAULT: u64 = 300_000;
 
-/// A new member of a group.
+/// A request to join a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topics": ["orders"], "assignor": "cooperative-sticky", "session_timeout_ms": 45000,
     "rebalance_timeout_ms": 60000, "max_poll_interval_ms": 300_000, "start": "earliest", "instance_id": null}))]
 pub struct JoinGroup {
-    /// The topics to read: at least one, without repetitions.
+    /// The topics to read: at least one, without duplicates.
     #[schema(schema_with = crate::openapi::groups::topics)]
     pub topics: Vec<String>,
-    /// How the partitions are assigned. If members want different assignors, the most frequent one is used;
-    /// `cooperative-sticky` if it is absent.
+    /// How partitions are assigned. If members request different assignors, the group uses the most common one.
+    /// Defaults to `cooperative-sticky`.
     #[serde(default)]
     pub assignor: AssignorWord,
-    /// The config of the assignor, if it is a module. Assignors with different configs count as different.
+    /// The config for an assignor module. The same module with different configs counts as different assignors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
-    /// The member is removed if it sends nothing for this time; 45000 if it is absent.
+    /// The member is removed if it sends no request for this long. Defaults to 45000.
     #[serde(default = "session_timeout_ms", deserialize_with = "read_session_timeout_ms")]
     #[schema(minimum = 100, maximum = 1_800_000)]
     pub session_timeout_ms: u64,
-    /// Longest time to give up partitions; 60000 if it is absent.
+    /// The maximum time that the member may take to give up revoked partitions. Defaults to 60000.
     #[serde(default = "rebalance_timeout_ms", deserialize_with = "read_rebalance_timeout_ms")]
     #[schema(minimum = 100, maximum = 3_600_000)]
     pub rebalance_timeout_ms: u64,
-    /// The member is removed if it sends only heartbeats for this time; 300000 if it is absent.
+    /// The member is removed if it sends only heartbeats for this long. Defaults to 300000.
     #[serde(default = "max_poll_interval_ms", deserialize_with = "read_max_poll_interval_ms")]
     #[schema(minimum = 100, maximum = 86_400_000)]
     pub max_poll_interval_ms: u64,
-    /// Where the group begins in topics that are new to it; `earliest` if it is absent.
+    /// Where the group starts in topics that are new to it. Defaults to `earliest`.
     #[serde(default)]
     pub start: GroupStart,
-    /// Fixed name of this consumer. After a restart it gets the same partitions back; another member with the same name
-    /// is replaced.
+    /// A stable name for static membership, like Kafka's `group.instance.id`. The consumer gets the same partitions
+    /// back after a restart, and replaces any other member with the same instance id.
     #[serde(default)]
     #[schema(min_length = 1, max_length = 255)]
     pub instance_id: Option<String>,
@@ -79,7 +79,7 @@ pub enum AssignorWord {
     Range,
     /// The members get all partitions in turn.
     RoundRobin,
-    /// Evenly, with as few changes as possible.
+    /// Partitions are spread evenly, with as few moves as possible.
     Sticky,
     /// The same as `sticky`.
     #[default]
@@ -88,7 +88,7 @@ pub enum AssignorWord {
     Module(String),
 }
 
-/// The assignor of a group, in place of those that its members want.
+/// The assignor for a group, which overrides the assignors that its members request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"assignor": "range"}))]
@@ -101,7 +101,7 @@ pub struct SetGroupAssignor {
     pub assignor_config: Option<AssignorConfig>,
 }
 
-/// The config of an assignor that is a module: a JSON object. Two configs are equal if their text is.
+/// The config for an assignor module, as a JSON object. Two configs are equal if their JSON text is equal.
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]
 pub struct AssignorConfig(Box<RawValue>);
@@ -199,7 +199,7 @@ impl From<AssignorWord> for String {
     }
 }
 
-/// The response to a join. Joining never waits, so the partitions come with the first fetch.
+/// The response to a join request. A join never waits, so the member gets its partitions with its first fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"member_id": "0198c0de", "generation": 0, "assignment": [], "state": "assigning", "cursor": ""}))]
 pub struct JoinedGroup {
@@ -207,12 +207,12 @@ pub struct JoinedGroup {
     pub member_id: String,
     /// The group's generation.
     pub generation: u32,
-    /// Its partitions; only a member that returned with its instance id has some already.
+    /// The member's partitions. Empty unless the member has rejoined with its instance id.
     pub assignment: Vec<GroupPartition>,
-    /// Its state.
+    /// The member's state.
     pub state: MemberState,
-    /// The cursor for the first fetch. It may be empty: the member then begins at the committed offsets, or else at
-    /// `start`.
+    /// The cursor for the first fetch. If it is empty, the member starts at the committed offsets, or at `start` in
+    /// partitions without one.
     pub cursor: String,
 }
 

@@ -26,13 +26,13 @@ pub struct GroupOffset {
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// The offset to read next.
+    /// The committed offset, which is the next offset to read.
     pub committed: u64,
-    /// The end of the partition.
+    /// The partition's high watermark.
     pub high_watermark: u64,
-    /// Number of offsets between `committed` and the last stable offset, without deleted ones.
+    /// Number of offsets between `committed` and the last stable offset, excluding deleted offsets.
     pub lag: u64,
-    /// When it was committed, in milliseconds since 1970.
+    /// When the offset was committed, in milliseconds since 1970.
     pub committed_at: i64,
 }
 
@@ -116,12 +116,12 @@ impl<'de> Deserialize<'de> for OffsetPlace {
     }
 }
 
-/// The committed offsets, or with `dry_run` those that would be committed.
+/// The offsets that were committed or, with `dry_run`, would be committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetGroupOffsetsResult {
     /// One entry for each partition, in the order of the request.
     pub offsets: Vec<GroupOffset>,
-    /// Whether nothing was changed.
+    /// Whether this was a dry run, which changes nothing.
     pub dry_run: bool,
 }
 

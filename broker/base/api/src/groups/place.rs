@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use crate::read_time;
 use crate::strict::whole;
 
-/// A partition of one of the topics of a group.
+/// A topic partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub struct GroupPartition {
     /// The topic.
@@ -20,7 +20,7 @@ pub struct GroupPartition {
     pub partition: u32,
 }
 
-/// An offset in one of the topics of a group.
+/// An offset in a topic partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "offset": 10}))]

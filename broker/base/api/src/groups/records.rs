@@ -6,16 +6,16 @@ use utoipa::ToSchema;
 use super::{GroupPartition, MemberState};
 use crate::record_schema::{GapCause, GroupRecord};
 
-/// The cursor of a fetch, if it is too long for a URL.
+/// The body of a fetch request, for a cursor that is too long for a URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"cursor": ""}))]
 pub struct ReadGroup {
-    /// The cursor of the member's last response; empty if there is none.
+    /// The cursor from the last response to this member; empty if there is none.
     pub cursor: String,
 }
 
-/// Records of a member's partitions.
+/// The response to a member's fetch, with records from its partitions.
 #[derive(Debug, ToSchema)]
 pub struct GroupRecords {
     /// The records, in order within each partition.
@@ -23,41 +23,43 @@ pub struct GroupRecords {
     /// Offsets that were skipped; absent if there are none.
     #[schema(nullable = false)]
     pub gaps: Option<Vec<GroupGap>>,
-    /// Partitions in which the member could not continue at its position; absent if there are none.
+    /// Partitions in which the member's position was reset; absent if there are none.
     #[schema(nullable = false)]
     pub resets: Option<Vec<OffsetReset>>,
-    /// The cursor after the records, for the next fetch and for a commit.
+    /// The cursor after the returned records. Use it for the next fetch and to commit.
     pub cursor: String,
     /// The group's generation.
     pub generation: u32,
     /// The partitions that the member keeps.
     pub assignment: Vec<GroupPartition>,
-    /// The partitions that the member has to give up. Its next fetch does this.
+    /// The partitions that the member must give up. Its next fetch releases them.
     pub revoked: Vec<GroupPartition>,
-    /// When the revoked partitions are taken from the member, in milliseconds since 1970; null if there are none.
+    /// The deadline at which the revoked partitions are taken from the member, in milliseconds since 1970; null if
+    /// there are none.
     #[schema(required = true)]
     pub revoke_deadline_ms: Option<i64>,
     /// The state of the member.
     pub state: MemberState,
 }
 
-/// The state of a member.
+/// The response to a heartbeat, with the member's assignment and state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupHeartbeat {
     /// The group's generation.
     pub generation: u32,
     /// The partitions that the member keeps.
     pub assignment: Vec<GroupPartition>,
-    /// The partitions that the member has to give up. Its next fetch does this.
+    /// The partitions that the member must give up. Its next fetch releases them.
     pub revoked: Vec<GroupPartition>,
-    /// When the revoked partitions are taken from the member, in milliseconds since 1970; null if there are none.
+    /// The deadline at which the revoked partitions are taken from the member, in milliseconds since 1970; null if
+    /// there are none.
     #[schema(required = true)]
     pub revoke_deadline_ms: Option<i64>,
     /// The state of the member.
     pub state: MemberState,
 }
 
-/// Offsets in a topic of the group that cannot be read any more.
+/// A range of offsets in one of the group's topics that can no longer be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupGap {
     /// The topic.
@@ -68,31 +70,31 @@ pub struct GroupGap {
     pub from: u64,
     /// The offset after the last missing one.
     pub to: u64,
-    /// The reason.
+    /// Why the offsets are missing.
     pub cause: GapCause,
 }
 
-/// A partition in which a member could not continue at its position.
+/// An offset reset in a partition where the member could not continue from its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OffsetReset {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// Where it continues.
+    /// The offset at which the member continues.
     pub offset: u64,
-    /// The reason.
+    /// Why the position was reset.
     pub cause: ResetCause,
 }
 
-/// Why a member could not continue at its position.
+/// Why a member's position was reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ResetCause {
     /// The committed offset has expired, so `start` was used.
     Expired,
-    /// The records at its position were deleted; it continues at the first offset.
+    /// The records at the position were deleted, so the member continues at the log start offset.
     BelowStart,
-    /// Its position was beyond the end, so `start` was used.
+    /// The position was beyond the end of the partition, so `start` was used.
     BeyondEnd,
 }

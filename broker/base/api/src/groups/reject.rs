@@ -1,4 +1,4 @@
-//! Records that a member cannot process, which are copied to the dead letters.
+//! Records that a member cannot process, which are copied to a dead-letter topic.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use super::GroupPlace;
 use crate::strict::{Whole, objects};
 
-/// Records to reject: each one is copied to the dead letters of its topic.
+/// Records to reject. Each record is copied to the dead-letter topic of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"records": [{"topic": "orders", "partition": 0, "offset": 10}], "reason": "no such customer", "attempts": 3}))]
@@ -18,7 +18,7 @@ pub struct RejectRecords {
     /// The reason, stored in the header `error` of the dead letters.
     #[schema(schema_with = crate::openapi::groups::reason)]
     pub reason: String,
-    /// The number of attempts, stored in the header `attempts` of the dead letters.
+    /// The number of processing attempts, which is stored in the `attempts` header of the dead letters.
     #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
 }
@@ -26,7 +26,7 @@ pub struct RejectRecords {
 /// The positions of the dead letters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetters {
-    /// One for each record, in the order of the request.
+    /// One position per record, in request order.
     pub dead_letters: Vec<GroupPlace>,
 }
 

@@ -10,32 +10,33 @@ use crate::groups::GroupPartition;
 use crate::record_schema::{ProduceRecord, ReadRecord};
 use crate::strict::{whole_if_there, whole_within};
 
-/// A dry run of a module. It needs either `records` or `topic`; an assignor needs `members` and `topics`.
+/// A request to dry-run a module. It needs either `records` or `topic`. An assignor needs `members` and `topics`
+/// instead.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"world": "transform", "config": {"at_least": 5}, "records": [{"value": {"magnitude": 6}}]}))]
 pub struct DryRunModule {
-    /// The kind of module.
+    /// The kind of module (world).
     pub world: WorldWord,
-    /// The version; the active one if it is absent.
+    /// The version to run. Defaults to the active version.
     #[serde(default, deserialize_with = "version", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub version: Option<u32>,
-    /// The text of a script that runs in place of a version. The module need not exist, but you must be allowed to
-    /// upload it.
+    /// The source code of a script to run instead of a stored version. The module need not exist, but you need
+    /// permission to upload it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub script: Option<String>,
-    /// Its config.
+    /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// The records, as in a produce request. Records without a timestamp get the time 0, so that the same dry run has
-    /// the same results.
+    /// The input records, as in a produce request. Records without a timestamp get timestamp 0, so that repeating the
+    /// dry run gives the same results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Vec<ProduceRecord>>)]
     pub records: Option<Box<RawValue>>,
-    /// A topic whose records are used.
+    /// A topic from which to read the input records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
@@ -43,23 +44,24 @@ pub struct DryRunModule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,
-    /// Maximum number of records from the topic; 10000 if it is absent, and at most.
+    /// Maximum number of records to read from the topic. The default and the maximum are 10000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub max_records: Option<u64>,
-    /// Only for a partitioner: the number of partitions. If it is absent: that of the topic, or 12.
+    /// Only for a partitioner: the number of partitions. Defaults to the topic's partition count, or to 12 without a
+    /// topic.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub partition_count: Option<u32>,
-    /// Only for an assignor: the members of the group, at most 1000, without repetitions.
+    /// Only for an assignor: the members of the group. At most 1000, without duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub members: Option<Vec<DryRunMember>>,
-    /// Only for an assignor: the topics that the members read, without repetitions.
+    /// Only for an assignor: the topics that the members read, without duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topics: Option<Vec<DryRunTopic>>,
-    /// Another version, which gets the same records.
+    /// Another version to run on the same records, for comparison.
     #[serde(default, deserialize_with = "version", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub compare_with: Option<u32>,
@@ -71,13 +73,13 @@ pub struct DryRunModule {
 pub struct DryRunMember {
     /// The member's id.
     pub member_id: String,
-    /// Its fixed name, which it keeps after a restart.
+    /// The instance id of a static member, which stays the same across restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_id: Option<String>,
-    /// The topics that it reads; all if it is absent.
+    /// The topics that the member reads. Defaults to all topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topics: Option<Vec<String>>,
-    /// The partitions that it already has.
+    /// The partitions that the member already owns.
     #[serde(default)]
     pub owned: Vec<GroupPartition>,
 }
@@ -86,29 +88,29 @@ pub struct DryRunMember {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DryRunTopic {
-    /// Its name. The topic does not need to exist.
+    /// The topic's name. The topic does not need to exist.
     pub topic: String,
     /// Number of partitions.
     #[serde(deserialize_with = "partitions")]
     #[schema(minimum = 1)]
     pub partitions: u32,
-    /// The lag of each partition, in order. The lag of the others is unknown.
+    /// The lag of each partition, in partition order. Partitions beyond the end of the list have an unknown lag.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lags: Vec<u64>,
 }
 
-/// The result of a dry run.
+/// The result of a module's dry run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ModuleDryRun {
-    /// The kind of module.
+    /// The kind of module (world).
     pub world: WorldWord,
-    /// Number of records, or of members.
+    /// Number of input records, or of members for an assignor.
     pub inputs: u64,
-    /// The version; 0 for the `script` of the request.
+    /// The version that ran; 0 for the request's `script`.
     pub version: u32,
     /// The results of the module.
     pub outputs: Vec<DryRunOutput>,
-    /// Only of a transform: what it decided for each record, in order, without records that failed.
+    /// Only for a transform: its verdict for each record, in order, excluding records that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub verdicts: Option<Vec<DryRunVerdict>>,
@@ -117,30 +119,30 @@ pub struct ModuleDryRun {
     pub fault: Option<String>,
     /// The records that failed. All others have results.
     pub failed: Vec<DryRunFault>,
-    /// The lines that it logged.
+    /// The lines that the module logged.
     pub logs: Vec<ModuleLogLine>,
-    /// Number of executed instructions. It is the same for each repetition.
+    /// Number of instructions executed. Repeating the dry run gives the same number.
     pub instructions: u64,
-    /// Largest memory of an instance.
+    /// Peak memory use of an instance.
     pub memory_peak_bytes: u64,
     /// The duration, in microseconds.
     pub elapsed_us: u64,
-    /// The results of the other version.
+    /// The results of the `compare_with` version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub compared: Option<DryRunSide>,
-    /// Records, or members, with different results.
+    /// The records or members for which the two versions gave different results.
     pub differences: Vec<DryRunDifference>,
 }
 
-/// The results of another version. The fields are those of the dry run.
+/// The results of the `compare_with` version. The fields mean the same as in the dry run's own result.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DryRunSide {
     /// The version.
     pub version: u32,
     /// The results of the module.
     pub outputs: Vec<DryRunOutput>,
-    /// Only of a transform: what it decided for each record, in order, without records that failed.
+    /// Only for a transform: its verdict for each record, in order, excluding records that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub verdicts: Option<Vec<DryRunVerdict>>,
@@ -149,129 +151,129 @@ pub struct DryRunSide {
     pub fault: Option<String>,
     /// The records that failed. All others have results.
     pub failed: Vec<DryRunFault>,
-    /// The lines that it logged.
+    /// The lines that the module logged.
     pub logs: Vec<ModuleLogLine>,
     /// Number of executed instructions.
     pub instructions: u64,
-    /// Largest memory of an instance.
+    /// Peak memory use of an instance.
     pub memory_peak_bytes: u64,
     /// The duration, in microseconds.
     pub elapsed_us: u64,
 }
 
-/// A record that failed.
+/// A record that failed in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunFault {
-    /// Its index in the input.
+    /// The record's index in the input.
     pub input: u64,
-    /// Its partition, if it comes from a topic.
+    /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Its offset, if it comes from a topic.
+    /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The error message of the module, or the reason why it was stopped.
     pub reason: String,
-    /// Only if the module was not called, because an earlier call had used up its time or its memory: the error of that
-    /// call.
+    /// Present only if the module was not called for this record, because an earlier call had exhausted its time or
+    /// memory. It holds the error of that call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stopped_by: Option<String>,
 }
 
-/// A result of a dry run.
+/// One output of a dry run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DryRunOutput {
-    /// The index of the record or member that it belongs to; absent for an aggregator.
+    /// The index of the input record or member that this output belongs to; absent for an aggregator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub input: Option<u64>,
-    /// Only of a transform: the record, with the partition and offset of the one that it was made from. Records of the
-    /// request are numbered in partition 0.
+    /// Only for a transform: the output record, with the partition and offset of its input record. Records that were
+    /// sent in the request are numbered in partition 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub record: Option<Box<RawValue>>,
-    /// Only of a transform: the output that the record names.
+    /// Only for a transform: the named output to which the record is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub to: Option<String>,
-    /// Only of a partitioner: the partition.
+    /// Only for a partitioner: the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Only of a partitioner, for a record of a topic: its key, and where it is stored.
+    /// Only for a partitioner that reads from a topic: the record's key and its current position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stored: Option<DryRunStoredRecord>,
-    /// Only of an assignor: the partitions of the member.
+    /// Only for an assignor: the partitions of the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub assignment: Option<Vec<GroupPartition>>,
-    /// Only of an aggregator: the value for all records with the same key.
+    /// Only for an aggregator: the value for all records with the same key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<DryRunGroup>)]
     pub group: Option<Box<RawValue>>,
 }
 
-/// The key of a record, and where it is stored. A record without a key has neither `key` nor `key_base64`.
+/// The key and the position of a stored record. A record without a key has neither `key` nor `key_base64`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunStoredRecord {
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// The key, if it is text.
+    /// The key, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<String>,
-    /// The key, if it is not text.
+    /// The key in base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key_base64: Option<String>,
 }
 
-/// The value for all records with the same key. The fields are those of records.
+/// The aggregate value of all records with the same key. The fields are encoded as in a record.
 #[derive(Debug, ToSchema)]
 pub struct DryRunGroup {
-    /// The key, if it is text; null for records without a key.
+    /// The key, if it is UTF-8; null for records without a key.
     pub key: Option<String>,
-    /// The key, if it is not text.
+    /// The key in base64, if it is not UTF-8.
     #[schema(nullable = false)]
     pub key_base64: Option<String>,
     /// The value, if it is JSON; null if there is none.
     pub value: Option<serde_json::Value>,
-    /// The value, if it is other text.
+    /// The value, if it is UTF-8 but not JSON.
     #[schema(nullable = false)]
     pub value_text: Option<String>,
-    /// The value, if it is not text.
+    /// The value in base64, if it is not UTF-8.
     #[schema(nullable = false)]
     pub value_base64: Option<String>,
 }
 
-/// What a transform decided for a record.
+/// A transform's verdict for one record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunVerdict {
-    /// Its index in the input.
+    /// The record's index in the input.
     pub input: u64,
-    /// Its partition, if it comes from a topic.
+    /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Its offset, if it comes from a topic.
+    /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// The decision.
+    /// What the transform decided.
     pub verdict: VerdictWord,
-    /// Why it was rejected.
+    /// Why the record was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,
 }
 
-/// A decision for a record.
+/// What a transform decided to do with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum VerdictWord {
@@ -288,20 +290,20 @@ pub enum VerdictWord {
 /// A record for which two versions have different results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunDifference {
-    /// Its index in the input.
+    /// The record's index in the input.
     pub input: u64,
-    /// Its partition, if it comes from a topic.
+    /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Its offset, if it comes from a topic.
+    /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
 }
 
 impl VerdictWord {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pass => "pass",

@@ -5,31 +5,31 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A part of the log of one version.
+/// A page of the log of one module version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleLog {
     /// The version.
     pub version: u32,
     /// The lines, in order.
     pub lines: Vec<ModuleLogLine>,
-    /// The `from` of the next lines.
+    /// The value to pass as `from` to get the next lines.
     pub next: u64,
-    /// Number of lines that were lost: a call wrote too many, or newer lines replaced them.
+    /// Number of lines that were lost, because a call logged too many or newer lines replaced them.
     pub dropped: u64,
 }
 
 /// A line of a module's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleLogLine {
-    /// The version that wrote it.
+    /// The version that logged the line.
     pub version: u32,
-    /// The number of the line, from 0 when the broker starts.
+    /// The line's sequence number, which restarts at 0 when the broker starts.
     pub number: u64,
-    /// When it was written, in milliseconds since 1970.
+    /// When the line was logged, in milliseconds since 1970.
     pub timestamp: i64,
-    /// How much it matters.
+    /// The log level.
     pub level: ModuleLogLevel,
-    /// The text, cut after 1 KiB.
+    /// The message, truncated to 1 KiB.
     pub message: String,
 }
 
@@ -48,7 +48,7 @@ pub enum ModuleLogLevel {
 }
 
 impl ModuleLogLevel {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Debug => "debug",
@@ -59,21 +59,21 @@ impl ModuleLogLevel {
     }
 }
 
-/// Statistics of a version since it was loaded, for all its instances. If a call fails, the broker repeats it with
-/// fewer records until it finds the one that fails; each of these calls counts.
+/// Statistics for all instances of a module version since it was loaded. When a call fails, the broker retries with
+/// fewer records until it finds the failing record. Each retry counts as a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleStats {
     /// The version.
     pub version: u32,
     /// Number of calls, including failed ones.
     pub calls: u64,
-    /// Number of records (or keys, or partitions of members) in these calls.
+    /// Number of records in the calls, or of keys or members' partitions.
     pub records: u64,
-    /// CPU time of its calls, in microseconds.
+    /// Total CPU time of the calls, in microseconds.
     pub cpu_us: u64,
-    /// CPU time that 99 of 100 calls do not exceed, in microseconds.
+    /// The 99th percentile of CPU time per call, in microseconds.
     pub call_p99_us: u64,
-    /// Largest memory of one instance.
+    /// Peak memory use of one instance.
     pub memory_peak_bytes: u64,
     /// Number of calls that trapped or needed too much memory.
     pub traps: u64,
@@ -83,7 +83,7 @@ pub struct ModuleStats {
     pub refused_answers: u64,
     /// Number of calls that returned an error, such as an exception.
     pub errors: u64,
-    /// Number of calls of a partitioner or assignor that were replaced by a built-in one because of an error.
+    /// Number of partitioner or assignor calls that fell back to a built-in one because of an error.
     pub fallbacks: u64,
     /// Number of instances that were created.
     pub instances: u64,

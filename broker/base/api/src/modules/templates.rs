@@ -3,21 +3,21 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// All templates.
+/// All project templates for modules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTemplateList {
-    /// One for each world and language.
+    /// One template for each module kind (world) and language.
     pub templates: Vec<ModuleTemplate>,
 }
 
-/// A project for a module with the name `my-WORLD`.
+/// A project template for a module named `my-WORLD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTemplate {
-    /// `transform`, `partitioner`, `assignor`, `aggregator` or `stateful`.
+    /// The kind of module: `transform`, `partitioner`, `assignor`, `aggregator` or `stateful`.
     pub world: String,
-    /// `rust`, `js`, `ts`, `python` or `go`.
+    /// The language: `rust`, `js`, `ts`, `python` or `go`.
     pub language: String,
-    /// The command that writes the project and enters its directory. The other commands run there.
+    /// The command that creates the project and changes into its directory. Run the other commands there.
     pub new_command: String,
     /// The command that installs the build tools.
     pub install_command: String,
@@ -29,6 +29,6 @@ pub struct ModuleTemplate {
     pub wasm_path: String,
     /// The path of the module's source file.
     pub source_path: String,
-    /// The text of that file.
+    /// The contents of the module's source file.
     pub source: String,
 }

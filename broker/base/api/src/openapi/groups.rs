@@ -8,7 +8,7 @@ use utoipa::{PartialSchema, ToSchema};
 use crate::groups::{CommitFields, PLACE_RULE};
 use crate::{AssignorWord, CommitGroup, GroupStart};
 
-/// The texts of a [`GroupStart`].
+/// The strings that a [`GroupStart`] accepts.
 const START_PATTERN: &str = "^(earliest|latest|time:.{1,100})$";
 
 impl ToSchema for CommitGroup {
@@ -30,7 +30,7 @@ impl PartialSchema for AssignorWord {
         ObjectBuilder::new()
             .schema_type(Type::String)
             .pattern(Some("^(range|round-robin|sticky|cooperative-sticky|module:.+)$"))
-            .description(Some("How partitions are shared among members"))
+            .description(Some("The assignor, which decides which member reads which partition"))
             .into()
     }
 }
@@ -42,7 +42,7 @@ pub(crate) fn topics() -> ArrayBuilder {
         .min_items(Some(1))
         .max_items(Some(GROUP_TOPICS_MAX))
         .unique_items(true)
-        .description(Some("What it reads: at least one topic, each once"))
+        .description(Some("The topics to read: at least one, without duplicates"))
 }
 
 pub(crate) fn offset() -> OneOfBuilder {
@@ -62,7 +62,7 @@ impl PartialSchema for GroupStart {
         ObjectBuilder::new()
             .schema_type(Type::String)
             .pattern(Some(START_PATTERN))
-            .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start"))
+            .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. The position is fixed once: later members also start there in partitions without a committed offset. Partitions that are added later are read from their start"))
             .into()
     }
 }
@@ -72,12 +72,12 @@ pub(crate) fn records() -> ArrayBuilder {
         .items(RefOr::<Schema>::Ref(Ref::from_schema_name("GroupPlace")))
         .min_items(Some(1))
         .max_items(Some(REJECT_RECORDS_MAX))
-        .description(Some("Which; the member must hold their partitions"))
+        .description(Some("The records to reject. The member must own their partitions"))
 }
 
 pub(crate) fn reason() -> ObjectBuilder {
     ObjectBuilder::new()
         .schema_type(Type::String)
         .max_length(Some(REJECT_REASON_CHARS_MAX))
-        .description(Some("Why: the dead letters' header `error`"))
+        .description(Some("The reason, which is stored in the `error` header of the dead letters"))
 }

@@ -22,7 +22,7 @@ impl PartialSchema for ProcessorStep {
         ObjectBuilder::new()
             .schema_type(Type::Object)
             .description(Some(
-                "A step: exactly one of filter, map, rekey, transform, select and call. The next step gets its records",
+                "A step: exactly one of filter, map, rekey, transform, select and call. Its output goes to the next step",
             ))
             .property("filter", Ref::from_schema_name(FilterStep::name()))
             .property("map", Ref::from_schema_name(MapStep::name()))
@@ -41,9 +41,9 @@ impl ToSchema for FilterStep {}
 /// classes cannot have a property `equals`.
 impl PartialSchema for FilterStep {
     fn schema() -> RefOr<Schema> {
-        let about = "Keeps the records whose value passes all tests. `json` is the place to test, a JSON pointer; an empty \
-            one is the whole value. The tests, at least one: `equals` and `not_equals` (any JSON), `less` and `greater` (a \
-            number or a text), `exists` (true or false), `contains` (a text in a text, or an element of an array)";
+        let about = "Keeps the records whose value passes all tests. `json` is a JSON pointer to the field to test; an empty \
+            pointer selects the whole value. At least one test is required: `equals` and `not_equals` (any JSON), `less` and `greater` (a \
+            number or a string), `exists` (true or false), `contains` (a substring, or an element of an array)";
         ObjectBuilder::new()
             .schema_type(Type::Object)
             .description(Some(about))

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The schema has only the list: a choice of two forms would change the types of generated clients.
-const PRODUCED_HEADERS: &str = "Each [name, text or null or {\"base64\":…}]; order and repetitions are kept. The broker also accepts \
+const PRODUCED_HEADERS: &str = "The headers, each as [name, string or null or {\"base64\":…}]. Order and duplicates are kept. The broker also accepts \
                                 an object, such as {\"trace\":\"a1\"}";
 
 impl ToSchema for ProduceBody {
@@ -41,7 +41,7 @@ impl ToSchema for ProduceRecord {
 
 impl PartialSchema for ProduceRecord {
     fn schema() -> RefOr<Schema> {
-        let copies = "A record as a read returns it is accepted too: its topic, partition and offset are ignored";
+        let copies = "A record that a read returned is also accepted. Its topic, partition and offset are ignored";
         record_to_store(closed(format!("A record to store: {ONE_VALUE}. {copies}"))).into()
     }
 }
@@ -55,14 +55,14 @@ impl ToSchema for ExecuteRecord {
 impl PartialSchema for ExecuteRecord {
     fn schema() -> RefOr<Schema> {
         let record = closed(format!("A record to store, with its topic: {ONE_VALUE}"));
-        record_to_store(record.property("topic", text("Its topic")).required("topic")).into()
+        record_to_store(record.property("topic", text("The topic")).required("topic")).into()
     }
 }
 
 /// The rule for keys and values in requests.
 const ONE_VALUE: &str = "one of value, value_text and value_base64, and at most one of key and key_base64. \
-    A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored. \
-    With a schema's id, a part may have both its JSON and its stored bytes, as in a read; these bytes are stored";
+    A null field is ignored if another form is present. If value and value_text are the same JSON, value_text is stored. \
+    With a schema id, a key or value may have both JSON and bytes, as returned by a read; the bytes are then stored";
 
 impl ToSchema for RecordHeader {}
 
@@ -72,10 +72,10 @@ impl PartialSchema for RecordHeader {
             .title(Some("HeaderBytes"))
             .property("base64", base64("The bytes"))
             .required("base64");
-        let value = OneOfBuilder::new().item(text_or_null("Text, or null")).item(bytes);
+        let value = OneOfBuilder::new().item(text_or_null("A string, or null")).item(bytes);
         // `maxItems` already forbids more items. `items: false` would repeat that, and stops openapi-python-client.
         ArrayBuilder::new()
-            .description(Some("A name, and its value: text, null, or {\"base64\":…}"))
+            .description(Some("A header name and its value: a string, null, or {\"base64\":…}"))
             .prefix_items([Schema::Object(text("The name").build()), Schema::OneOf(value.build())])
             .min_items(Some(2))
             .max_items(Some(2))
@@ -99,7 +99,7 @@ impl PartialSchema for ExecuteBody {
         let offsets = Ref::from_schema_name(TransactionOffsets::name());
         let accept = Ref::from_schema_name(TransactionAccept::name());
         let nothing = ObjectBuilder::new().schema_type(Type::Null).build();
-        closed("Records to store, offsets to commit and records of a queue to accept, atomically; at least one of the three")
+        closed("Atomically stores records, commits offsets and accepts queue records. At least one of the three is required")
             .property("records", ArrayBuilder::new().items(RefOr::Ref(record)))
             .property("group_offsets", OneOfBuilder::new().item(nothing.clone()).item(RefOr::<Schema>::Ref(offsets)))
             .property("accept", OneOfBuilder::new().item(nothing).item(RefOr::<Schema>::Ref(accept)))
@@ -117,7 +117,7 @@ impl ToSchema for ReadRecord {
 impl PartialSchema for ReadRecord {
     fn schema() -> RefOr<Schema> {
         let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
-        let topic = text("Only in the dry run of a processor: the topic that would get it");
+        let topic = text("Only in a processor's dry run: the topic to which the record would be written");
         read_record(open(about).property("topic", topic)).into()
     }
 }
@@ -131,7 +131,7 @@ impl ToSchema for GroupRecord {
 impl PartialSchema for GroupRecord {
     fn schema() -> RefOr<Schema> {
         let about = "A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64";
-        read_record(open(about).property("topic", text("Its topic")).required("topic")).into()
+        read_record(open(about).property("topic", text("The topic")).required("topic")).into()
     }
 }
 
@@ -143,10 +143,10 @@ impl ToSchema for QueueRecord {
 
 impl PartialSchema for QueueRecord {
     fn schema() -> RefOr<Schema> {
-        let record = open("A locked record: as reads return it, with its topic and its receipt")
-            .property("topic", text("Its topic"))
-            .property("receipt", text("Names this delivery in an acknowledgement, at any node"))
-            .property("delivery_count", integer("The number of this delivery, from 1", KnownFormat::Int32));
+        let record = open("A locked queue record: the fields that a read returns, plus its topic and receipt")
+            .property("topic", text("The topic"))
+            .property("receipt", text("Identifies this delivery in an acknowledgement. Any node accepts it"))
+            .property("delivery_count", integer("The delivery attempt, starting at 1", KnownFormat::Int32));
         read_record(record.required("topic").required("receipt").required("delivery_count")).into()
     }
 }
@@ -156,14 +156,14 @@ fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
     record
         .property(
             "key",
-            text_or_null("Stored as UTF-8; null or absent is the null key. An integer is stored as its digits"),
+            text_or_null("The key, stored as UTF-8. Null or absent means no key. An integer is stored as its digits"),
         )
         .property("key_base64", base64("The key's bytes"))
         .property(
             "value",
-            json("Any JSON with a depth of at most 128, stored as exactly this text; null is a tombstone"),
+            json("The value as JSON, nested at most 128 levels deep and stored exactly as sent. Null is a tombstone"),
         )
-        .property("value_text", text("Stored as UTF-8"))
+        .property("value_text", text("The value as a string, stored as UTF-8"))
         .property("value_base64", base64("The value's bytes"))
         .property("key_schema_id", schema_id("Encode the key with this schema; the key is JSON text, or a bare string"))
         .property("key_message", text_or_null("The full name of the key's Protobuf message; default: the first one"))
@@ -176,14 +176,14 @@ fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
         .property(
             "timestamp",
             integer_or_null(
-                "Milliseconds since 1970; null is the current time. A date in a string is accepted too",
+                "Milliseconds since 1970, or a date string. Null means the current time",
                 KnownFormat::Int64,
                 JSON_INTEGER_MAX,
             ),
         )
         .property(
             "partition",
-            integer_or_null("Null: the partitioner selects one", KnownFormat::Int32, u64::from(u32::MAX)),
+            integer_or_null("If null, the partitioner selects the partition", KnownFormat::Int32, u64::from(u32::MAX)),
         )
 }
 
@@ -192,28 +192,28 @@ fn read_record(record: ObjectBuilder) -> ObjectBuilder {
     let timestamp_type = text("Whether the timestamp comes from the producer (`create`) or the broker (`append`)")
         .enum_values(Some(["create", "append"]));
     let mut record = record
-        .property("partition", integer("Its partition", KnownFormat::Int32))
-        .property("offset", integer("Its offset", KnownFormat::Int64))
-        .property("timestamp", time("Milliseconds since 1970"))
+        .property("partition", integer("The record's partition", KnownFormat::Int32))
+        .property("offset", integer("The record's offset", KnownFormat::Int64))
+        .property("timestamp", time("The record's timestamp, in milliseconds since 1970"))
         .property("timestamp_type", timestamp_type)
-        .property("key", text_or_null("The key's text; null is the null key"))
-        .property("key_base64", base64("A key that is not UTF-8. Beside key: the stored bytes of a decoded key"))
+        .property("key", text_or_null("The key as a string; null if the record has no key"))
+        .property("key_base64", base64("The key, if it is not UTF-8. For a decoded key, its stored bytes"))
         .property(
             "value",
-            json("A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it"),
+            json("The value, if it is JSON; null is a tombstone. It is exactly as stored unless value_text is present"),
         )
         .property(
             "value_text",
-            text("A value that is other UTF-8. Beside value: its exact text, with white space that value lacks"),
+            text("The value, if it is UTF-8 but not JSON. If value is also present, its exact text with all white space"),
         )
-        .property("value_base64", base64("A value that is not UTF-8. With value_schema_id: the stored bytes"))
+        .property("value_base64", base64("The value, if it is not UTF-8. With value_schema_id, the stored bytes"))
         .property("headers", headers());
     for part in ["key", "value"] {
-        let id = integer(&format!("The schema with which the {part} was decoded"), KnownFormat::Int32);
+        let id = integer(&format!("The id of the schema that decoded the {part}"), KnownFormat::Int32);
         record = record
             .property(format!("{part}_schema_id"), id)
             .property(format!("{part}_message"), text(&format!("The full name of the {part}'s Protobuf message")))
-            .property(format!("{part}_error"), text(&format!("Why the {part} was not decoded, though it has a frame")));
+            .property(format!("{part}_error"), text(&format!("Why decoding the {part} with its schema failed")));
     }
     for always in ["partition", "offset", "timestamp", "timestamp_type", "headers"] {
         record = record.required(always);
@@ -274,7 +274,7 @@ fn time(description: &str) -> ObjectBuilder {
 
 fn headers() -> ArrayBuilder {
     ArrayBuilder::new()
-        .description(Some("Each [name, text or null or {\"base64\":…}]; order and repetitions are kept"))
+        .description(Some("The headers, each as [name, string or null or {\"base64\":…}]. Order and duplicates are kept"))
         .items(RefOr::<Schema>::Ref(Ref::from_schema_name(RecordHeader::name())))
         .max_items(Some(RECORD_HEADERS_MAX))
 }
@@ -302,7 +302,7 @@ pub(crate) fn results() -> ArrayBuilder {
     let result = placed_schema("The position of a stored record, or why it was not stored")
         .title(Some("RecordResult"))
         .property("problem", problem);
-    let about = "The result of each record, if a produce with an `Idempotency-Key` has stored only some (`effect` is `partial`)";
+    let about = "The result for each record, if a request with an `Idempotency-Key` stored only some (`effect` is `partial`)";
     ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
 }
 
@@ -310,9 +310,9 @@ fn placed_schema(description: &str) -> ObjectBuilder {
     ObjectBuilder::new()
         .schema_type(Type::Object)
         .description(Some(description))
-        .property("partition", integer("Its partition", KnownFormat::Int32))
-        .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
-        .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
+        .property("partition", integer("The record's partition", KnownFormat::Int32))
+        .property("offset", integer("The record's offset; absent with `acks=none`", KnownFormat::Int64))
+        .property("timestamp", time("The record's stored timestamp, in milliseconds since 1970"))
 }
 
 #[cfg(test)]

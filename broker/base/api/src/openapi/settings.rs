@@ -18,7 +18,7 @@ impl PartialSchema for QueueSettings {
     fn schema() -> RefOr<Schema> {
         let topic = TopicName::new("TOPIC").expect("it is a name");
         let defaults = QueueConfig::for_topic(&topic, BTreeMap::new()).expect("the defaults are valid").effective();
-        let mut settings = ObjectBuilder::new().description(Some("Settings of a queue by name"));
+        let mut settings = ObjectBuilder::new().description(Some("Queue settings by name"));
         for key in QueueConfig::keys() {
             let default = &defaults[key.name];
             let setting = ObjectBuilder::new()
@@ -36,11 +36,11 @@ impl ToSchema for TopicSettings {}
 impl PartialSchema for TopicSettings {
     fn schema() -> RefOr<Schema> {
         let object = ObjectBuilder::new()
-            .description(Some("Settings of a topic by name"))
+            .description(Some("Topic settings by name"))
             .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)));
         let object = KafkaSetting::all().iter().fold(object, |object, key| {
             let text = ObjectBuilder::new().schema_type(Type::String);
-            object.property(key.name, text.description(Some("only stored for Kafka's tools; it has no effect")))
+            object.property(key.name, text.description(Some("stored only for Kafka tools; it has no effect")))
         });
         let object = ConfigKey::all().iter().fold(object, |object, key| {
             let typed = setting(key);

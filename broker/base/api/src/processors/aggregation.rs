@@ -1,4 +1,4 @@
-//! The fields of a processor's document about groups, windows and aggregates.
+//! The fields of a processor's definition that describe grouping, windows and aggregates.
 
 use levada_model::limits::JSON_INTEGER_MAX;
 use serde::de::value::SeqAccessDeserializer;
@@ -10,46 +10,47 @@ use utoipa::ToSchema;
 use super::rows::SqlAggregate;
 use crate::strict::{object_if_there, whole, whole_if_there, whole_within, word_or_object};
 
-/// The group key of a record.
+/// The key by which records are grouped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(untagged)]
 pub enum GroupBy {
-    /// Its key: the word `key`.
+    /// The string `key`: group by the record's key.
     #[schema(value_type = String)]
     Key(KeyWord),
-    /// Fields of its value.
+    /// Group by fields of the record's value.
     Json(JsonKey),
 }
 
-/// The word `key`.
+/// The string `key`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyWord {
-    /// The word `key`.
+    /// The string `key`.
     Key,
 }
 
-/// A key from fields of a record. A record without one of them is skipped and counted.
+/// A key built from fields of a record. A record that lacks one of the fields is skipped and counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JsonKey {
-    /// A JSON pointer: the key is the text of a string, or the JSON text of another value. Or a list of pointers: the
-    /// key is a JSON array. With an empty list, all records have the key `[]`.
+    /// A JSON pointer, or a list of them. With one pointer, the key is the field's string, or its JSON text if the
+    /// field is not a string. With a list, the key is a JSON array. An empty list gives every record the key `[]`.
     #[schema(value_type = Value)]
     pub json: Pointers,
-    /// What the pointers point into; `value` if it is absent. Only with `key`, a tombstone gets a key too.
+    /// The part of the record that the pointers refer to. Defaults to `value`. A tombstone gets a key only if this is
+    /// `key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub of: Option<RecordPartWord>,
 }
 
-/// A part of a record that is JSON.
+/// The part of a record that is read as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordPartWord {
-    /// Its value.
+    /// The record's value.
     Value,
-    /// Its key.
+    /// The record's key.
     Key,
 }
 
@@ -57,21 +58,21 @@ pub enum RecordPartWord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Pointers {
-    /// A text.
+    /// A single pointer.
     One(String),
-    /// A list.
+    /// A list of pointers.
     Several(Vec<String>),
 }
 
-/// The windows of a processor: exactly one of the four kinds.
+/// How a processor windows its records. Set exactly one of the four kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorWindow {
-    /// Windows that follow each other.
+    /// Fixed-size windows that do not overlap.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub tumbling: Option<TumblingWindow>,
-    /// Windows that overlap.
+    /// Fixed-size windows that overlap.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub hopping: Option<HoppingWindow>,
@@ -79,13 +80,13 @@ pub struct ProcessorWindow {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub sliding: Option<SlidingWindow>,
-    /// Windows that end with a pause.
+    /// Windows that end after a gap of inactivity.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub session: Option<SessionWindow>,
 }
 
-/// Windows that start at multiples of their size. A window does not contain its end.
+/// Tumbling windows, which start at multiples of their size. The end of a window is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TumblingWindow {
@@ -93,17 +94,17 @@ pub struct TumblingWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub size_ms: u64,
-    /// How much longer a window accepts records, in stream time; 0 if it is absent.
+    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
-    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone
-    /// +01:00.
+    /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
+    /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset_ms: Option<i64>,
 }
 
-/// Windows that start at multiples of `advance_ms`. A window does not contain its end.
+/// Hopping windows, which start at multiples of `advance_ms`. The end of a window is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HoppingWindow {
@@ -111,47 +112,48 @@ pub struct HoppingWindow {
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub size_ms: u64,
-    /// The time between the starts of two windows, at most `size_ms`.
+    /// The time between the starts of consecutive windows, at most `size_ms`.
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub advance_ms: u64,
-    /// How much longer a window accepts records, in stream time; 0 if it is absent.
+    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
-    /// The windows start this much later, or earlier if it is negative. -3600000 gives the days of the time zone
-    /// +01:00.
+    /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
+    /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset_ms: Option<i64>,
 }
 
-/// Windows whose bounds follow the records. A window contains its end.
+/// Sliding windows, whose bounds depend on the times of the records. The end of a window is inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SlidingWindow {
-    /// The largest difference between two times in a window.
+    /// The maximum time difference between two records in the same window.
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub difference_ms: u64,
-    /// How much longer a window accepts records, in stream time; 0 if it is absent.
+    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
 }
 
-/// Windows from the first to the last record of a period of activity.
+/// Session windows, each of which spans the first to the last record of a period of activity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SessionWindow {
-    /// The longest pause within a session.
+    /// The longest gap of inactivity within a session.
     #[serde(deserialize_with = "length")]
     #[schema(minimum = 1)]
     pub gap_ms: u64,
-    /// How much longer a window accepts records, in stream time; 0 if it is absent.
+    /// The grace period: how long a window still accepts records after its end, in stream time. Defaults to 0.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
 }
 
-/// What a processor computes for each group and window: exactly one of count, sum, min, max, avg, sql and module.
+/// What a processor computes for each group and window. Set exactly one of `count`, `sum`, `min`, `max`, `avg`, `sql`
+/// and `module`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorAggregate {
@@ -175,11 +177,11 @@ pub struct ProcessorAggregate {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub avg: Option<JsonField>,
-    /// Aggregates in SQL. A row of the result is a JSON object with their columns.
+    /// SQL aggregates. Each result row is a JSON object with their columns.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub sql: Option<SqlAggregate>,
-    /// A module of the world `aggregator`: `NAME` (always the active version) or `NAME@2`.
+    /// An `aggregator` module, as `NAME` (follows the active version) or `NAME@2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub module: Option<String>,
@@ -187,7 +189,8 @@ pub struct ProcessorAggregate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// The largest accumulator of the module: at most 1048576. If it is absent, 65536, or in `sql` the maximum.
+    /// The maximum size of the module's accumulator, at most 1048576. Defaults to 65536, or to the maximum for a module
+    /// within `sql`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
     pub state_bytes_max: Option<u64>,
@@ -198,19 +201,19 @@ pub struct ProcessorAggregate {
 #[serde(deny_unknown_fields)]
 pub struct CountAggregate {}
 
-/// A field of the value.
+/// A field of the record's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JsonField {
-    /// A JSON pointer; an empty one is the whole value.
+    /// A JSON pointer to the field. An empty pointer selects the whole value.
     pub json: String,
 }
 
-/// When a processor writes rows.
+/// When a processor emits results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EmitWord {
-    /// For each record and window.
+    /// On every change: one row for each record and window.
     Changes,
     /// Once, when the window closes.
     Final,
@@ -220,7 +223,7 @@ pub enum EmitWord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LateRecords {
-    /// The topic. It gets each late record once, as it was after the steps.
+    /// The topic that receives each late record once, in the form that it had after the steps.
     pub topic: String,
 }
 

@@ -1,4 +1,4 @@
-//! The document of a processor. Not here: the types of its windows, aggregates, rows and joins.
+//! The definition of a processor. Not here: the types of its windows, aggregates, rows and joins.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use super::stateful::{ProcessorOutput, ProcessorStateful};
 use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
 use crate::time::read_time;
 
-/// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a
-/// topic.
+/// The definition of a processor: a stream processing job that reads source topics, applies steps, optionally
+/// aggregates in windows, and writes the results to a sink topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"sources": [{"topic": "orders", "start": "earliest"}],
@@ -26,89 +26,91 @@ use crate::time::read_time;
     "group_by": {"json": "/customer_id"}, "window": {"tumbling": {"size_ms": 300_000}}, "aggregate": {"count": {}},
     "sink": {"topic": "orders-count"}, "on_error": {"attempts": 3, "then": "dead_letter"}}))]
 pub struct ProcessorDocument {
-    /// The topics to read, without repetitions.
+    /// The topics to read, without duplicates.
     #[serde(deserialize_with = "objects")]
     #[schema(min_items = 1)]
     pub sources: Vec<ProcessorSource>,
-    /// The time of a record: its timestamp (the default), or a field of its value.
+    /// Where a record's event time comes from: its timestamp (the default), or a field of its value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp: Option<ProcessorTime>,
-    /// Makes the rows that `row` reads. If it is absent, `row` reads the records of the sources.
+    /// Inputs whose combined rows `row` reads, as with `UNION ALL`. If absent, `row` reads the source records directly.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<ProcessorInput>,
-    /// How the steps `select` and `call` read records as rows. If it is absent, every name is a field of a JSON value.
+    /// How the `select` and `call` steps read records as rows. If absent, every column name refers to a field of the
+    /// JSON value.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub row: Option<ProcessorRow>,
-    /// Joins two sources, before the steps. A document has at most one of `join`, `table`, `aggregate`, `rank`, `over`
-    /// and `stateful`.
+    /// Joins two sources before the steps run. A definition can have at most one of `join`, `table`, `aggregate`,
+    /// `rank`, `over` and `stateful`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub join: Option<ProcessorJoin>,
-    /// The steps for each record, in order.
+    /// The steps that are applied to each record, in order.
     #[serde(default)]
     pub steps: Vec<ProcessorStep>,
-    /// Keeps the last row of each key, after the steps.
+    /// Keeps the latest row for each key, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub table: Option<ProcessorTable>,
-    /// The group of a record: its key (the default), or fields of its value. Needs `aggregate` or `stateful`.
+    /// How records are grouped: by key (the default), or by fields of the value. Requires `aggregate` or `stateful`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub group_by: Option<GroupBy>,
-    /// The windows. If it is absent, each group has one running value. Needs `aggregate`.
+    /// How records are windowed. If absent, each group has one running value. Requires `aggregate`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub window: Option<ProcessorWindow>,
-    /// What to compute. If it is absent, the records go to the sink with their key, value and headers.
+    /// The aggregate to compute. If absent, records go to the sink with their key, value and headers.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub aggregate: Option<ProcessorAggregate>,
-    /// Keeps the first rows of each partition, after the steps.
+    /// Keeps the top-N rows of each `PARTITION BY` group, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rank: Option<ProcessorRank>,
-    /// Adds columns from the earlier rows of each partition, after the steps.
+    /// Adds columns that are computed from earlier rows of the same `PARTITION BY` group, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub over: Option<ProcessorOver>,
-    /// A module with a state and a timer for each group key, after the steps.
+    /// A stateful module, which keeps state and a timer for each group key. It runs after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stateful: Option<ProcessorStateful>,
-    /// When to write rows; `changes` if it is absent.
+    /// When to emit results. Defaults to `changes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub emit: Option<EmitWord>,
-    /// After this time without records, stream time follows the clock, so that windows close and timers fire. Needs
-    /// `window`, `over`, a join of two streams, or `stateful` with the clock `event`.
+    /// After this long without records, stream time advances with the wall clock, so that windows close and timers
+    /// fire. Requires `window`, `over`, a stream-stream join, or `stateful` with the `event` clock.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
-    /// Whether all tasks have one stream time, so that the records of any key close the windows of all keys. Needs the
-    /// same as `idle_ms`.
+    /// Whether all tasks share one stream time, so that records with any key close the windows of all keys. It has the
+    /// same requirements as `idle_ms`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_time: bool,
-    /// Where late records go. If it is absent, they are only counted. Needs `window`, `over`, or a join of two streams.
+    /// Where late records go. If absent, they are only counted. Requires `window`, `over` or a stream-stream join.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub late: Option<LateRecords>,
-    /// Steps for the results.
+    /// Steps that are applied to the results.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub after: Option<AfterSteps>,
     /// The topic for the results.
     #[serde(deserialize_with = "object")]
     pub sink: ProcessorSink,
-    /// What happens to records that fail. If it is absent: three attempts, then a dead letter.
+    /// What happens to records that fail. By default, a record becomes a dead letter after three attempts.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub on_error: Option<OnError>,
-    /// The delivery guarantee; `exactly-once` if it is absent.
+    /// The delivery guarantee. Defaults to `exactly-once`.
     #[serde(default)]
     pub guarantee: GuaranteeWord,
-    /// Time between two commits of output and state. If it is absent: 100, and less on a node that makes few commits.
+    /// The interval between commits of output and state. The default adapts to the load: it is 100, or less on a node
+    /// that makes few commits.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub commit_interval_ms: Option<u64>,
@@ -120,7 +122,7 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     pub max_records: Option<u64>,
-    /// Only in dry runs: another document, or `active`.
+    /// Only in dry runs: another definition to compare with, or `active`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(ignore, value_type = Option<Value>)]
     pub compare_with: Option<Box<RawValue>>,
@@ -128,11 +130,11 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "time", skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     pub until: Option<i64>,
-    /// Only in dry runs: changes of the rules to try.
+    /// Only in dry runs: the rule changes to try.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(ignore, value_type = Option<Value>)]
     pub rules: Option<RulesByTopic>,
-    /// Only in dry runs: a script in place of the stateful module.
+    /// Only in dry runs: a script to run instead of the stateful module.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     pub script: Option<String>,
@@ -141,44 +143,44 @@ pub struct ProcessorDocument {
 /// For each rules topic, keys with their JSON values. The value `null` deletes a rule.
 pub type RulesByTopic = BTreeMap<String, BTreeMap<String, Option<Box<RawValue>>>>;
 
-/// A topic to read.
+/// A source topic of a processor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorSource {
     /// The topic.
     pub topic: String,
-    /// Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS`,
-    /// `time:DATE` or `tail:N`.
+    /// Where to start in partitions that the processor has not read before: `earliest` (the default), `latest`,
+    /// `time:MS`, `time:DATE` or `tail:N`.
     #[serde(default = "earliest")]
     pub start: String,
-    /// The name by which a stateful module knows this source; its topic if it is absent.
+    /// The name under which a stateful module sees this source. Defaults to the topic name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub name: Option<String>,
-    /// Replaces the document's `group_by` for this source.
+    /// Overrides the processor's `group_by` for this source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub group_by: Option<GroupBy>,
-    /// Replaces the document's `timestamp` for this source.
+    /// Overrides the processor's `timestamp` for this source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp: Option<ProcessorTime>,
 }
 
-/// The time of a record.
+/// Where a record's event time comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case", untagged)]
 pub enum ProcessorTime {
-    /// Its timestamp: the word `record`.
+    /// The string `record`: use the record's timestamp.
     #[schema(value_type = String)]
     Record(RecordWord),
-    /// The field of its value at this JSON pointer: a date, which is UTC without a zone, or a number that counts
-    /// from 1970.
+    /// Use a field of the record's value. The field holds a date, which is read as UTC if it has no time zone, or a
+    /// number that counts from 1970.
     #[schema(title = "JsonTime")]
     Json {
-        /// The pointer.
+        /// A JSON pointer to the field.
         json: String,
-        /// The unit of a number. If it is absent: `ms`, with a warning for numbers that look like another unit.
+        /// The unit of a numeric time. Defaults to `ms`, with a warning for numbers that appear to have another unit.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false, value_type = Option<TimeUnitWord>)]
         unit: Option<TimeUnit>,
@@ -196,15 +198,15 @@ enum TimeUnitWord {
     Ns,
 }
 
-/// The word `record`.
+/// The string `record`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordWord {
-    /// The word `record`.
+    /// The string `record`.
     Record,
 }
 
-/// A step. The next step gets the records that this one returns.
+/// A step of a processor. Its output records go to the next step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProcessorStep {
@@ -214,98 +216,101 @@ pub enum ProcessorStep {
     /// Picks and sets fields.
     #[serde(deserialize_with = "object")]
     Map(MapStep),
-    /// Takes the key from the value, or from a JSON key.
+    /// Sets the key from fields of the value, or of a JSON key.
     #[serde(deserialize_with = "object")]
     Rekey(JsonKey),
-    /// A module of the world `transform`.
+    /// Runs a `transform` module.
     #[serde(deserialize_with = "object")]
     Transform(TransformStep),
     /// Filters rows and computes columns, in SQL.
     #[serde(deserialize_with = "object")]
     Select(SelectStep),
-    /// Adds the result of a module of the world `transform` as a column.
+    /// Adds the result of a `transform` module as a column.
     #[serde(deserialize_with = "object")]
     Call(CallStep),
 }
 
-/// Keeps the records whose value passes all tests at one place. There must be at least one test.
+/// Keeps the records in which one field passes all tests. At least one test is required.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FilterStep {
-    /// The place, a JSON pointer; an empty one is the whole value.
+    /// A JSON pointer to the field to test. An empty pointer selects the whole value.
     pub json: String,
-    /// The value at this place is equal to this one.
+    /// The field must equal this value.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub equals: Option<Value>,
-    /// The value at this place is not equal to this one, or is absent.
+    /// The field must differ from this value, or be absent.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub not_equals: Option<Value>,
-    /// It is a smaller number, or a text that comes before this one.
+    /// The field must be a smaller number, or a string that sorts before this one.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub less: Option<Value>,
-    /// It is a larger number, or a text that comes after this one.
+    /// The field must be a larger number, or a string that sorts after this one.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub greater: Option<Value>,
-    /// It exists (also as null), or does not exist.
+    /// Whether the field must exist or must not exist. A field that is null exists.
     #[serde(default, deserialize_with = "flag", skip_serializing_if = "Option::is_none")]
     pub exists: Option<bool>,
-    /// It is a text that contains this text, or an array with this element.
+    /// The field must be a string that contains this string, or an array with this element.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub contains: Option<Value>,
 }
 
-/// Makes a new JSON object from the value: first `pick`, then `copy`, then `set`. At least one of them is needed.
+/// Builds a new JSON object from the value by applying `pick`, then `copy`, then `set`. At least one of them is
+/// required.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"pick": ["/id", "/amount"], "copy": {"/city": "/address/city"}, "set": {"/unit": "EUR"}}))]
 pub struct MapStep {
-    /// JSON pointers to the fields that stay. If there are none, all fields stay.
+    /// JSON pointers to the fields to keep. If the list is empty, all fields are kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pick: Vec<String>,
-    /// JSON pointers to new fields, each with the pointer to its value in the step's input.
+    /// Fields to copy. Each key is a JSON pointer to a new field, and its value is a pointer into the step's input.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     pub copy: BTreeMap<String, String>,
-    /// JSON pointers to new fields, each with its value.
+    /// Fields to set. Each key is a JSON pointer to a new field, and its value is the value to set.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, Value>)]
     pub set: BTreeMap<String, Box<RawValue>>,
 }
 
-/// A module with its config.
+/// A step that runs a `transform` module.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransformStep {
-    /// `NAME` (always the active version) or `NAME@2`.
+    /// The module, as `NAME` (follows the active version) or `NAME@2`.
     pub module: String,
-    /// Its config.
+    /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member
-    /// `rules` of its config. The steps of a webhook have no rules.
+    /// A compacted topic with at most 1 MiB of current rules. The module receives their keys and JSON values in the
+    /// `rules` field of its config. Webhook steps do not support rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rules_topic: Option<String>,
-    /// Topics besides the sink, in a processor without state. A record that names one with `to` skips the later steps.
+    /// Named output topics in addition to the sink, for a stateless processor. A record that selects an output with
+    /// `to` skips the remaining steps.
     #[serde(default, deserialize_with = "crate::strict::named_objects", skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, ProcessorOutput>,
-    /// Most records that the module may emit for one record: at most 10000, and 100 if it is absent.
+    /// The maximum number of records that the module may emit for one input record, at most 10000. Defaults to 100.
     #[serde(default, deserialize_with = "crate::strict::whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 10_000)]
     pub records_max: Option<u64>,
 }
 
-/// The topic for the results. The key of a record selects its partition; for rows of an aggregate, the group key does.
+/// The topic for a processor's results. Records are partitioned by key, and aggregate rows by group key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorSink {
     /// The topic.
     pub topic: String,
-    /// The key of rows. If it is absent: `window` with windows, else `group`. Needs `aggregate`.
+    /// The record key of result rows. Defaults to `window` for a windowed aggregate, and to `group` otherwise. Requires
+    /// `aggregate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<SinkKeyWord>,
-    /// How rows are written as records. If it is absent, a row is a JSON object, and its key does not change.
+    /// How rows are written as records. If absent, each row is written as a JSON object and keeps its key.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub row: Option<SinkRow>,
@@ -315,15 +320,15 @@ pub struct ProcessorSink {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OnError {
-    /// Maximum number of attempts for a record; 3 if it is absent.
+    /// Maximum number of attempts for a record. Defaults to 3.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub attempts: Option<u32>,
     /// What happens after the last attempt.
     #[serde(default)]
     pub then: ThenWord,
-    /// The topic for dead letters; if it is absent, `TOPIC.dead-letter` for records of `TOPIC`. It is created with the
-    /// first dead letter.
+    /// The dead-letter topic. Defaults to `TOPIC.dead-letter` for records from `TOPIC`. It is created when the first
+    /// dead letter is written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
@@ -333,10 +338,10 @@ pub struct OnError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ThenWord {
-    /// It is copied to a topic for dead letters.
+    /// The record is copied to a dead-letter topic.
     #[default]
     DeadLetter,
-    /// It is skipped and counted.
+    /// The record is skipped and counted.
     Skip,
     /// The processor stops and shows the reason.
     Pause,
@@ -354,7 +359,7 @@ pub enum GuaranteeWord {
 }
 
 impl ProcessorDocument {
-    /// All rows as which it reads its sources.
+    /// Every `row` specification with which the processor reads its sources.
     pub fn source_rows_mut(&mut self) -> Vec<&mut ProcessorRow> {
         let mut rows: Vec<_> = self.row.iter_mut().collect();
         rows.extend(self.inputs.iter_mut().map(|input| &mut input.row));

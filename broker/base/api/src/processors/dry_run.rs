@@ -8,33 +8,34 @@ use super::{ProcessorDocument, StateEntry};
 use crate::ModuleLogLevel;
 use crate::record_schema::ReadRecord;
 
-/// A document for a dry run.
+/// A request to dry-run a processor definition.
 #[derive(Clone, Debug, ToSchema)]
 pub struct DryRunProcessor {
-    /// The document.
+    /// The processor's definition.
     #[serde(flatten)]
     pub document: ProcessorDocument,
     /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS`, `time:DATE` or `tail:N`.
     #[schema(nullable = false)]
     pub from: Option<String>,
-    /// Maximum number of records; 1000 if it is absent, at most 10000.
+    /// Maximum number of records to read, at most 10000. Defaults to 1000.
     #[schema(nullable = false, minimum = 1)]
     pub max_records: Option<u64>,
-    /// Another document, or `active` for that of the processor. Both run on the same records.
+    /// Another definition to compare with, or `active` for the processor's current definition. Both run on the same
+    /// records.
     #[schema(nullable = false, value_type = Option<Value>)]
     pub compare_with: Option<Box<RawValue>>,
-    /// After the last record, stream time moves to this time, so that windows close and timers fire: milliseconds since
-    /// 1970, or a date as text.
+    /// The time to which stream time advances after the last record, so that windows close and timers fire. Give
+    /// milliseconds since 1970, or a date string.
     #[schema(nullable = false, value_type = Option<Value>)]
     pub until: Option<Box<RawValue>>,
-    /// Changes of the rules to try, such as `{"fraud.rules":{"limit":500,"old":null}}`: for each `rules_topic`, keys
-    /// with their new values; `null` deletes a rule. The run is compared with one that has today's rules, so this
-    /// excludes `compare_with`.
+    /// Rule changes to try, such as `{"fraud.rules":{"limit":500,"old":null}}`. For each `rules_topic`, give keys with
+    /// their new values; `null` deletes a rule. The run is compared with one that uses the current rules, so you cannot
+    /// also set `compare_with`.
     #[schema(nullable = false, value_type = Option<Object>)]
     pub rules: Option<Box<RawValue>>,
-    /// The text of a script that runs in place of the module of `aggregate` or `stateful`. That module, the sink and
-    /// the outputs need not exist, but you must be allowed to upload the module. This excludes `compare_with` and
-    /// `rules`.
+    /// The source code of a script to run instead of the module in `aggregate` or `stateful`. That module, the sink and
+    /// the outputs need not exist, but you need permission to upload the module. Cannot be combined with `compare_with`
+    /// or `rules`.
     #[schema(nullable = false)]
     pub script: Option<String>,
 }
@@ -44,8 +45,8 @@ pub struct DryRunProcessor {
 pub struct ProcessorDryRun {
     /// Number of records that were read.
     pub records_in: u64,
-    /// The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset
-    /// of the record that it was made from. With `compare_with` or `rules`: only those that differ.
+    /// The records that would be written to the sink and the outputs. Each has its target `topic`, and the partition
+    /// and offset of its input record. With `compare_with` or `rules`, only the records that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
     /// Records and timers that failed.
@@ -59,20 +60,21 @@ pub struct ProcessorDryRun {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stream_time: Option<i64>,
-    /// Number of records without a valid time or a group key.
+    /// Number of records that were skipped because they had no valid time or no group key.
     pub skipped: u64,
-    /// Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say.
+    /// Why records were skipped, ignored or late, as the running processor would report it; absent if there is no
+    /// warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// Only with `compare_with` or `rules`: the rows that differ. Of an aggregate, the last rows of each key and window
-    /// are compared.
+    /// Only with `compare_with` or `rules`: the rows that differ. For an aggregate, the last row of each key and window
+    /// is compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub differences: Option<Vec<RowDifference>>,
-    /// True if the dry run ended early at a limit, such as 32 MiB of results or 100000 events of a stateful module.
+    /// True if the dry run stopped early at a limit, such as 32 MiB of results or 100000 events for a stateful module.
     pub truncated: bool,
-    /// Only of a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the
+    /// Only for a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the
     /// dry run ended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -85,15 +87,15 @@ pub struct ProcessorDryRun {
 /// A record that came too late for at least one window in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunLateRecord {
-    /// Its topic.
+    /// The record's topic.
     pub topic: String,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// Its group key.
+    /// The record's group key.
     pub key: String,
-    /// Its event time, in milliseconds since 1970.
+    /// The record's event time, in milliseconds since 1970.
     pub time: i64,
 }
 
@@ -102,36 +104,36 @@ pub struct DryRunLateRecord {
 pub struct DryRunLogLine {
     /// The name of the module.
     pub module: String,
-    /// How much it matters.
+    /// The log level.
     pub level: ModuleLogLevel,
-    /// The text, cut after 1 KiB.
+    /// The message, truncated to 1 KiB.
     pub message: String,
 }
 
-/// A row that two documents write differently.
+/// A row that differs between the two compared runs.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowDifference {
-    /// The row of the document; absent if it writes none.
+    /// The row from the definition under test; absent if it writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub row: Option<Box<RawValue>>,
-    /// The row of `compare_with`, or with today's rules; absent if it writes none.
+    /// The row from `compare_with`, or from the run with the current rules; absent if that run writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub compared: Option<Box<RawValue>>,
 }
 
-/// A record or a timer that failed in a dry run. A timer has the place of the last record that was read.
+/// A record or timer that failed in a dry run. For a timer, the position is that of the last record that was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunFailure {
-    /// Its topic; absent at a node of an older version.
+    /// The record's topic; absent if the node runs an older version.
     #[serde(default)]
     pub topic: String,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// Its group key; absent if it failed in a step.
+    /// The group key; absent if the record failed in a step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<String>,
@@ -141,8 +143,8 @@ pub struct DryRunFailure {
     pub timer: Option<i64>,
     /// The error.
     pub reason: String,
-    /// Only if the module was not called, because an earlier call had used up its time or its memory: the error of that
-    /// call.
+    /// Present only if the module was not called for this record, because an earlier call had exhausted its time or
+    /// memory. It holds the error of that call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub stopped_by: Option<String>,

@@ -1,4 +1,4 @@
-//! The join in a processor's document.
+//! The join in a processor's definition.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -8,12 +8,12 @@ use super::relations::ProcessorInput;
 use super::rows::{ProcessorRow, RowKindWord, is_default};
 use crate::strict::{object, objects, whole_if_there};
 
-/// Joins two streams, a stream (left) with a table, or two tables. A joined row has the columns of both sides, whose
-/// names must differ. The steps of the document follow the join.
+/// A stream-stream, stream-table or table-table join. In a stream-table join, the stream is the left side. A joined row
+/// has the columns of both sides, so their names must differ. The processor's steps run after the join.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorJoin {
-    /// Which rows without a partner stay; `inner` if it is absent.
+    /// The join type, which determines the unmatched rows that are kept. Defaults to `inner`.
     #[serde(default)]
     pub kind: JoinKindWord,
     /// The left side.
@@ -22,41 +22,41 @@ pub struct ProcessorJoin {
     /// The right side.
     #[serde(deserialize_with = "object")]
     pub right: JoinSide,
-    /// For two streams: how much earlier than the left row the right one may be.
+    /// For a stream-stream join: how much earlier than the left row a matching right row may be.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub before_ms: Option<u64>,
-    /// For two streams: how much later than the left row the right one may be.
+    /// For a stream-stream join: how much later than the left row a matching right row may be.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub after_ms: Option<u64>,
-    /// For two streams: how much longer a row waits for partners, in stream time; 60000 if it is absent. For a stream
-    /// and a table: how much later the stream is read, by the clock; 0 if it is absent.
+    /// For a stream-stream join: how much longer a row waits for matches, in stream time, with a default of 60000. For
+    /// a stream-table join: how long reading the stream is delayed, in wall-clock time, with a default of 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub grace_ms: Option<u64>,
-    /// For a stream and a table: how long replaced rows stay, in stream time; 60000 if it is absent.
+    /// For a stream-table join: how long replaced table rows are kept, in stream time. Defaults to 60000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub history_ms: Option<u64>,
-    /// For a join on a foreign key: whether a result has the time of its left row. Otherwise it has the later time of
-    /// both rows.
+    /// For a foreign-key join: whether a result takes the time of its left row. Otherwise it takes the later of the two
+    /// rows' times.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_left_time: bool,
 }
 
-/// Which rows of a join stay without a partner.
+/// The join type, which determines the unmatched rows that are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum JoinKindWord {
-    /// None.
+    /// No unmatched rows are kept.
     #[default]
     Inner,
-    /// Those of the left side.
+    /// Unmatched rows of the left side are kept.
     Left,
-    /// Those of the right side.
+    /// Unmatched rows of the right side are kept.
     Right,
-    /// Those of both sides.
+    /// Unmatched rows of both sides are kept.
     Full,
 }
 
@@ -64,23 +64,25 @@ pub enum JoinKindWord {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinSide {
-    /// One of the document's sources. With `inputs`, that of the first one.
+    /// The topic of this side, which must be one of the processor's sources. With `inputs`, it is the topic of the
+    /// first input.
     pub topic: String,
-    /// Makes the rows that `row` reads. If it is absent, `row` reads the records of the topic.
+    /// Inputs whose combined rows `row` reads, as with `UNION ALL`. If absent, `row` reads the topic's records
+    /// directly.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<ProcessorInput>,
-    /// How its records are read as rows.
+    /// How this side's records are read as rows.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
     pub row: ProcessorRow,
-    /// The steps before the join.
+    /// The steps that are applied to this side before the join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<ProcessorStep>,
-    /// The join key: expressions of the row after the steps, with commas between them. A table joins on its own key,
-    /// and has none. Only the left one of two tables may have it, as a foreign key.
+    /// The join key, as comma-separated expressions over the row after the steps. Omit it for a table, which joins on
+    /// its own key. The exception is the left side of a table-table join, where it specifies a foreign key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub on: Option<String>,
-    /// For a windowed table that joins on its own key: the bounds that follow the key's columns in the join key.
+    /// For a windowed table that joins on its own key: the window bounds that follow the key columns in the join key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub window_key: Vec<WindowBoundWord>,
 }
@@ -96,14 +98,14 @@ pub enum WindowBoundWord {
 }
 
 impl JoinSide {
-    /// The topics that it reads.
+    /// The topics that this side reads.
     pub fn topics(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.topic).chain(self.inputs.iter().map(|input| &input.topic))
     }
 }
 
 impl ProcessorJoin {
-    /// Whether it joins two tables, and the left rows name the keys of the right ones.
+    /// Whether this is a table-table join in which the left rows refer to the keys of the right rows.
     pub fn is_foreign_key(&self) -> bool {
         self.left.row.kind == RowKindWord::Table && self.left.on.is_some()
     }

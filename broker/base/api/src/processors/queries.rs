@@ -1,4 +1,4 @@
-//! What a running processor answers: its windows, the explanation of one window, and its log.
+//! What you can query from a running processor: its state, the explanation of one window, and its log.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -14,10 +14,10 @@ pub struct StatePage {
     /// The `cursor` of the next page; null on the last page.
     #[schema(required = true)]
     pub next_cursor: Option<String>,
-    /// Sentences about late, skipped, failed and lost records that the state lacks; absent if there are none.
+    /// Messages about late, skipped, failed and lost records that are missing from the state; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// The warnings of `omissions`, each with its code.
+    /// The warnings in `omissions`, each with its code.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warning_details: Vec<WarningDetail>,
 }
@@ -30,17 +30,17 @@ pub struct StateEntry {
     /// The start of the window, in milliseconds since 1970; null without windows.
     #[schema(required = true)]
     pub window_start: Option<i64>,
-    /// Its end; null without windows.
+    /// The end of the window; null without windows.
     #[schema(required = true)]
     pub window_end: Option<i64>,
-    /// The value of the aggregate. Of a stateful module: the state of the key, or null if it has only a timer.
+    /// The value of the aggregate. For a stateful module, it is the key's state, or null if the key has only a timer.
     #[schema(value_type = Value)]
     pub value: Box<RawValue>,
-    /// Only of a stateful module: the timer of the key, in milliseconds since 1970; absent without one.
+    /// Only for a stateful module: the timer of the key, in milliseconds since 1970; absent without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timer: Option<i64>,
-    /// Whether records can still change it.
+    /// Whether new records can still change the value.
     pub open: bool,
     /// Why the module could not compute the value; absent if it could.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,7 +48,7 @@ pub struct StateEntry {
     pub error: Option<String>,
 }
 
-/// Which records and modules made the value of a window.
+/// The records and modules that produced the value of a window.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct WindowExplanation {
     /// The group key.
@@ -56,46 +56,46 @@ pub struct WindowExplanation {
     /// The start of the window, in milliseconds since 1970; null without windows.
     #[schema(required = true)]
     pub window_start: Option<i64>,
-    /// Its end; null without windows.
+    /// The end of the window; null without windows.
     #[schema(required = true)]
     pub window_end: Option<i64>,
     /// The committed value.
     #[schema(value_type = Value)]
     pub value: Box<RawValue>,
-    /// Whether records can still change it.
+    /// Whether new records can still change the value.
     pub open: bool,
-    /// The value that the records give when they are processed again now; null if they give none.
+    /// The value that results from reprocessing the records now; null if they produce no value.
     #[schema(value_type = Value)]
     pub recomputed: Box<RawValue>,
-    /// Whether both values are equal; null if not all records could be read.
+    /// Whether `value` and `recomputed` are equal; null if some records could not be read.
     #[schema(required = true)]
     pub matches: Option<bool>,
-    /// Sentences about records that the state lacks, in any window; absent if there are none.
+    /// Messages about records that are missing from the state, in any window; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// The warnings of `omissions`, each with its code.
+    /// The warnings in `omissions`, each with its code.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warning_details: Vec<WarningDetail>,
-    /// The records of the window in their sources, in the order in which they were processed; at most 1000.
+    /// The source positions of the window's records, in processing order; at most 1000.
     pub offsets: Vec<ExplainedRecord>,
     /// The modules that processed these records; empty if everything is built in.
     pub modules: Vec<ExplainedModule>,
-    /// True if a limit cut the list of records.
+    /// True if the list of records was truncated at a limit.
     pub truncated: bool,
-    /// True if some of the records are deleted.
+    /// True if some of the records have been deleted.
     pub expired: bool,
 }
 
 /// A record of a window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExplainedRecord {
-    /// Its topic.
+    /// The record's topic.
     pub topic: String,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// Its event time, in milliseconds since 1970.
+    /// The record's event time, in milliseconds since 1970.
     pub time: i64,
 }
 
@@ -108,12 +108,12 @@ pub struct ExplainedModule {
     pub digest: String,
 }
 
-/// A part of a processor's log.
+/// A page of a processor's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorLog {
     /// The lines, in order.
     pub lines: Vec<ProcessorLogLine>,
-    /// The `from` of the next lines.
+    /// The value to pass as `from` to get the next lines.
     pub next: u64,
     /// Number of lines that were lost because there were too many.
     pub dropped: u64,
@@ -122,12 +122,12 @@ pub struct ProcessorLog {
 /// A line of a processor's log: an error, a rejected or late record, or a line of one of its modules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorLogLine {
-    /// The number of the line, from 0 when the broker starts.
+    /// The line's sequence number, which restarts at 0 when the broker starts.
     pub number: u64,
-    /// When it was written, in milliseconds since 1970.
+    /// When the line was logged, in milliseconds since 1970.
     pub timestamp: i64,
-    /// How much it matters.
+    /// The log level.
     pub level: ModuleLogLevel,
-    /// The text.
+    /// The message.
     pub message: String,
 }

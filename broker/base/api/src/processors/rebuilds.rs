@@ -5,41 +5,41 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A rebuild, which computes a persistent query and its dependants again.
+/// The status of a rebuild, which recomputes a persistent query and everything downstream of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RebuildStatus {
-    /// Its step.
+    /// The current phase.
     pub phase: RebuildPhase,
-    /// How much of the building is done, from 0 to 100.
+    /// The progress of the `building` phase, from 0 to 100.
     pub percent: u8,
-    /// Why it waits, or has failed. Only the user who has started it and operators get this.
+    /// Why the rebuild is waiting or has failed. Visible only to the user who started it and to operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub message: Option<String>,
 }
 
-/// What the last rebuild has done to the rows of a table.
+/// How the last rebuild changed the rows of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RebuiltTable {
     /// The table.
     pub name: String,
     /// The number of new keys.
     pub added: u64,
-    /// The number of keys with another value.
+    /// The number of keys whose value changed.
     pub changed: u64,
     /// The number of deleted keys. A key that has moved to another partition counts as removed and as added.
     pub removed: u64,
 }
 
-/// The step of a rebuild.
+/// The phase of a rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RebuildPhase {
     /// The new queries write to hidden topics, and the old ones continue.
     Building,
-    /// The results get their new rows. It cannot be cancelled any more.
+    /// The new rows are being written to the results. The rebuild can no longer be cancelled.
     Publishing,
-    /// It has failed or was cancelled, and the old queries continue.
+    /// The rebuild failed or was cancelled, and the old queries continue.
     Failed,
 }
 

@@ -1,4 +1,4 @@
-//! The fields of a processor's document that treat records as rows. Their texts are SQL, which `levada_sql` reads.
+//! The fields of a processor's definition that treat records as rows. Their strings are SQL, which `levada_sql` parses.
 
 use levada_model::{SchemaChoice, SchemaId, SchemaType};
 use serde::{Deserialize, Serialize};
@@ -11,10 +11,10 @@ use crate::strict::{object, object_if_there, objects};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorRow {
-    /// What the records are; `stream` if it is absent.
+    /// Whether the records are read as a stream or a table. Defaults to `stream`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: RowKindWord,
-    /// The columns, as in `CREATE STREAM`: `id STRING KEY, total DOUBLE`. If it is absent, every name is a field of the
+    /// The columns, as in `CREATE STREAM`: `id STRING KEY, total DOUBLE`. If absent, every name refers to a field of
     /// type `JSON`. A table without key columns has the key `ROWKEY`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -22,30 +22,30 @@ pub struct ProcessorRow {
     /// The formats of keys and values.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
     pub format: RowFormat,
-    /// Whether the keys are those of windows: JSON with the group key and the bounds.
+    /// Whether the record keys are windowed keys: JSON with the group key and the window bounds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub windowed: bool,
-    /// The name of the column that has the time of a row. If it is absent, that is the record's timestamp.
+    /// The name of the column that holds a row's event time. If absent, the record's timestamp is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp: Option<String>,
-    /// The pattern of that column's text, as in Java. Needs `timestamp`.
+    /// The Java date-time pattern of the `timestamp` column's strings. Requires `timestamp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
-    /// Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their
-    /// messages. Its decimals are then numbers, and its times have their units. A statement of SQL sets it if its
-    /// source has that column.
+    /// Whether the `payload` column is decoded with the `schema` next to it, as in messages from Kafka Connect and
+    /// Debezium. Decimals are then read as numbers, and times in their declared units. A SQL statement sets this field
+    /// if its source has a `payload` column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_payload: bool,
-    /// Whether declared columns get the logical types of Kafka Connect that a registered schema names. A decimal is
-    /// then a number, and a time has its unit. A statement of SQL sets it if its source has a schema, or a format with
-    /// schemas.
+    /// Whether declared columns use the Kafka Connect logical types that a registered schema names. Decimals are then
+    /// read as numbers, and times in their declared units. A SQL statement sets this field if its source has a schema,
+    /// or a format that uses schemas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_connect_types: bool,
 }
 
-/// What the records of a topic are.
+/// Whether a topic's records are read as a stream or a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RowKindWord {
@@ -60,20 +60,20 @@ pub enum RowKindWord {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RowFormat {
-    /// The format of keys; `text` if it is absent.
+    /// The format of keys. Defaults to `text`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub key: KeyFormatWord,
-    /// The format of values; `json` if it is absent.
+    /// The format of values. Defaults to `json`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub value: ValueFormatWord,
-    /// The ASCII character between the fields of the format `delimited`; a comma if it is absent.
+    /// The ASCII character that separates fields in the `delimited` format. Defaults to a comma.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub delimiter: Option<char>,
-    /// Whether a JSON value is the only column that is no key, without an object around it.
+    /// Whether a JSON value holds the only non-key column directly, without an enclosing object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unwrapped: bool,
-    /// Whether a key with a schema is a record around its only column. A key with several columns always is a record.
+    /// Whether a single-column key with a schema is wrapped in a record. A key with several columns is always a record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wrapped_key: bool,
 }
@@ -82,12 +82,12 @@ pub struct RowFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyFormatWord {
-    /// As group keys: a string is its text, another value its JSON text, and several columns are a JSON array.
+    /// The format of group keys: a string as it is, any other value as JSON text, and several columns as a JSON array.
     #[default]
     Text,
     /// JSON.
     Json,
-    /// One column, as Java's serializers write it.
+    /// A single column, as Kafka's Java serializers write it.
     Kafka,
     /// A line of CSV.
     Delimited,
@@ -95,9 +95,9 @@ pub enum KeyFormatWord {
     None,
     /// Avro, with the frame of a registered schema.
     Avro,
-    /// Protobuf, with such a frame.
+    /// Protobuf, with the frame of a registered schema.
     Protobuf,
-    /// JSON, with such a frame.
+    /// JSON, with the frame of a registered schema.
     JsonSr,
 }
 
@@ -105,32 +105,32 @@ pub enum KeyFormatWord {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ValueFormatWord {
-    /// A JSON object. It also has the key columns.
+    /// A JSON object, which also includes the key columns.
     #[default]
     Json,
     /// A line of CSV.
     Delimited,
-    /// One column, as Java's serializers write it.
+    /// A single column, as Kafka's Java serializers write it.
     Kafka,
     /// Avro, with the frame of a registered schema.
     Avro,
-    /// Protobuf, with such a frame.
+    /// Protobuf, with the frame of a registered schema.
     Protobuf,
-    /// JSON, with such a frame.
+    /// JSON, with the frame of a registered schema.
     JsonSr,
 }
 
-/// Keeps the rows that meet a condition, and computes columns. In a table, a row that does not meet it becomes a
+/// Keeps the rows that meet a condition, and computes columns. In a table, a row that fails the condition becomes a
 /// tombstone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"where": "status = 'APPROVED'", "columns": "customer_id, total * 100 AS cents"}))]
 pub struct SelectStep {
-    /// The condition, as after `WHERE`. If it is absent, all rows pass.
+    /// The condition, as in a `WHERE` clause. If absent, all rows pass.
     #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub condition: Option<String>,
-    /// The columns of the result, as after `SELECT`. If it is absent, the row does not change.
+    /// The result columns, as in a `SELECT` list. If absent, the row is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub columns: Option<String>,
@@ -140,26 +140,28 @@ pub struct SelectStep {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CallStep {
-    /// `NAME` (always the active version) or `NAME@2`.
+    /// The module, as `NAME` (follows the active version) or `NAME@2`.
     pub module: String,
-    /// Its config.
+    /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// Expressions, with commas between them. The module gets one as a record's JSON value, and several as an array.
+    /// The arguments, as comma-separated expressions. The module receives a single argument as a record's JSON value,
+    /// and several arguments as an array.
     pub arguments: String,
     /// The type of the result, such as `DOUBLE`.
     pub returns: String,
     /// The name of the new column.
     #[serde(rename = "as")]
     pub column: String,
-    /// A condition, only in a step. The module does not get the other rows, whose new column is NULL.
+    /// A condition, which is allowed only in a step. The module is not called for rows that fail it, and their new
+    /// column is NULL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub when: Option<String>,
 }
 
-/// Another call of the module of an aggregate, with an accumulator of its own.
+/// An additional call of an aggregate's module, with its own accumulator.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FurtherCall {
@@ -167,7 +169,7 @@ pub struct FurtherCall {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// Expressions, with commas between them.
+    /// The arguments, as comma-separated expressions.
     pub arguments: String,
     /// The type of the result.
     pub returns: String,
@@ -176,40 +178,40 @@ pub struct FurtherCall {
     pub column: String,
 }
 
-/// Aggregates in SQL. The state depends on all fields except `having` and `columns`.
+/// SQL aggregates. The processor's state depends on all fields except `having` and `columns`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"input": "customer_id STRING KEY, total DOUBLE", "calls": "COUNT(*) AS n, SUM(total) AS spent",
     "having": "n > 1", "columns": "customer_id, spent / n AS mean"}))]
 pub struct SqlAggregate {
-    /// The columns of the rows after the steps. `KEY` marks those of `group_by`, in its order.
+    /// The columns of the rows after the steps. `KEY` marks the `group_by` columns, in the same order as in `group_by`.
     pub input: String,
-    /// Aggregate functions of these columns, each with `AS` and a name.
+    /// Aggregate function calls on the `input` columns, each followed by `AS` and a name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub calls: String,
-    /// One more aggregate function: a module of the world `aggregator`.
+    /// An additional aggregate function, implemented by an `aggregator` module.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub module: Option<CallStep>,
-    /// More calls of that module.
+    /// Additional calls of the module in `module`.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub further_calls: Vec<FurtherCall>,
-    /// Whether the source has the old and new rows of a `table`. An old row is subtracted, and an empty group is
-    /// deleted.
+    /// Whether the source contains both the old and the new row of each change to a `table`. The old row is subtracted
+    /// from the aggregate, and a group that becomes empty is deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subtract: bool,
-    /// The condition for a group to have a row. It can use the key columns, the calls' names, `WINDOWSTART` and
-    /// `WINDOWEND`.
+    /// The condition that a group must meet to have a row, as in a `HAVING` clause. It can use the key columns, the
+    /// names of the calls, `WINDOWSTART` and `WINDOWEND`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub having: Option<String>,
-    /// The columns of the result, computed from the same. If it is absent: the key columns and the calls.
+    /// The result columns, which can use the same names as `having`. Defaults to the key columns and the calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub columns: Option<String>,
 }
 
-/// Keeps the last row of each key after the steps, and drops the tombstones of keys that have no row.
+/// Keeps the latest row for each key after the steps, and drops tombstones for keys that have no row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorTable {
@@ -222,27 +224,28 @@ pub struct ProcessorTable {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SinkRow {
-    /// The names of the key columns. In a stream, they become the key. In a table, they must be the columns of the key
-    /// that the rows have. If there are none, the key does not change.
+    /// The names of the key columns. In a stream, they become the record key. In a table, they must be the columns of
+    /// the rows' existing key. If the list is empty, the key is unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub key: Vec<String>,
     /// The formats of keys and values.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
     pub format: RowFormat,
-    /// The column with the timestamp of the record. If it is absent, the record has the time of its input. A row whose
-    /// column has no time that the sink accepts is stored too.
+    /// The column that supplies the record's timestamp. If absent, the record keeps the time of its input. A row is
+    /// stored even if this column holds no time that the sink accepts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp: Option<String>,
-    /// The pattern of that column, if it is a string.
+    /// The date-time pattern of the `timestamp` column, if that column is a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
-    /// The schema of keys. The formats `avro`, `protobuf` and `json_sr` need it, and no other has it.
+    /// The schema for keys. The formats `avro`, `protobuf` and `json_sr` require it, and other formats do not allow it.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key_schema: Option<SinkSchema>,
-    /// The same for values.
+    /// The schema for values. The formats `avro`, `protobuf` and `json_sr` require it, and other formats do not allow
+    /// it.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub value_schema: Option<SinkSchema>,
@@ -252,25 +255,25 @@ pub struct SinkRow {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SinkSchema {
-    /// Its id. The sink must decode it.
+    /// The schema id. The sink topic must be configured to decode this schema.
     #[schema(minimum = 1)]
     pub id: u32,
-    /// The full name of a Protobuf message; the first one if it is absent.
+    /// The full name of a Protobuf message. Defaults to the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub message: Option<String>,
-    /// The names of its fields, where the case of a column's name may differ. A value has a key column only if it is
-    /// named here.
+    /// The names of the schema's fields, which may differ in case from the column names. A value includes a key column
+    /// only if it is listed here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// The fields that take what has the type `JSON` as a string. If the schema has no fields, any name stands for its
-    /// whole value.
+    /// The schema fields in which values of type `JSON` are written as strings. If the schema has no fields, any name
+    /// here refers to the whole value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub as_text: Vec<String>,
 }
 
 impl KeyFormatWord {
-    /// The language of its schemas, if it has any.
+    /// The schema type of this format, if it uses schemas.
     pub fn schema_type(self) -> Option<SchemaType> {
         match self {
             Self::Avro => Some(SchemaType::Avro),
@@ -282,7 +285,7 @@ impl KeyFormatWord {
 }
 
 impl ValueFormatWord {
-    /// The language of its schemas, if it has any.
+    /// The schema type of this format, if it uses schemas.
     pub fn schema_type(self) -> Option<SchemaType> {
         match self {
             Self::Avro => Some(SchemaType::Avro),
@@ -294,12 +297,12 @@ impl ValueFormatWord {
 }
 
 impl RowFormat {
-    /// The languages of the schemas of keys and of values.
+    /// The schema types of keys and of values.
     pub fn schema_types(self) -> [Option<SchemaType>; 2] {
         [self.key.schema_type(), self.value.schema_type()]
     }
 
-    /// Whether keys, and whether values, are read as they are stored, although their topic could decode them.
+    /// For keys and for values: whether they are read as stored, even if their topic could decode them.
     pub fn reads_stored(self) -> [bool; 2] {
         [
             matches!(self.key, KeyFormatWord::Kafka | KeyFormatWord::Delimited | KeyFormatWord::None),
@@ -316,7 +319,7 @@ impl SinkRow {
 }
 
 impl SinkSchema {
-    /// As a producer would name it.
+    /// This schema, as a producer would specify it.
     pub fn choice(&self) -> SchemaChoice {
         SchemaChoice { id: Some(SchemaId(self.id)), message: self.message.clone() }
     }

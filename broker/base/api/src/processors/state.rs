@@ -10,7 +10,7 @@ use crate::WarningDetail;
 use crate::forecast::Forecast;
 use crate::record_schema::ReadRecord;
 
-/// A page of processors, by name.
+/// A page of processors, ordered by name.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorList {
     /// The processors.
@@ -20,33 +20,33 @@ pub struct ProcessorList {
     pub next_cursor: Option<String>,
 }
 
-/// A processor.
+/// A processor: a stream processing job that runs inside the broker.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Processor {
-    /// Its name.
+    /// The processor's name.
     pub name: String,
-    /// The principal with whose permissions it runs: at first the one who created it.
+    /// The principal with whose permissions the processor runs. Initially, this is its creator.
     pub owner: String,
-    /// The version of its document, from 1.
+    /// The version of the processor's definition, starting at 1.
     pub version: u64,
-    /// The document, unchanged.
+    /// The processor's definition, exactly as it was submitted.
     #[schema(value_type = ProcessorDocument)]
     pub document: Box<RawValue>,
-    /// The persistent query of which it is a stage; absent if a user has stored the document.
+    /// The persistent query of which this processor is a stage; absent if a user stored the definition directly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub query: Option<ProcessorQuery>,
-    /// The rebuild of its query that runs, or that has failed; absent otherwise.
+    /// The running or failed rebuild of the processor's query; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rebuild: Option<RebuildStatus>,
-    /// What its last rebuild has changed, if it writes a table that you may describe.
+    /// What the last rebuild changed, if the processor writes a table that you may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub last_rebuild: Option<RebuiltTable>,
-    /// Its state.
+    /// The processor's state.
     pub state: ProcessorState,
-    /// Why it failed; absent in other states.
+    /// Why the processor failed; absent in other states.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub failure: Option<ProcessorFailure>,
@@ -55,51 +55,54 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// The part of `warning` that says what a restore has left wrong, and the remedy; absent if the processor fits.
-    /// Read it before you resume the processor.
+    /// The part of `warning` that describes an inconsistency left by a restore, and its remedy; absent if there is
+    /// none. Read it before you resume the processor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub restore_warning: Option<String>,
-    /// Whether a restore has paused it, and no user has paused or resumed it since; absent if not.
+    /// True if a restore paused the processor, and no user has paused or resumed it since; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused_by_restore: bool,
-    /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name:
-    /// few or old ones, and those of earlier processors. Absent if there are none.
+    /// Messages about late, skipped, failed and lost records that are missing from the result, but that `warning` does
+    /// not mention because they are few, old, or were dropped by upstream processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
-    /// The warnings of `warning` and `omissions`, each with its code. Absent if there are none.
+    /// The warnings in `warning` and `omissions`, each with its code. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warning_details: Vec<WarningDetail>,
-    /// One for each partition of its sources; empty while its positions are loaded. If it regroups its records, also
-    /// one for each partition of its internal topic `__processor.NAME.groups`: these have the windows.
+    /// One task per source partition; empty while the processor loads its positions. A processor that repartitions its
+    /// records also has one task per partition of its internal topic `__processor.NAME.groups`. Those tasks hold the
+    /// windows.
     pub tasks: Vec<ProcessorTask>,
-    /// When its lag is gone at the present rates: 0 if it keeps up, null if never. See `forecast`.
+    /// Estimated time until the processor has no lag, at current throughput: 0 if it is keeping up, null if it will
+    /// never catch up. See `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub catch_up_ms: Option<u64>,
-    /// When retention can first remove records that it has not read, at the present rates; null if never. See
-    /// `forecast`.
+    /// Estimated time until retention can first delete records that the processor has not read, at current throughput;
+    /// null if never. See `forecast`.
     #[serde(default)]
     #[schema(required = true)]
     pub loss_in_ms: Option<u64>,
-    /// Whether these two are known, and what they mean; absent at a node of an older version.
+    /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean; absent if the node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub forecast: Option<Forecast>,
 }
 
-/// A persistent query. A pause, a resume, a reset or a deletion of one stage applies to all.
+/// A persistent query. Pausing, resuming, resetting or deleting one of its stages affects all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorQuery {
-    /// Its statement, in SQL.
+    /// The query's SQL statement.
     pub statement: String,
-    /// Its processors, in the order in which rows pass them. The last one has the name of the query.
+    /// The query's processors, in the order in which rows flow through them. The last one has the query's name.
     pub stages: Vec<String>,
-    /// The streams, tables and views that it reads.
+    /// The streams, tables and views that the query reads.
     pub reads: Vec<String>,
-    /// The stream or table that it writes.
+    /// The stream or table that the query writes.
     pub writes: String,
-    /// Whether it is a materialized view; absent if it is not. Its document then has only the sources and the sink.
+    /// True if the query is a materialized view; absent otherwise. The processor's definition then contains only the
+    /// sources and the sink.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub materialized: bool,
 }
@@ -108,11 +111,11 @@ pub struct ProcessorQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProcessorState {
-    /// It is running.
+    /// The processor is running.
     Running,
-    /// A user paused it.
+    /// A user paused the processor.
     Paused,
-    /// It stopped because of an error.
+    /// The processor stopped because of an error.
     Failed,
 }
 
@@ -121,7 +124,7 @@ pub enum ProcessorState {
 pub struct ProcessorFailure {
     /// The error.
     pub reason: String,
-    /// Only if the processor continues without a resume: what it waits for.
+    /// What the processor is waiting for. Present only if it will continue by itself, without being resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub waits_for: Option<AwaitedFix>,
@@ -129,15 +132,15 @@ pub struct ProcessorFailure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// Its partition.
+    /// The partition of the record that caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Its offset.
+    /// The offset of the record that caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
-    /// The record, if it can be read.
+    /// The record that caused the error, if it can be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub record: Option<Box<RawValue>>,
@@ -147,13 +150,13 @@ pub struct ProcessorFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AwaitedFix {
-    /// Its owner needs a permission again, or the processor needs another owner.
+    /// The owner must regain a permission, or the processor needs another owner.
     Owner,
     /// A rule in a rules topic needs another value.
     Rules,
 }
 
-/// A partition that a processor reads, with its position.
+/// A task: a partition that a processor reads, with its position and statistics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorTask {
     /// The topic.
@@ -162,15 +165,16 @@ pub struct ProcessorTask {
     pub partition: u32,
     /// The offset to process next.
     pub position: u64,
-    /// Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed
-    /// windows wait for their rows.
+    /// Number of offsets up to the end of the partition, excluding deleted offsets. It is one higher while the task's
+    /// stream time is held back, or while closed windows have yet to emit their rows.
     pub lag: u64,
-    /// The highest timestamp of its records so far, in milliseconds since 1970.
+    /// The highest timestamp that the task has read, in milliseconds since 1970.
     #[schema(required = true)]
     pub stream_time: Option<i64>,
     /// How often a record came too late for a window; 0 without windows.
     pub dropped_late: u64,
-    /// Number of records that came too late for `stateful.sorted`. The module got them, but perhaps after later ones.
+    /// Number of records that arrived too late for `stateful.sorted`. The module received them, but possibly out of
+    /// order.
     #[serde(default)]
     #[schema(required = true)]
     pub unsorted: u64,
@@ -178,7 +182,7 @@ pub struct ProcessorTask {
     pub skipped: u64,
     /// Number of records without a number at the pointer of `sum`, `min`, `max` or `avg`. They do not change the value.
     pub not_numbers: u64,
-    /// How often an expression of SQL failed and gave NULL. The processor's `warning` names the causes.
+    /// How often a SQL expression failed and returned NULL. The processor's `warning` gives the causes.
     #[serde(default)]
     #[schema(required = true)]
     pub failed_expressions: u64,
@@ -192,46 +196,47 @@ pub struct ProcessorTask {
     pub records_out: u64,
     /// For each step, the number of records that it passed on; empty for a partition of the internal topic.
     pub steps_out: Vec<u64>,
-    /// Number of accumulators in its state: one for each window, or for each key without windows.
+    /// Number of accumulators in the task's state: one per window, or one per key without windows.
     pub state_entries: u64,
-    /// The memory of its state.
+    /// The memory that the task's state uses.
     pub state_bytes: u64,
-    /// The memory that the rest of its state would need, which is only in its state file because of the memory limit.
+    /// The additional memory that the evicted part of the state would need. Because of the memory limit, that part
+    /// exists only in the state file.
     pub evicted_bytes: u64,
-    /// The size of its state file on the disk; 0 without one.
+    /// The size of the task's state file on disk; 0 if it has none.
     #[serde(default)]
     #[schema(required = true)]
     pub file_bytes: u64,
-    /// The bytes of the change log that its last start has read. With a state file or a standby, that is only the end
-    /// of the log.
+    /// How many bytes of the changelog the task read when it last started. With a state file or a standby, it reads
+    /// only the end of the changelog.
     #[serde(default)]
     #[schema(required = true)]
     pub restored_bytes: u64,
-    /// The other nodes that keep a copy of its state, so that it continues there quickly. A change log of up to 16 MiB
-    /// needs none.
+    /// The other nodes that keep a standby copy of the task's state, for fast failover. A changelog of up to 16 MiB
+    /// needs no standby.
     #[serde(default)]
     #[schema(required = true)]
     pub standbys: Vec<TaskStandby>,
-    /// Why it cannot continue now; null if it can. The processor is still running.
+    /// Why the task is currently blocked; null if it is not. The processor still counts as running.
     #[schema(required = true)]
     pub waiting: Option<TaskWaiting>,
 }
 
-/// A copy of a task's state on another node.
+/// A standby: a copy of a task's state on another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskStandby {
     /// The node.
     pub node: u32,
-    /// About how many bytes of the change log it has not read yet; 0 if it has read all.
+    /// Approximately how many bytes of the changelog the standby has not read yet; 0 if it has caught up.
     pub lag_bytes: u64,
 }
 
-/// Why a task cannot continue now.
+/// Why a task is currently blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskWaiting {
     /// The reason.
     pub reason: String,
-    /// The record that is tried again, if a record is the reason.
+    /// The offset of the record that is being retried, if a record is the cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub offset: Option<u64>,
@@ -241,26 +246,26 @@ pub struct TaskWaiting {
     pub attempts: Option<u32>,
 }
 
-/// The new position of a paused processor.
+/// A request to reset the position of a paused processor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"start": "earliest", "dry_run": true}))]
 pub struct ResetProcessor {
-    /// `earliest`, `latest`, `time:MS`, `time:DATE`, `tail:N` or `offset:N`, in each partition of its sources.
+    /// The new position in each source partition: `earliest`, `latest`, `time:MS`, `time:DATE`, `tail:N` or `offset:N`.
     pub start: String,
     /// If true, the position is not changed.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// The positions of a processor.
+/// The result of resetting a processor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorReset {
-    /// Whether the position was not changed.
+    /// Whether this was a dry run, which leaves the position unchanged.
     pub dry_run: bool,
     /// Number of accumulators that the reset discards.
     pub discarded_entries: u64,
-    /// What is wrong with the result of a persistent query after the reset, each with its remedy.
+    /// Warnings about what will be wrong in a persistent query's result after the reset, each with its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The tasks with their new positions. `lag` says how much they will read.
@@ -268,7 +273,7 @@ pub struct ProcessorReset {
 }
 
 impl ProcessorState {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",

@@ -1,4 +1,4 @@
-//! The field of a processor's document that names a stateful module.
+//! The field of a processor's definition that names a stateful module.
 
 use std::collections::BTreeMap;
 
@@ -8,36 +8,37 @@ use utoipa::ToSchema;
 
 use crate::strict::{named_objects, whole, whole_if_there};
 
-/// A module that has a state and a timer for each group key, and writes records to the sink and to further outputs.
+/// A stateful module, which keeps state and a timer for each group key, and writes records to the sink and to
+/// additional outputs.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"module": "order-saga", "config": {"timeout_ms": 1_800_000},
     "outputs": {"problems": {"topic": "unpaid"}}}))]
 pub struct ProcessorStateful {
-    /// A module of the world `stateful`: `NAME` (always the active version) or `NAME@2`.
+    /// A `stateful` module, as `NAME` (follows the active version) or `NAME@2`.
     pub module: String,
-    /// Its config.
+    /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
-    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member
-    /// `rules` of its config.
+    /// A compacted topic with at most 1 MiB of current rules. The module receives their keys and JSON values in the
+    /// `rules` field of its config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rules_topic: Option<String>,
-    /// The clock of its timers; `event` if it is absent.
+    /// The clock that drives the module's timers. Defaults to `event`.
     #[serde(default)]
     pub clock: ClockWord,
-    /// How long a timer waits for earlier records, in stream time; 0 if it is absent.
+    /// How long a timer waits for earlier records, in stream time. Defaults to 0.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
-    /// Whether records wait for `grace_ms` too, so that the module gets those of each key in the order of their times.
+    /// Whether records also wait for `grace_ms`, so that the module receives each key's records in event-time order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sorted: bool,
-    /// Whether all tasks have one stream time, so that the records of any key fire the timers of all keys.
+    /// Whether all tasks share one stream time, so that records with any key fire the timers of all keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_time: bool,
-    /// The largest state of one key, as JSON text: at most 1048576, and 65536 if it is absent.
+    /// The maximum size of one key's state as JSON text, at most 1048576. Defaults to 65536.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
     pub state_bytes_max: Option<u64>,
@@ -46,23 +47,23 @@ pub struct ProcessorStateful {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub ttl_ms: Option<u64>,
-    /// At most 8 topics besides the sink. The module selects one by its name, with `to`.
+    /// Up to 8 named output topics in addition to the sink. The module selects one by setting `to` to its name.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, ProcessorOutput>,
 }
 
-/// The clock of the timers of a stateful module.
+/// The clock that drives a stateful module's timers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClockWord {
-    /// The times of the records.
+    /// Event time: the times of the records.
     #[default]
     Event,
-    /// The present, whenever the processor has read all stored records.
+    /// Wall-clock time, whenever the processor has read all stored records.
     Wall,
 }
 
-/// A further topic to which a module writes.
+/// An additional topic to which a module writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorOutput {

@@ -21,7 +21,7 @@ pub struct PutQueue {
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
-    /// Where a new queue begins; `earliest` if it is absent. An existing queue keeps its offsets.
+    /// Where a new queue begins. Defaults to `earliest`. An existing queue keeps its offsets.
     #[serde(default)]
     pub start: GroupStart,
 }

@@ -28,7 +28,7 @@ pub struct PutWebhook {
     /// The steps for each record, as in a processor. Each output is one request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<ProcessorStep>,
-    /// The body of each request; `value` if it is absent.
+    /// The body of each request. Defaults to `value`.
     #[serde(default)]
     pub body: WebhookBodyWord,
     /// An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has

@@ -24,8 +24,8 @@ pub struct Receive {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 60_000)]
     pub wait_ms: Option<u64>,
-    /// How long the records are locked, from 100 ms to 12 hours; the queue's `share.record.lock.duration.ms` if it is
-    /// absent.
+    /// How long the records are locked, from 100 ms to 12 hours. Defaults to the queue's
+    /// `share.record.lock.duration.ms`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,
@@ -59,14 +59,14 @@ pub struct Acknowledge {
     /// Records to deliver again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub release: Vec<String>,
-    /// How long the records of `release` wait, at most 7 days; the queue's backoff if it is absent.
+    /// How long the records of `release` wait, at most 7 days. Defaults to the queue's backoff.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 604_800_000)]
     pub delay_ms: Option<u64>,
     /// Records whose lock begins again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extend: Vec<String>,
-    /// How long the records of `extend` are locked, from 100 ms to 12 hours; as long as before if it is absent.
+    /// How long the records of `extend` are locked, from 100 ms to 12 hours. Defaults to as long as before.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,

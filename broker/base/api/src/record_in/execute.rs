@@ -1,4 +1,4 @@
-//! Reads whole transactions: records with the names of their topics, offsets of a group, and receipts of a queue.
+//! Parses single-request transactions: records with their topic names, group offsets, and queue receipts.
 
 use bytes::Bytes;
 use levada_model::json::Cursor;

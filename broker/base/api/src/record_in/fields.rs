@@ -1,7 +1,7 @@
 //! The fields of one record object.
 //!
-//! A record as a read returns it can be produced again. Its `offset` shows that `topic` and `partition` say where it
-//! was, and not where it goes. So they are ignored, and a copy works for any number of partitions.
+//! A record that a read returned can be produced again. Its `offset` shows that `topic` and `partition` describe its
+//! origin rather than its destination. They are therefore ignored, so that copying works for any number of partitions.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,7 @@ use super::{PartSchema, Path, REPEATED, ReadError, RecordIn, read_object};
 const RECORD_FIELDS: &str = "key, key_base64, value, value_text, value_base64, headers, timestamp, partition, \
     key_schema_id, key_message, value_schema_id, value_message";
 
-/// Reads a record object. With `topic` it is a record of a transaction, which names the topic that it goes to.
+/// Parses a record object. With `topic`, the record belongs to a transaction and names its target topic.
 pub(super) fn read_record(
     cursor: &mut Cursor<'_>,
     path: &mut Path,
@@ -107,8 +107,8 @@ fn schema_of(record: &mut RecordIn, part: RecordPart) -> &mut PartSchema {
     &mut record.schemas.get_or_insert_default()[part as usize]
 }
 
-/// Stores the parts that came in base64. Only a decoded record has another form beside it. Returns the field that
-/// breaks this rule.
+/// Stores the key and value that were sent in base64. Only a decoded record may have a second form as well. Returns the
+/// field that breaks this rule.
 fn take_base64(record: &mut RecordIn, base64: [Option<Bytes>; 2]) -> Option<(Field, &'static str)> {
     for (part, bytes) in RecordPart::BOTH.into_iter().zip(base64) {
         let Some(other) = bytes.and_then(|bytes| record.record.part_mut(part).replace(bytes)) else { continue };
@@ -195,7 +195,7 @@ impl Field {
         }
     }
 
-    /// The part that a field of keys or values is about.
+    /// Whether this field describes the key or the value.
     fn part(self) -> RecordPart {
         if self.name().starts_with("key") { RecordPart::Key } else { RecordPart::Value }
     }
@@ -222,8 +222,8 @@ impl Seen {
         self.0 & field.bit() != 0
     }
 
-    /// A field of records that were read, in a record that was not. Its producer expects an effect that it does not
-    /// have.
+    /// Finds a field that belongs only in records returned by a read, in a record that is not one. The producer expects
+    /// such a field to have an effect, but it has none.
     fn misplaced(&self) -> Option<(Field, &'static str)> {
         if !self.has(Field::Offset) {
             return self.has(Field::Topic).then_some((Field::Topic, CHOSEN_TOPIC));

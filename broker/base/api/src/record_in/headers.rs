@@ -1,4 +1,4 @@
-//! The headers of a record: a list of pairs or an object, with a text, null or base64 for each name.
+//! The headers of a record: a list of pairs or an object, with a string, null or base64 for each name.
 
 use std::fmt;
 
@@ -35,7 +35,7 @@ impl<'de> Visitor<'de> for HeadersSeed<'_, '_> {
     type Value = Vec<Header>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of headers, each [name, text or null or {\"base64\":…}], or an object with such values")
+        f.write_str("a list of headers, each [name, string or null or {\"base64\":…}], or an object with such values")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
@@ -78,11 +78,11 @@ impl<'de> Visitor<'de> for HeaderSeed<'_, '_> {
     type Value = Header;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of two: the name, and text, null or {\"base64\":…}")
+        f.write_str("a list of two: the name, and a string, null or {\"base64\":…}")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-        let missing = "expected a list of two: the name, and text, null or {\"base64\":…}";
+        let missing = "expected a list of two: the name, and a string, null or {\"base64\":…}";
         self.path.0.push(Step::Index(0));
         let Text(name) = seq.next_element()?.ok_or_else(|| A::Error::custom(missing))?;
         self.path.leave();
@@ -104,7 +104,7 @@ impl<'de> Visitor<'de> for HeaderValueSeed<'_, '_> {
     type Value = Option<Bytes>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("text, null or {\"base64\":…}")
+        f.write_str("a string, null or {\"base64\":…}")
     }
 
     fn visit_unit<E>(self) -> Result<Self::Value, E> {

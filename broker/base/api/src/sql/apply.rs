@@ -1,4 +1,4 @@
-//! The request that makes the definitions of SQL equal to some files, and its plan.
+//! The request that makes the broker's SQL definitions match a set of files, and the resulting plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,86 +11,88 @@ use utoipa::ToSchema;
 use crate::strict::{object, objects, unique_names, whole_if_there};
 use crate::{CreateTopic, MirrorColumn, Projects};
 
-/// Files with the definitions that the broker shall have.
+/// A request to make the broker's SQL definitions match a set of files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplySql {
-    /// Their statements are `CREATE` and `INSERT … SELECT`, in any order.
+    /// The SQL files. They contain `CREATE` and `INSERT … SELECT` statements, in any order.
     #[serde(deserialize_with = "objects")]
     pub files: Vec<SqlFile>,
-    /// If true, nothing changes.
+    /// If true, the broker returns the plan and changes nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// Confirms the `repeats` of all changes.
+    /// Confirms that readers may receive records again, as listed in the `repeats` of all changes.
     #[serde(default)]
     pub accept_repeats: bool,
-    /// Confirms the `losses` of the changes with these names.
+    /// Confirms that rows may be lost, as listed in the `losses` of the changes with these names.
     #[serde(default)]
     pub accept_loss: Vec<String>,
-    /// The results whose new queries may fail on more records than the old ones. For any other, that ends the rebuild.
+    /// The names of the results whose new queries are allowed to fail on more records than the old ones. For any other
+    /// result, additional failures abort the rebuild.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept_errors: Vec<String>,
-    /// If true, the processors of `assume` are computed again together with a stream that they read, and `announce`
-    /// marks the sinks of those that change. `assume` may then have processors in each request.
+    /// If true, the processors in `assume` are rebuilt together with a stream that they read, and `announce` marks the
+    /// sinks of the processors that change. `assume` may then contain processors in any request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebuild_processors: bool,
-    /// Replaces changed queries as `CREATE OR REPLACE` does, where that is possible. Their earlier rows stay.
+    /// If true, changed queries are replaced as by `CREATE OR REPLACE` where possible, and keep their earlier rows.
     #[serde(default)]
     pub keep_state: bool,
-    /// Drops the definitions that no file has, if their names begin with one of these prefixes. Their topics stay.
+    /// Name prefixes. Definitions that match one of them and are in no file are dropped. Their topics are kept.
     #[serde(default)]
     pub prune: Vec<String>,
-    /// The name of the project. The broker stores which definitions belong to it, and reports those that have left the
-    /// files.
+    /// The name of the project. The broker tracks which definitions belong to it, and reports those that were removed
+    /// from the files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub project: Option<String>,
-    /// The definitions of the project that the client makes itself, each with `kind` and `name`. Those that exist join
-    /// it.
+    /// The project's definitions that the client creates itself, each with `kind` and `name`. Those that exist are
+    /// added to the project.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     pub members: Vec<ProjectMember>,
-    /// Drops the definitions that have left the files of the project.
+    /// If true, the project's definitions that were removed from its files are dropped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune_removed: bool,
-    /// The names of such definitions that stay, and no longer belong to the project.
+    /// The names of definitions that were removed from the project's files but should be kept. They leave the project.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forget: Vec<String>,
-    /// If true, it only marks the queries that `assume` changes. A later request then finds their difference.
+    /// If true, the request only marks the queries that the changes in `assume` affect, so that a later request detects
+    /// them as changed.
     #[serde(default)]
     pub announce: bool,
-    /// Only with `dry_run` or `announce`: what the client will change itself.
+    /// Only with `dry_run` or `announce`: the changes that the client will make itself.
     #[serde(default, deserialize_with = "object")]
     pub assume: Assumed,
 }
 
-/// A file with statements.
+/// A file of SQL statements.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SqlFile {
-    /// Its name, for messages.
+    /// The file name, for use in messages.
     pub name: String,
     /// The statements, separated by `;`.
     pub sql: String,
 }
 
-/// Changes that a dry run checks, and takes as done.
+/// Changes that the client will make itself. A dry run checks them, and plans as if they had been made.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Assumed {
     /// Modules that are new, or get another active version.
     #[serde(default)]
     pub modules: Vec<String>,
-    /// Schemas, in the order of their registration. The plan lists the new ones.
+    /// The schemas to be registered, in registration order. The plan lists the new ones.
     #[serde(default, deserialize_with = "objects")]
     pub schemas: Vec<AssumedSchema>,
-    /// Topics by name.
+    /// The topics to be created or changed, by name.
     #[serde(default, deserialize_with = "unique_names")]
     pub topics: BTreeMap<String, AssumedTopic>,
-    /// The columns of the tables that mirrors will create, by the names of the tables.
+    /// The columns of the tables that mirrors will create, by table name.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     pub mirrored_tables: BTreeMap<String, Vec<MirrorColumn>>,
-    /// The documents of processors by name. The plan lists them.
+    /// Processor definitions by name. The plan lists them.
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = Object)]
     pub processors: BTreeMap<String, Box<RawValue>>,
@@ -100,11 +102,12 @@ pub struct Assumed {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AssumedTopic {
-    /// Number of partitions. If it is absent, a topic keeps its own, and a new one has those of its statement, or 1.
+    /// Number of partitions. If absent, an existing topic keeps its count, and a new topic gets the count from its SQL
+    /// statement, or 1.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partitions: Option<u32>,
-    /// Settings with other values than the defaults.
+    /// Topic settings that override the defaults.
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = Object)]
     pub config: BTreeMap<String, Value>,
@@ -114,63 +117,65 @@ pub struct AssumedTopic {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AssumedSchema {
-    /// Its subject.
+    /// The schema's subject.
     pub subject: String,
-    /// Its text.
+    /// The schema's text.
     pub schema: String,
-    /// `AVRO`, `PROTOBUF` or `JSON`.
+    /// The schema type: `AVRO`, `PROTOBUF` or `JSON`.
     #[schema(value_type = String)]
     pub schema_type: SchemaType,
-    /// The versions that it uses, each with `name`, `subject` and `version`.
+    /// The schema's references, each with `name`, `subject` and `version`.
     #[serde(default)]
     #[schema(value_type = Vec<Object>)]
     pub references: Vec<SchemaReference>,
-    /// The level that the subject gets first.
+    /// The compatibility level to set on the subject before the schema is registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility: Option<Compatibility>,
 }
 
-/// What the files change.
+/// The plan of the changes that make the broker's definitions match the files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SqlPlan {
-    /// Each definition after those that it reads.
+    /// The changes, in dependency order: each definition comes after the ones that it reads.
     pub changes: Vec<PlannedChange>,
-    /// The topics of the files' streams and tables, as their statements create them if they are missing.
+    /// The topics of the streams and tables in the files, as their statements would create them if they were missing.
     pub topics: Vec<CreateTopic>,
-    /// The topics and modules that definitions use afterwards, as far as the client may see these.
+    /// The topics and modules that definitions use after the changes, limited to those that the client may see.
     pub used: Vec<String>,
-    /// The queries whose rebuild runs now. Send the request again after it, which makes the remaining changes.
+    /// The queries that are being rebuilt. When the rebuild ends, send the request again to make the remaining changes.
     pub rebuilding: Vec<String>,
-    /// The topics of the files' streams that queries write, each with the `retention.ms` that it inherits if it is new.
+    /// The topics of the streams in the files that queries write, each with the `retention.ms` that it inherits if it
+    /// is new.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub stored_streams: BTreeMap<String, i64>,
-    /// The topics of the files' tables with a `WINDOW`. Their statements decide their retention.
+    /// The topics of the tables in the files that have a `WINDOW`. Their statements determine their retention.
     #[serde(default)]
     pub windowed_tables: Vec<String>,
-    /// The members of all projects before the request, as far as the client may see them.
+    /// The definitions that belonged to each project before the request, limited to those that the client may see.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub projects: Projects,
 }
 
-/// What happens to one definition.
+/// The planned change to one definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedChange {
-    /// What happens.
+    /// What happens to the definition.
     pub action: ChangeAction,
-    /// Such as `stream`, `table`, `view`, `materialized view`, `function`, or `query` for an `INSERT`.
+    /// The kind of definition, such as `stream`, `table`, `view`, `materialized view`, `function`, or `query` for an
+    /// `INSERT`.
     pub kind: String,
-    /// Its name.
+    /// The definition's name.
     pub name: String,
-    /// The cause, and warnings.
+    /// The reason for the change, and any warnings.
     pub notes: Vec<String>,
-    /// Which readers get records again. That needs a confirmation.
+    /// Which readers will receive records again. Confirm this with `accept_repeats`.
     pub repeats: Vec<String>,
-    /// Which rows are lost. That needs a confirmation with the name.
+    /// Which rows will be lost. Confirm this by listing the definition's name in `accept_loss`.
     pub losses: Vec<String>,
-    /// The differences from the files that this plan does not remove.
+    /// The differences from the files that this plan does not resolve.
     #[serde(default)]
     pub unresolved: Vec<String>,
 }
@@ -179,35 +184,35 @@ pub struct PlannedChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeAction {
-    /// Nothing.
+    /// The definition is unchanged.
     Keep,
-    /// It is created.
+    /// The definition is created.
     Create,
-    /// It is replaced, and its records stay.
+    /// The definition is replaced, and its records stay.
     Replace,
-    /// Its rows are computed again.
+    /// The definition's rows are recomputed.
     Rebuild,
-    /// It is deleted.
+    /// The definition is deleted.
     Delete,
-    /// It stays as it is, and runs again after a restore. Only `levada apply` plans this action.
+    /// The definition stays as it is, and runs again after a restore. Only `levada apply` plans this action.
     Resume,
 }
 
 impl Assumed {
-    /// Whether it has no change.
+    /// Whether no change is assumed.
     pub fn is_empty(&self) -> bool {
         self.has_only_processors() && self.processors.is_empty()
     }
 
-    /// Whether it has no other change than `processors`.
+    /// Whether all assumed changes are in `processors`.
     pub fn has_only_processors(&self) -> bool {
         self.modules.is_empty() && self.schemas.is_empty() && self.topics.is_empty() && self.mirrored_tables.is_empty()
     }
 }
 
 impl PlannedChange {
-    /// The change from one whole document to another, both with their defaults. It names the members that differ, but
-    /// no value.
+    /// The change from one complete definition to another, both with their defaults filled in. It names the fields that
+    /// differ, but not their values.
     pub fn between(kind: &str, name: &str, old: Option<&Value>, new: &Value) -> Self {
         let Some(old) = old else { return Self::new(ChangeAction::Create, kind, name) };
         let different = Self::different_members(old, new);
@@ -220,8 +225,8 @@ impl PlannedChange {
         }
     }
 
-    /// The members in which two JSON objects differ, by name. A member that only one has is a difference, unless it is
-    /// null.
+    /// The names of the fields in which two JSON objects differ. A field that only one object has counts as a
+    /// difference, unless it is null.
     pub fn different_members<'a>(old: &'a Value, new: &'a Value) -> Vec<&'a str> {
         let objects = [old, new].into_iter().filter_map(Value::as_object);
         let members: BTreeSet<_> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();

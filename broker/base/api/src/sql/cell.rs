@@ -6,8 +6,8 @@ use serde_json::value::RawValue;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The text of a value in a column of this type; none for NULL. Numbers keep their digits, and times are written for
-/// people.
+/// Formats a value in a column of this type, or returns `None` for NULL. Numbers keep their digits, and times are
+/// human-readable.
 pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
     let json = value.get();
     if json == "null" {
@@ -17,10 +17,11 @@ pub fn cell_text(value: &RawValue, sql_type: &str) -> Option<String> {
     Some(text.unwrap_or_else(|| json.to_owned()))
 }
 
-/// A text as a cell of CSV. A text that a spreadsheet would run as a formula gets a `'` in front, as OWASP advises.
+/// Formats a string as a CSV cell. A string that a spreadsheet would run as a formula is prefixed with `'`, as OWASP
+/// advises.
 pub fn csv_cell(text: &str) -> String {
     let guard = if is_formula(text) { "'" } else { "" };
-    // An empty text differs from NULL. Spreadsheets also split at semicolons and tabs.
+    // An empty string differs from NULL. Spreadsheets also split at semicolons and tabs.
     if text.is_empty() || text.contains([',', ';', '\t', '"', '\n', '\r']) {
         format!("\"{guard}{}\"", text.replace('"', "\"\""))
     } else {
@@ -28,7 +29,7 @@ pub fn csv_cell(text: &str) -> String {
     }
 }
 
-/// Whether a spreadsheet may run the text. They also know the wide forms of the signs.
+/// Whether a spreadsheet might run the string as a formula. Spreadsheets also accept the full-width forms of the signs.
 fn is_formula(text: &str) -> bool {
     let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
     !is_number
@@ -36,7 +37,7 @@ fn is_formula(text: &str) -> bool {
             || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']))
 }
 
-/// A number of one of the types for times, as in RFC 3339.
+/// Formats a number that has one of the time types, as in RFC 3339.
 fn time_of(json: &str, sql_type: &str) -> Option<String> {
     let number = json.parse::<i64>().ok()?;
     match sql_type {

@@ -11,7 +11,7 @@ const DELETE_START: &[u8] = br#"{"type":"delete","key":"#;
 #[derive(Clone, Debug, Default)]
 pub struct SqlChunk {
     text: Vec<u8>,
-    /// The type of each line, and the place of its line break.
+    /// The type of each line, and the position of its line break.
     ends: Vec<(SqlLineType, usize)>,
 }
 
@@ -108,12 +108,12 @@ impl SqlChunk {
         &self.text
     }
 
-    /// The same, without a copy.
+    /// All lines as NDJSON, without copying them.
     pub fn into_bytes(self) -> Vec<u8> {
         self.text
     }
 
-    /// Adds a line whose JSON is these parts together.
+    /// Adds a line whose JSON is the concatenation of these parts.
     pub(super) fn push_parts(&mut self, line_type: SqlLineType, parts: &[&[u8]]) {
         parts.iter().for_each(|part| self.text.extend_from_slice(part));
         self.end_line(line_type);

@@ -1,22 +1,22 @@
-//! The lines that the holder of a ticket gets from a named query, besides its rows and deletions.
+//! The lines that a ticket's bearer receives from a named query, besides its rows and deletions.
 
 use levada_model::{Warning, WarningCode};
 use serde::Serialize;
 
 use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
 
-/// The only warning that a holder gets.
+/// The only warning that a ticket's bearer receives.
 pub const HOLDER_WARNING: &str = "the result may lack records or values; to see why, run the query with a token";
 
-/// A line for the holder of a ticket. It has no place for a count of records, an offset or a free text, which could
-/// describe other rows.
+/// A line for a ticket's bearer. It cannot carry a record count, an offset or free text, which could reveal something
+/// about other rows.
 #[derive(Clone, Copy, Debug)]
 pub enum HolderLine<'a> {
     /// The first line of a result.
     Columns(&'a SqlColumns),
     /// A push query has sent the current rows of its table.
     CaughtUp,
-    /// The end of a version of a live result. All its warnings become the fixed one.
+    /// The end of a version of a live result. All of its warnings are replaced by [`HOLDER_WARNING`].
     Version(&'a SqlVersion),
     /// A live query still runs.
     Age {

@@ -17,13 +17,13 @@ pub enum SqlLine {
     Columns(SqlColumns),
     /// A row. In a table, it replaces the row with the same key.
     Row {
-        /// Its key, if the result is a table.
+        /// The row's key, if the result is a table.
         #[serde(skip_serializing_if = "Option::is_none")]
         key: Option<String>,
-        /// An object with a member for each column.
+        /// An object with one field per column.
         row: Box<RawValue>,
     },
-    /// A table has no row with this key any more.
+    /// The row with this key was deleted from the table.
     Delete {
         /// The key.
         key: String,
@@ -36,14 +36,14 @@ pub enum SqlLine {
     /// A live query still runs.
     #[serde(rename = "progress")]
     Age {
-        /// For how long the next version has been due; 0 if the last one is what the query gives now.
+        /// How long the next version has been overdue; 0 if the last version is up to date.
         age_ms: u64,
     },
-    /// How far a query has come.
+    /// The progress of a query.
     Progress {
-        /// Number of records that it has read.
+        /// Number of records that the query has read.
         read: u64,
-        /// Number of offsets that it has still to read.
+        /// Number of offsets that the query has yet to read.
         lag: u64,
         /// The position after all earlier lines; none if the query cannot be continued.
         cursor: Option<String>,
@@ -56,7 +56,7 @@ pub enum SqlLine {
         rows: u64,
         /// Number of records that the query has read.
         read: u64,
-        /// Number of records that it has skipped. A warning names each cause.
+        /// Number of records that the query skipped. A warning gives each cause.
         skipped: u64,
     },
     /// The query has failed.
@@ -69,24 +69,24 @@ pub enum SqlLine {
 /// What a statement has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SqlDone {
-    /// Its first words, such as `CREATE TABLE`.
+    /// The statement's leading keywords, such as `CREATE TABLE`.
     pub statement: String,
-    /// The stream, table, view, function or query that it is about.
+    /// The stream, table, view, function or query that the statement affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The topic of this stream or table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// The processors that it has created, changed or deleted.
+    /// The processors that the statement created, changed or deleted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub processors: Vec<String>,
-    /// Number of records that it has written.
+    /// Number of records that the statement wrote.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
     /// What `CREATE` or `INSERT … SELECT` has done with its definition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<SqlChange>,
-    /// What a `REBUILD` that has ended has changed in each table.
+    /// What a completed `REBUILD` changed in each table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rebuilt_tables: Vec<RebuiltTable>,
 }
@@ -95,24 +95,24 @@ pub struct SqlDone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SqlChange {
-    /// It is new.
+    /// The definition is new.
     Created,
-    /// The stored one stays.
+    /// The stored definition was kept.
     Unchanged,
-    /// It has replaced another one.
+    /// The definition replaced an existing one.
     Replaced,
 }
 
-/// The form of a result.
+/// The shape of a result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SqlColumns {
-    /// Whether its rows have keys.
+    /// Whether the result is a stream, or a table whose rows have keys.
     pub kind: SqlKind,
     /// The columns, in order.
     pub columns: Vec<SqlColumn>,
     /// Whether the query continues after the stored records.
     pub push: bool,
-    /// Whether it continues at a cursor. If not, a client drops the rows of an earlier attempt.
+    /// Whether the query resumed from a cursor. If not, the client must discard the rows of any earlier attempt.
     pub resumed: bool,
     /// Whether the rows come in versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -124,7 +124,7 @@ pub struct SqlColumns {
 pub struct SqlVersion {
     /// The value of `NOW()`, in milliseconds since 1970.
     pub as_of: i64,
-    /// They replace those of the earlier version.
+    /// The warnings of this version, which replace those of the previous version.
     pub warnings: Vec<String>,
     /// The same warnings with their codes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -147,16 +147,16 @@ pub enum SqlKind {
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SqlColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type, as in `CREATE`.
+    /// The column's type, as in `CREATE`.
     #[serde(rename = "type")]
     pub sql_type: String,
-    /// Whether it is a part of the key.
+    /// Whether the column is part of the key.
     pub key: bool,
 }
 
-/// What a line is.
+/// The type of a line in a SQL response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SqlLineType {
@@ -166,11 +166,11 @@ pub enum SqlLineType {
     Columns,
     /// A row.
     Row,
-    /// A table has no row with this key any more.
+    /// The row with this key was deleted from the table.
     Delete,
-    /// A push query has sent the current rows of its table, or a live query a whole version.
+    /// A push query has sent the current rows of its table, or a live query has sent a complete version.
     CaughtUp,
-    /// How far a query has come.
+    /// The progress of a query.
     Progress,
     /// Something needs attention, and the query continues.
     Warning,
@@ -180,18 +180,18 @@ pub enum SqlLineType {
     Problem,
 }
 
-/// A line of a response to SQL. Each member names the types of line that have it. A query's last line is `end` or
-/// `problem`.
+/// A line of a SQL response. Each field's description starts with the line types that have the field. The last line of
+/// a query is `end` or `problem`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(as = SqlLine)]
 pub struct SqlLineFields {
-    /// What the line is.
+    /// The type of the line.
     #[serde(rename = "type")]
     line_type: SqlLineType,
-    /// `done`: the first words of the statement, such as `CREATE TABLE`.
+    /// `done`: the statement's leading keywords, such as `CREATE TABLE`.
     #[schema(nullable = false)]
     statement: Option<String>,
-    /// `done`: the stream, table, function or query.
+    /// `done`: the name of the stream, table, function or query.
     #[schema(nullable = false)]
     name: Option<String>,
     /// `done`: the topic of this stream or table.
@@ -200,26 +200,26 @@ pub struct SqlLineFields {
     /// `done`: the processors that were created, changed or deleted.
     #[schema(nullable = false)]
     processors: Option<Vec<String>>,
-    /// `done` of `CREATE` and of `INSERT … SELECT`: what has become of the definition.
+    /// `done`, after `CREATE` or `INSERT … SELECT`: what happened to the definition.
     #[schema(nullable = false)]
     change: Option<SqlChange>,
-    /// `done` of a `REBUILD` that has ended: what it has changed in each table.
+    /// `done`, after a completed `REBUILD`: what it changed in each table.
     #[schema(nullable = false)]
     rebuilt_tables: Option<Vec<RebuiltTable>>,
-    /// `columns`: whether the rows have keys.
+    /// `columns`: whether the result is a stream, or a table whose rows have keys.
     #[schema(nullable = false)]
     kind: Option<SqlKind>,
-    /// `columns`: the columns, in order. After `*` on a topic without declared columns, rows can have further members.
+    /// `columns`: the columns, in order. With `*` on a topic without declared columns, rows can have additional fields.
     #[schema(nullable = false)]
     columns: Option<Vec<SqlColumn>>,
-    /// `columns`: whether the query continues after the stored records.
+    /// `columns`: whether the query keeps running after it has read the stored records.
     #[schema(nullable = false)]
     push: Option<bool>,
-    /// `columns`: whether the query continues at a cursor. If not, drop the rows of an earlier attempt.
+    /// `columns`: whether the query resumed from a cursor. If not, discard the rows of any earlier attempt.
     #[schema(nullable = false)]
     resumed: Option<bool>,
-    /// `columns`: true for a live query. Show its rows only at each `caught_up`. A further `columns` line drops all
-    /// rows.
+    /// `columns`: true for a live query. Display its rows only at each `caught_up` line. Another `columns` line
+    /// discards all rows.
     #[schema(nullable = false)]
     live: Option<bool>,
     /// `caught_up` of a live query: the value of `NOW()` in this version, in milliseconds since 1970.
@@ -231,20 +231,21 @@ pub struct SqlLineFields {
     /// `caught_up` of a live query: the same warnings with their codes; absent if there are none.
     #[schema(nullable = false)]
     warning_details: Option<Vec<WarningDetail>>,
-    /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. It is absent if it has not changed.
+    /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. Absent if the order has not
+    /// changed.
     #[schema(nullable = false)]
     order: Option<Vec<String>>,
-    /// `progress` of a live query: for how long the next version has been due; 0 if the rows are what the query gives
-    /// now.
+    /// `progress` of a live query: how long the next version has been overdue; 0 if the rows are up to date.
     #[schema(nullable = false)]
     age_ms: Option<u64>,
     /// `row`, `delete`: the key, if the result is a table. A row replaces the one with the same key.
     #[schema(nullable = false)]
     key: Option<String>,
-    /// `row`: an object with a member for each column.
+    /// `row`: an object with one field per column.
     #[schema(value_type = Option<Value>, nullable = false)]
     row: Option<Box<RawValue>>,
-    /// `progress`, `end`: number of records that were read. The queries of a ticket lack `read`, `lag` and `skipped`.
+    /// `progress`, `end`: number of records that were read. Queries that run with a ticket omit `read`, `lag` and
+    /// `skipped`.
     #[schema(nullable = false)]
     read: Option<u64>,
     /// `progress`: number of offsets that are still to be read.
@@ -255,16 +256,16 @@ pub struct SqlLineFields {
     /// `warning`: what needs attention, and why.
     #[schema(nullable = false)]
     detail: Option<String>,
-    /// `warning`: its stable code, as in `WarningDetail`.
+    /// `warning`: the warning's stable code, as in `WarningDetail`.
     #[schema(value_type = Option<String>, nullable = false)]
     code: Option<WarningCode>,
-    /// `warning`: the stream or table that it is about; absent if it is about the query itself.
+    /// `warning`: the stream or table that the warning is about; absent if it is about the query itself.
     #[schema(nullable = false)]
     result: Option<String>,
-    /// `warning`: the time of its last occurrence, in milliseconds since 1970; absent if it is not known.
+    /// `warning`: when the warning last occurred, in milliseconds since 1970; absent if unknown.
     #[schema(nullable = false)]
     last_at: Option<i64>,
-    /// `warning`: true if `ACCEPT WARNINGS` can end it.
+    /// `warning`: true if `ACCEPT WARNINGS` can clear the warning.
     #[schema(nullable = false)]
     acceptable: Option<bool>,
     /// `end`: number of `row` lines. `done`: number of records that were written.
@@ -278,7 +279,7 @@ pub struct SqlLineFields {
     problem: Option<Box<Problem>>,
 }
 
-/// All lines of a response to SQL in one object.
+/// All lines of a SQL response in one JSON object.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct SqlResult {
     /// The lines, in order.
@@ -291,7 +292,7 @@ impl TryFrom<SqlLineFields> for SqlLine {
     type Error = &'static str;
 
     fn try_from(line: SqlLineFields) -> Result<Self, Self::Error> {
-        const MISSING: &str = "a member is missing in a line of this type";
+        const MISSING: &str = "a field is missing in a line of this type";
         Ok(match line.line_type {
             SqlLineType::Done => Self::Done(SqlDone {
                 statement: line.statement.ok_or(MISSING)?,
@@ -319,7 +320,7 @@ impl TryFrom<SqlLineFields> for SqlLine {
             }),
             SqlLineType::CaughtUp => Self::CaughtUp,
             SqlLineType::Progress if let Some(age_ms) = line.age_ms => Self::Age { age_ms },
-            // The holder of a ticket gets no counts of records.
+            // A ticket's bearer gets no record counts.
             SqlLineType::Progress => {
                 Self::Progress { read: line.read.unwrap_or(0), lag: line.lag.unwrap_or(0), cursor: line.cursor }
             }
@@ -356,7 +357,7 @@ impl SqlVersion {
 }
 
 impl SqlChange {
-    /// The value as text.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
@@ -367,7 +368,7 @@ impl SqlChange {
 }
 
 impl SqlLine {
-    /// What the line is.
+    /// The type of the line.
     pub fn line_type(&self) -> SqlLineType {
         match self {
             Self::Done(_) => SqlLineType::Done,

@@ -1,5 +1,5 @@
-//! The rules of projects with a name. The broker follows them for the definitions of SQL, and the command line for all
-//! others.
+//! The rules for named projects. The broker applies them to SQL definitions, and the command line to all other
+//! definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,17 @@ use levada_model::ProjectMember;
 
 use crate::{ApplySql, ChangeAction, PlannedChange};
 
-/// The members of each project.
+/// The definitions that belong to each project.
 pub type Projects = BTreeMap<String, BTreeSet<ProjectMember>>;
 
-/// What a request does to a stored definition that its files lack.
+/// What a request does to a stored definition that is not in its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It stays, and is no difference.
+    /// The definition is kept, and does not count as a difference.
     Stays,
-    /// It has left the files of the project, and the request does not say what happens to it.
+    /// The definition was removed from the project's files, and the request does not say what to do with it.
     Unresolved,
-    /// It is pruned.
+    /// The definition is pruned.
     Deleted,
 }
 
@@ -32,12 +32,12 @@ impl ApplySql {
         self.prune.iter().any(|prefix| name.starts_with(prefix))
     }
 
-    /// For a definition that the files lack.
+    /// The fate of a definition that is not in the files.
     pub fn fate_of(&self, projects: &Projects, member: &ProjectMember) -> Fate {
         self.fate_with(projects, member, self.prunes(&member.name))
     }
 
-    /// The same, if the caller decides whether `prune` applies to it.
+    /// Like `fate_of`, but the caller decides whether `prune` applies to the definition.
     pub fn fate_with(&self, projects: &Projects, member: &ProjectMember, has_prefix: bool) -> Fate {
         let is_own = self.owns(projects, member);
         if self.forget.contains(&member.name) || self.other_project(projects, member).is_some() {
@@ -88,7 +88,7 @@ impl ApplySql {
 }
 
 impl PlannedChange {
-    /// For a definition whose fate is [`Fate::Unresolved`].
+    /// The change for a definition whose fate is [`Fate::Unresolved`].
     pub fn removed(kind: &str, name: &str) -> Self {
         let argument = if name.contains(' ') { format!("'{name}'") } else { name.to_owned() };
         let remedy = format!("--prune-removed deletes it, and --forget {argument} keeps it outside the project");

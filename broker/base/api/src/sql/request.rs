@@ -17,40 +17,40 @@ pub struct SqlRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Value>)]
     pub params: Vec<Box<RawValue>>,
-    /// Where a query begins to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. If it is absent,
-    /// a push query whose result is a stream begins at `latest`, and any other at `earliest`.
+    /// Where a query starts reading streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. Defaults to
+    /// `latest` for a push query whose result is a stream, and to `earliest` for all other queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,
-    /// After this time without records, the stream time of a push query follows the clock, so that windows close.
+    /// After this long without records, a push query's stream time advances with the wall clock, so that windows close.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
     /// How long a query first waits for the processors that write its sources, so that it sees the effect of all
-    /// earlier writes; 5000 if it is absent, at most 60000. After this time it continues with a warning.
+    /// earlier writes. After this time, it continues with a warning. The default is 5000, and the maximum is 60000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub wait_ms: Option<u64>,
-    /// A push query sends at most one change for each key in this time, and a live query pauses so long between
-    /// versions; 0 if it is absent.
+    /// Throttles the output. A push query sends at most one change per key in this interval, and a live query pauses
+    /// this long between versions. Defaults to 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interval_ms: Option<u64>,
-    /// The `cursor` of a `progress` line. It continues a push query that only filters, projects and unites streams, and
-    /// looks rows up in tables. Not with `from`.
+    /// The `cursor` from a `progress` line, to resume a push query. The query may only filter, project and union
+    /// streams, and look up rows in tables. Cannot be combined with `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,
 }
 
 impl SqlRequest {
-    /// A request with only this text.
+    /// A request with only this SQL.
     pub fn new(sql: impl Into<String>) -> Self {
         Self { sql: sql.into(), ..Self::default() }
     }
 }
 
-/// Parameters are equal if their texts are.
+/// Parameters are equal if their JSON text is equal.
 impl PartialEq for SqlRequest {
     fn eq(&self, other: &Self) -> bool {
         let Self { sql, params, from, idle_ms, wait_ms, interval_ms, cursor } = self;
