@@ -7,22 +7,22 @@ use utoipa::ToSchema;
 
 use crate::strict::{objects, required_whole_or_null, whole_or_null};
 
-/// A principal.
+/// A principal: the identity of a client, to which grants and quotas apply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Principal {
-    /// Its name.
+    /// The principal's name.
     pub name: String,
-    /// The names of its groups, without `group:`.
+    /// The names of the principal's groups, without the `group:` prefix.
     pub groups: Vec<String>,
-    /// Whether it can neither log in nor run processors.
+    /// Whether the principal is disabled. A disabled principal can neither authenticate nor run processors.
     pub disabled: bool,
-    /// The mechanisms for which Kafka's tools have given it a password, such as `SCRAM-SHA-512`; absent if there is
-    /// none.
+    /// The SASL mechanisms, such as `SCRAM-SHA-512`, for which Kafka tools have set a password for the principal;
+    /// absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passwords: Vec<String>,
 }
 
-/// A page of principals, by name.
+/// A page of principals, ordered by name.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PrincipalList {
     /// The principals.
@@ -32,38 +32,39 @@ pub struct PrincipalList {
     pub next_cursor: Option<String>,
 }
 
-/// A change of a principal. Absent fields do not change.
+/// Changes to a principal. Omitted fields keep their values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"groups": ["sensors"]}))]
 pub struct AlterPrincipal {
-    /// All its groups, as `NAME` or `group:NAME`. Null is the same as absent.
+    /// The complete list of the principal's groups, as `NAME` or `group:NAME`. Null is the same as omitting the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = true)]
     pub groups: Option<Vec<String>>,
-    /// Whether it can neither log in nor run processors.
+    /// Whether the principal is disabled. A disabled principal can neither authenticate nor run processors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub disabled: Option<bool>,
 }
 
-/// Allows a subject operations on the resources of one kind that match a name.
+/// A grant, like an ACL in Kafka. It allows a principal, a group or everyone to perform operations on the resources of
+/// one kind that match a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// A principal, `group:NAME` or `everyone`.
+    /// Who receives the permissions: a principal, `group:NAME` or `everyone`.
     pub to: String,
-    /// The kind of the resources.
+    /// The kind of resource.
     pub resource: ResourceWord,
-    /// How `name` is compared.
+    /// How `name` is matched against resource names.
     pub pattern: PatternWord,
-    /// A name or a prefix. The empty prefix matches all names; a grant on the cluster has it.
+    /// A resource name or a prefix. The empty prefix matches all names, and is what a grant on the cluster uses.
     pub name: String,
-    /// What is allowed. `read`, `write`, `alter` and `delete` include `describe`.
+    /// The allowed operations. `read`, `write`, `alter` and `delete` imply `describe`.
     pub operations: Vec<OperationWord>,
 }
 
-/// A kind of resources.
+/// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceWord {
@@ -81,13 +82,13 @@ pub enum ResourceWord {
     Cluster,
 }
 
-/// How the name of a grant is compared.
+/// How a grant's `name` is matched against resource names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PatternWord {
-    /// The whole name.
+    /// The whole name must match.
     Literal,
-    /// The start of the name.
+    /// The resource name must start with the grant's `name`.
     Prefix,
 }
 
@@ -109,55 +110,55 @@ pub enum OperationWord {
     Delete,
 }
 
-/// A usual kind of work.
+/// A preset: a predefined set of grants for a common role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PresetWord {
-    /// Write to topics, also in transactions.
+    /// Write to topics, including in transactions.
     Produce,
-    /// Read topics, also in groups and through filter modules.
+    /// Read topics, including in consumer groups and through filter modules.
     Consume,
-    /// Everything with topics, groups, transactional ids, modules and processors.
+    /// Full access to topics, groups, transactional ids, modules and processors.
     Develop,
     /// Describe everything, and read the metrics.
     Monitor,
-    /// Everything, also with the cluster and its principals.
+    /// Full access to everything, including the cluster and its principals.
     Admin,
 }
 
-/// The grants for a usual kind of work.
+/// The grants of a preset, which is a predefined set of grants for a common role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PresetGrant {
-    /// A principal, `group:NAME` or `everyone`.
+    /// Who receives the permissions: a principal, `group:NAME` or `everyone`.
     pub to: String,
-    /// The kind of work.
+    /// The preset to grant.
     pub preset: PresetWord,
-    /// The start of the names; empty for all names. `monitor` and `admin` need the empty one.
+    /// The prefix of the resource names; empty for all names. `monitor` and `admin` require the empty prefix.
     pub prefix: String,
 }
 
-/// Grants to add or to revoke: all of them, or none.
+/// Grants to add or revoke. The change is atomic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"presets": [{"to": "sensor", "preset": "produce", "prefix": "telemetry."}]}))]
 pub struct ChangeGrants {
-    /// Single grants.
+    /// Individual grants.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
-    /// The grants for usual kinds of work.
+    /// Presets, each of which expands to the grants for a common role.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
     pub presets: Vec<PresetGrant>,
 }
 
-/// What a request has changed.
+/// The grants that a request changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChangedGrants {
-    /// The operations that were added or removed; empty if everything already was as requested.
+    /// The operations that were added or removed; empty if no change was needed.
     pub grants: Vec<Grant>,
 }
 
-/// A page of grants, by subject.
+/// A page of grants, ordered by subject.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct GrantList {
     /// The grants.
@@ -167,82 +168,82 @@ pub struct GrantList {
     pub next_cursor: Option<String>,
 }
 
-/// The limits of a subject, for each principal and node; null: no limit.
+/// The quotas of a subject. Each quota applies per principal and per node. Null means no limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Quotas {
-    /// A principal, `group:NAME` or `everyone`.
+    /// Who the quotas apply to: a principal, `group:NAME` or `everyone`.
     pub subject: String,
-    /// Bytes that it sends.
+    /// Maximum bytes per second that the principal may send.
     #[schema(required = true)]
     pub bytes_in_per_second: Option<u64>,
-    /// Bytes that it receives.
+    /// Maximum bytes per second that the principal may receive.
     #[schema(required = true)]
     pub bytes_out_per_second: Option<u64>,
-    /// Requests.
+    /// Maximum requests per second.
     #[schema(required = true)]
     pub requests_per_second: Option<u64>,
-    /// Milliseconds in which modules run for it.
+    /// Maximum milliseconds per second that modules may run on the principal's behalf.
     #[schema(required = true)]
     pub module_ms_per_second: Option<u64>,
-    /// Open connections.
+    /// Maximum number of open connections.
     #[schema(required = true)]
     pub connections: Option<u64>,
 }
 
-/// A page of the subjects that have a limit, by name.
+/// A page of the subjects that have quotas, ordered by name.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct QuotaList {
-    /// Their limits.
+    /// The quotas of each subject.
     pub quotas: Vec<Quotas>,
     /// The `cursor` of the next page; null on the last page.
     #[schema(required = true)]
     pub next_cursor: Option<String>,
 }
 
-/// A change of the limits of a subject. Absent limits do not change. The value `null` removes a limit, as `remove`
-/// does. Generated clients have no type for it, because some of them would send null for each absent limit.
+/// Changes to a subject's quotas. Omitted quotas keep their values. A `null` value removes a quota, like `remove`.
+/// Generated clients do not allow `null` here, because some of them would send it for every omitted quota.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"bytes_in_per_second": 1000000, "remove": ["connections"]}))]
 pub struct AlterQuotas {
-    /// Bytes that it sends.
+    /// Maximum bytes per second that the principal may send.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub bytes_in_per_second: Option<Option<u64>>,
-    /// Bytes that it receives.
+    /// Maximum bytes per second that the principal may receive.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub bytes_out_per_second: Option<Option<u64>>,
-    /// Requests.
+    /// Maximum requests per second.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub requests_per_second: Option<Option<u64>>,
-    /// Milliseconds in which modules run for it.
+    /// Maximum milliseconds per second that modules may run on the principal's behalf.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub module_ms_per_second: Option<Option<u64>>,
-    /// Open connections.
+    /// Maximum number of open connections.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub connections: Option<Option<u64>>,
-    /// Names of limits to remove.
+    /// The names of the quotas to remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remove: Vec<String>,
 }
 
-/// The most bytes of all topics together whose names begin with a prefix.
+/// A limit on the total size of all topics whose names start with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StorageQuota {
-    /// The start of the names; empty for all topics.
+    /// The prefix of the topic names; empty for all topics.
     pub prefix: String,
-    /// The limit. In a request, null removes it.
+    /// The maximum total size. In a request, null removes the quota.
     #[serde(deserialize_with = "required_whole_or_null")]
     #[schema(required = true)]
     pub max_bytes: Option<u64>,
 }
 
-/// Storage quotas: those to change in a request, and all of them, by prefix, in a response.
+/// Storage quotas. A request lists the quotas to change. A response lists all quotas, ordered by prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"quotas": [{"prefix": "telemetry.", "max_bytes": 1000000000}]}))]
@@ -256,6 +257,6 @@ pub struct StorageQuotas {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetProcessorOwner {
-    /// A principal, or `operator`. The processor runs with its permissions.
+    /// The new owner: a principal, or `operator`. The processor runs with the owner's permissions.
     pub owner: String,
 }

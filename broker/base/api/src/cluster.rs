@@ -5,55 +5,56 @@ use utoipa::ToSchema;
 
 use crate::strict::{whole, whole_if_there};
 
-/// The cluster, as the responding node knows it.
+/// The cluster, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
-    /// Its id, created when its first node started.
+    /// The cluster id, which was generated when the first node started.
     #[schema(format = Uuid)]
     pub cluster_id: String,
     /// The version of the node that responds.
     pub version: String,
-    /// The commit that the program of the responding node is built from; absent if its build had no git.
+    /// The git commit from which the responding node's binary was built; absent if git was not available to the build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub commit: Option<String>,
-    /// The lowest feature level of all nodes. A node can return to an older version only if that version has at least
-    /// this level. Absent in the response of a version below level 15.
+    /// The lowest feature level among all nodes. A node can be downgraded only to a version that supports at least this
+    /// level. Absent if the responding node's version is below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,
-    /// The node that responds.
+    /// The id of the responding node.
     pub node: u32,
-    /// All nodes, by id.
+    /// All nodes, ordered by id.
     pub nodes: Vec<Node>,
-    /// The node that manages the metadata; null during its election, and without a quorum.
+    /// The id of the controller, which manages the metadata; null during a controller election, and without a quorum.
     #[schema(required = true)]
     pub controller: Option<u32>,
-    /// Why the rest may be out of date, and what to do; absent if the controller has confirmed it.
+    /// Why this response may be out of date, and what to do; absent if the controller has confirmed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// Whether the nodes call each other only over TLS.
+    /// Whether all traffic between the nodes uses TLS.
     #[serde(default)]
     pub secured: bool,
-    /// Numbers of partitions, also those of internal topics.
+    /// Partition counts, including the partitions of internal topics.
     pub partitions: PartitionCounts,
-    /// Partitions with a replica that is not in sync: at most 1,000, those without a leader first.
+    /// Partitions with an out-of-sync replica: at most 1,000, with leaderless partitions first.
     pub out_of_sync: Vec<PartitionReplicas>,
-    /// Whether a rebalance runs.
+    /// Whether a rebalance is running.
     #[serde(default)]
     pub rebalancing: bool,
-    /// Why a node does not get empty, or a partition not in sync, until an operator acts. Each sentence has its remedy.
+    /// Problems that keep a node from draining or a partition from getting in sync until an operator acts. Each message
+    /// includes the remedy.
     #[serde(default)]
     pub obstacles: Vec<String>,
 }
 
-/// What lets one node join the cluster.
+/// An invitation that lets one node join the cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeInvitation {
     /// The content of the new node's `--cluster-secret-file`.
     pub invitation: String,
-    /// When it ends, in milliseconds since 1970.
+    /// When the invitation expires, in milliseconds since 1970.
     pub expires_at: i64,
 }
 
@@ -62,75 +63,77 @@ pub struct NodeInvitation {
 pub struct Node {
     /// The node's id.
     pub id: u32,
-    /// Its address, as host:port.
+    /// The node's address, as host:port.
     pub address: String,
-    /// Its rack; absent if it has none.
+    /// The node's rack; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rack: Option<String>,
-    /// Whether it runs, as far as the controller knows.
+    /// Whether the node is running, as far as the controller knows.
     pub alive: bool,
-    /// Whether its replicas move to other nodes.
+    /// Whether the node is being drained, so that its replicas move to other nodes.
     pub draining: bool,
-    /// Whether it votes on changes of the metadata.
+    /// Whether the node votes on metadata changes.
     pub voter: bool,
-    /// The feature level of the version that it has started last, unless it holds an upgrade. Absent in the response of
-    /// a version below level 15.
+    /// The feature level of the version that the node last started with, unless it is holding back an upgrade
+    /// (`--hold-upgrade`). Absent if the responding node's version is below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,
-    /// The higher level of its program, while it holds an upgrade. Absent if it does not respond, or the responding
-    /// node is not upgraded.
+    /// The higher feature level of the node's binary, while the node is holding back an upgrade (`--hold-upgrade`).
+    /// Absent if the node does not respond, or if the responding node has not been upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub pending_level: Option<u32>,
-    /// Number of partitions that it leads.
+    /// Number of partitions that the node leads.
     pub leaders: u64,
-    /// Number of partitions of which it has a replica.
+    /// Number of partition replicas on the node.
     pub replicas: u64,
-    /// The disk of its data directory; absent if the node is down, or a node has an older version.
+    /// The disk that holds the node's data directory; absent if the node is down, or if a node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub disk: Option<NodeDisk>,
-    /// How its clock is wrong; absent if the clock is right, the node does not respond, or a node has an older version.
+    /// The node's clock skew; absent if its clock is correct, if it does not respond, or if a node runs an older
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub clock_skew: Option<ClockSkew>,
 }
 
-/// The clock of a node's machine is more than a minute from those of the voters.
+/// Clock skew: the clock of a node's machine differs from the voters' clocks by more than a minute.
 // Nodes also send it to each other, and those of older releases must be able to read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClockSkew {
-    /// How far it is ahead of the majority of the voters, or without a majority, of the furthest voter. Negative if it
-    /// is behind.
+    /// How far the clock is ahead of the majority of the voters or, if there is no majority, of the most distant voter.
+    /// Negative if the clock is behind.
     pub ahead_ms: i64,
-    /// Whether the node uses the time of the majority, and deletes nothing by age. False if no majority agrees on the
-    /// time.
+    /// True if the node uses the majority's time instead of its own, and deletes nothing by age. False if no majority
+    /// agrees on the time.
     pub uses_majority_time: bool,
 }
 
-/// The disk of a node, some seconds ago.
+/// A node's disk usage, as of a few seconds ago.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeDisk {
     /// The bytes that the node can still write.
     pub free_bytes: u64,
-    /// Its size.
+    /// The total size of the disk.
     pub total_bytes: u64,
-    /// Which watermark it has passed.
+    /// Which free-space watermark the disk has crossed.
     pub state: DiskState,
 }
 
-/// `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so producers are rejected.
+/// The free-space state of a disk. `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so
+/// producers are rejected.
 // Nodes also send it to each other, and those of older releases must be able to read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskState {
-    /// It has enough space.
+    /// The disk has enough free space.
     Ok,
-    /// It has passed the first watermark.
+    /// Free space is below `--disk-warn-free-bytes`.
     Low,
-    /// It has passed the second one.
+    /// Free space is below `--disk-min-free-bytes`.
     Critical,
 }
 
@@ -145,18 +148,18 @@ impl DiskState {
     }
 }
 
-/// How many partitions are in which condition. A partition can count several times.
+/// Partition counts by condition. A partition can be counted under several conditions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartitionCounts {
     /// All partitions.
     pub total: u64,
-    /// Those with a replica that is not in sync. A replica that is being added does not count.
+    /// Partitions with an out-of-sync replica. A replica that is being added does not count.
     pub under_replicated: u64,
-    /// Those with fewer replicas in sync than `min.insync.replicas`. They reject `acks=all`.
+    /// Partitions with fewer in-sync replicas than `min.insync.replicas`. They reject writes with `acks=all`.
     pub below_minimum: u64,
-    /// Those without a leader. They reject all writes.
+    /// Partitions without a leader. They reject all writes.
     pub leaderless: u64,
-    /// Those with a replica that is copying from the leader, to get in sync.
+    /// Partitions with a replica that is catching up with the leader.
     pub catching_up: u64,
 }
 
@@ -167,20 +170,20 @@ pub struct PartitionReplicas {
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// The node that is its leader; null if it has none.
+    /// The id of the leader node; null if the partition has no leader.
     #[schema(required = true)]
     pub leader: Option<u32>,
-    /// Nodes with a copy. The first is the preferred leader.
+    /// The nodes that hold a replica. The first is the preferred leader.
     pub replicas: Vec<u32>,
-    /// Nodes whose copy is in sync.
+    /// The nodes whose replica is in sync.
     pub isr: Vec<u32>,
-    /// Nodes that are not in sync, but have all committed records, and so can become the leader.
+    /// The nodes whose replica is out of sync but has all committed records, and can therefore become the leader.
     pub eligible: Vec<u32>,
-    /// Nodes that are copying from the leader, to get in sync.
+    /// The nodes whose replica is catching up with the leader.
     pub catching_up: Vec<u32>,
     /// Nodes that a reassignment adds.
     pub adding: Vec<u32>,
-    /// Nodes that a reassignment removes, when the added ones are in sync.
+    /// Nodes that a reassignment removes once the added replicas are in sync.
     pub removing: Vec<u32>,
 }
 
@@ -191,7 +194,7 @@ pub struct ChangedPartitions {
     pub partitions: Vec<PartitionReplicas>,
 }
 
-/// New replicas for a partition.
+/// A request to reassign a partition's replicas.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "replicas": [2, 3, 4]}))]
@@ -201,24 +204,25 @@ pub struct ReassignPartition {
     /// The partition.
     #[serde(deserialize_with = "whole")]
     pub partition: u32,
-    /// The nodes that should have a copy. The first is the preferred leader.
+    /// The nodes that should hold a replica. The first is the preferred leader.
     pub replicas: Vec<u32>,
 }
 
-/// Partitions that should get their preferred leaders.
+/// A request for a preferred leader election, or for an unclean election.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders"}))]
 pub struct ElectLeaders {
-    /// Only partitions of this topic. Defaults to all topics.
+    /// Limits the election to this topic. Defaults to all topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// Only this partition of the topic.
+    /// Limits the election to this partition of the topic.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// Instead, give each partition without a leader any live replica. Acknowledged records that it lacks are lost.
+    /// If true, runs an unclean election instead: any live replica can become the leader of a leaderless partition.
+    /// Acknowledged records that this replica does not have are lost.
     #[serde(default)]
     pub unclean: bool,
 }

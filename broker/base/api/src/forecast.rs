@@ -1,25 +1,26 @@
-//! What the descriptions of groups and processors say about the future of their lag.
+//! The lag forecast in the descriptions of groups and processors.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How to read `catch_up_ms` and `loss_in_ms`.
+/// The status of a lag forecast, which says how to interpret `catch_up_ms` and `loss_in_ms`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Forecast {
-    /// Whether null means never.
+    /// Whether the forecast is known. If it is, a null `catch_up_ms` or `loss_in_ms` means never.
     pub state: ForecastState,
-    /// The forecast in one or two sentences, for people.
+    /// A human-readable summary of the forecast, in one or two sentences.
     pub text: String,
 }
 
-/// `known`: null means never. `measuring`: the reader or a producer has only just begun, and `loss_in_ms` assumes that
-/// nothing more is read. `unavailable`: a node or the object store does not answer, or a node has an older version.
+/// Whether a lag forecast is known. `known`: a null time means never. `measuring`: the reader or a producer has only
+/// just started, and `loss_in_ms` assumes that nothing more is read. `unavailable`: a node or object storage is not
+/// responding, or a node runs an older version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ForecastState {
-    /// Null means never.
+    /// The forecast is known, so a null time means never.
     Known,
-    /// The rates are not known yet.
+    /// The throughput is not known yet.
     Measuring,
     /// Not all partitions have answered.
     Unavailable,

@@ -1,5 +1,4 @@
-//! Inlets: stored documents that receive the requests of senders at `/in/NAME`. Not here: their checks
-//! (`levada_inlets`).
+//! Inlets: ingest endpoints that receive senders' requests at `/in/NAME`. Not here: their validation (`levada_inlets`).
 
 use std::collections::BTreeMap;
 
@@ -10,26 +9,27 @@ use utoipa::ToSchema;
 use crate::SecretText;
 use crate::strict::{object_if_there, secret_if_there, unique_names, whole_if_there};
 
-/// The document of an inlet. A *place* is `header:NAME`, `query:NAME`, `body:POINTER` or, for each value of the body,
-/// `value:POINTER`.
+/// The definition of an inlet: an ingest endpoint that verifies one sender's requests and stores their events in a
+/// topic. Several fields take a *location* in the request: `header:NAME`, `query:NAME`, `body:POINTER` or, for each
+/// value in the body, `value:POINTER`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "payments", "preset": "stripe", "secret": "whsec_example"}))]
 pub struct PutInlet {
-    /// The topic that gets the records.
+    /// The topic in which the records are stored.
     pub topic: String,
-    /// Gives the absent fields for one sender: `github`, `segment`, `shopify`, `slack`, `standard-webhooks`, `stripe`,
-    /// `svix` or `twilio`.
+    /// A preset that supplies defaults for a known sender: `github`, `segment`, `shopify`, `slack`,
+    /// `standard-webhooks`, `stripe`, `svix` or `twilio`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub preset: Option<String>,
-    /// The sender's secret. No response shows it. If it is absent, an existing inlet keeps its secret, and a new inlet
-    /// accepts tokens.
+    /// The sender's secret, which is never returned in a response. If absent, an existing inlet keeps its secret, and a
+    /// new inlet accepts tokens instead.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
-    /// How long the replaced secret stays valid from now on. Defaults to a day. Without a new secret, it only shortens
-    /// that time.
+    /// How long the previous secret remains valid, counted from now. Defaults to one day. Without a new secret, this
+    /// can only shorten the remaining time.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub old_secret_ms: Option<u64>,
@@ -37,69 +37,72 @@ pub struct PutInlet {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub signature: Option<InletSignature>,
-    /// Where a request may have the secret itself: `authorization`, `path`, or a place. Without a signature, the first
-    /// two by default.
+    /// Where a request may present the plain secret: `authorization`, `path`, or a location such as `header:NAME`.
+    /// Without a `signature`, the default is `authorization` and `path`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_in: Vec<String>,
-    /// The place of the id by which a repeat is stored once. Defaults to `header:idempotency-key`.
+    /// The location of the delivery id, by which duplicates are detected and stored only once. Defaults to
+    /// `header:idempotency-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub id: Option<String>,
-    /// The place of the event's type.
+    /// The location of the event type, such as `header:NAME` or `body:POINTER`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub event_type: Option<String>,
-    /// The request with which the sender tests the address.
+    /// How to answer the challenge with which the sender verifies the URL.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub challenge: Option<InletChallenge>,
-    /// As the option `values_pointer`, for a sender that also sends single values without an envelope.
+    /// A JSON pointer to an array of events in the body. Unlike with the option `values_pointer`, a body without that
+    /// array is stored as one value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub batch_pointer: Option<String>,
     /// Query parameters of `POST /v1/topics/{topic}/values`, such as `{"key_pointer":"/id"}`.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// A module that makes the records of a request.
+    /// A module that converts a request into records.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub decoder: Option<InletDecoder>,
-    /// The plain text of each successful response. If it is absent, the response has the counts as JSON.
+    /// A fixed plain-text body for successful responses. If absent, the response contains the counts as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub response: Option<String>,
 }
 
-/// An HMAC in a header. The header can have several entries, separated by spaces or commas.
+/// An HMAC signature in a request header. The header can have several entries, separated by spaces or commas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InletSignature {
     /// The name of the header.
     pub header: String,
-    /// The text before a signature, such as `sha256=`.
+    /// The prefix in front of a signature, such as `sha256=`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub prefix: String,
     /// The hash function. Defaults to `sha256`.
     #[serde(default)]
     pub hash: SignatureHash,
-    /// The form of a signature. Defaults to `hex`.
+    /// The encoding of a signature. Defaults to `hex`.
     #[serde(default)]
     pub encoding: SignatureEncoding,
-    /// The form of the secret, after an optional `whsec_`. If it is absent, the text of the secret is the key.
+    /// The encoding of the secret, after an optional `whsec_` prefix. If absent, the secret string itself is the HMAC
+    /// key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub secret_encoding: Option<SignatureEncoding>,
-    /// What is signed: a text with `{body}`, `{time}`, `{header:NAME}`, `{url}` or a form's sorted `{fields}`. Defaults
-    /// to `{body}`.
+    /// A template for the signed content. It can contain `{body}`, `{time}`, `{header:NAME}`, `{url}`, and `{fields}`
+    /// for a form's sorted fields. Defaults to `{body}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub template: Option<String>,
-    /// Where `{time}` is: `header:NAME`, or `entry:PREFIX` in the signature's header. It counts from 1970, and its size
-    /// shows its unit, such as seconds or milliseconds.
+    /// Where to find `{time}`: `header:NAME`, or `entry:PREFIX` within the signature header. The time counts from 1970,
+    /// and its unit, such as seconds or milliseconds, is inferred from its magnitude.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time: Option<String>,
-    /// How far that time may be from the broker's. Defaults to 300000.
+    /// The maximum difference between the signed time and the broker's clock. Defaults to 300000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_age_ms: Option<u64>,
@@ -118,7 +121,7 @@ pub enum SignatureHash {
     Sha512,
 }
 
-/// How bytes are written as text.
+/// How bytes are encoded as a string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SignatureEncoding {
@@ -129,96 +132,101 @@ pub enum SignatureEncoding {
     Base64,
 }
 
-/// A request that is not stored, and gets a part of itself as the response. It needs no signature.
+/// A verification challenge: a request that the inlet answers by echoing part of it. The request is not stored, and
+/// needs no signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InletChallenge {
-    /// The place by which such a request is recognized.
+    /// The location in the request that identifies a challenge.
     pub when: String,
-    /// The text at that place.
+    /// The string that a challenge has at the `when` location.
     pub expected: String,
-    /// The place of the response's text.
+    /// The location of the string to send back as the response.
     pub echo: String,
 }
 
-/// A module of the world `transform`, with its config.
+/// A `transform` module that converts a request into records, with its config.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InletDecoder {
-    /// `NAME` (always the active version) or `NAME@2`.
+    /// The module, as `NAME` (follows the active version) or `NAME@2`.
     pub module: String,
-    /// Its config.
+    /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Value>,
 }
 
-/// An inlet.
+/// An inlet: an ingest endpoint that verifies one sender's requests and stores their events in a topic.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Inlet {
-    /// Its name.
+    /// The inlet's name.
     pub name: String,
-    /// The address for its sender: at `--public-url`, or else at the host of this request.
+    /// The URL to give to the sender. It is based on `--public-url` if that is set, and otherwise on the host of this
+    /// request.
     pub url: String,
-    /// The principal that has changed it last, and with whose permissions and quotas it writes.
+    /// The principal that last changed the inlet. The inlet writes with this principal's permissions and quotas.
     pub owner: String,
-    /// Why the owner may not write now. The inlet responds with 503 meanwhile.
+    /// Why the owner is currently not allowed to write. The inlet responds with 503 in the meantime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub waiting: Option<String>,
-    /// Its document, without `secret` and `old_secret_ms`.
+    /// The inlet's definition, without `secret` and `old_secret_ms`.
     pub document: PutInlet,
-    /// Whether it has a secret.
+    /// Whether the inlet has a secret.
     pub has_secret: bool,
-    /// Whether a restore has removed its secret. It responds with 503 until it gets one.
+    /// Whether a restore removed the inlet's secret. The inlet responds with 503 until it gets a secret.
     pub needs_secret: bool,
-    /// Until when the replaced secret is valid too, in milliseconds since 1970.
+    /// When the previous secret stops being valid, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub old_secret_until: Option<i64>,
-    /// Only in the response to a PUT: whether the request has changed the inlet, or with `dry_run` would change it.
+    /// Only in the response to a PUT: whether the request changed the inlet or, with `dry_run`, would change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub changed: Option<bool>,
-    /// Only in the list: how its requests have ended. It is absent if no node has got one since its start.
+    /// Only in a list: the outcome of the inlet's recent requests. Absent if no node has received a request for it
+    /// since starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub health: Option<InletHealth>,
 }
 
-/// The last request to an inlet, and the time of its last success. The list of its deliveries has the reasons.
+/// The last request to an inlet, and the time of its last success. The inlet's list of deliveries gives the reasons for
+/// failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InletHealth {
     /// When the last request arrived, in milliseconds since 1970.
     pub at: i64,
-    /// The status of its response.
+    /// The HTTP status of the response to the last request.
     pub status: u16,
-    /// What has happened to its values.
+    /// What happened to the values in the last request.
     pub counts: InletCounts,
-    /// When the last request arrived that got 200 and had no dead letter.
+    /// The arrival time of the last request that was answered with 200 and produced no dead letters.
     #[schema(required = true)]
     pub last_success_at: Option<i64>,
 }
 
-/// The inlets whose topics the client may describe.
+/// The inlets (ingest endpoints) whose topics the client may describe.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct InletList {
-    /// In the order of their names.
+    /// The inlets, ordered by name.
     pub inlets: Vec<Inlet>,
-    /// The nodes that have not answered, so that `health` lacks their requests.
+    /// The nodes that did not respond. Their requests are missing from `health`.
     #[serde(default)]
     #[schema(required = true)]
     pub missing_nodes: Vec<u32>,
 }
 
-/// The last requests to an inlet, at all nodes, since each node has started.
+/// The most recent requests to an inlet on all nodes, since each node started.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct InletDeliveries {
-    /// The newest first.
+    /// The requests, newest first.
     pub deliveries: Vec<InletDelivery>,
-    /// The nodes that have not answered.
+    /// The nodes that did not respond.
     pub missing_nodes: Vec<u32>,
-    /// That the topic has forgotten ids early, and why. A repeat of such a delivery is stored again.
+    /// Warnings that the topic has forgotten delivery ids early, with the reason. A duplicate of such a delivery is
+    /// stored again.
     #[serde(default)]
     #[schema(required = true)]
     pub warnings: Vec<String>,
@@ -227,38 +235,38 @@ pub struct InletDeliveries {
 /// One request to an inlet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct InletDelivery {
-    /// When it arrived, in milliseconds since 1970.
+    /// When the request arrived, in milliseconds since 1970.
     pub at: i64,
-    /// The node that has received it.
+    /// The node that received the request.
     pub node: u32,
-    /// The status of the response, also if the sender has not waited for it.
+    /// The HTTP status of the response, even if the sender did not wait for it.
     pub status: u16,
-    /// Its id, or that of its first value.
+    /// The delivery id of the request, or of its first value.
     #[schema(required = true)]
     pub id: Option<String>,
-    /// Its type, or that of its first value.
+    /// The event type of the request, or of its first value.
     #[schema(required = true)]
     pub event_type: Option<String>,
-    /// What has happened to its values.
+    /// What happened to the values in the request.
     pub counts: InletCounts,
-    /// Why it has failed, the cause of its first dead letter, or a warning.
+    /// Why the request failed, the cause of its first dead letter, or a warning.
     #[schema(required = true)]
     pub reason: Option<String>,
 }
 
-/// What has happened to the values of a request.
+/// What happened to the values in a request to an inlet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InletCounts {
-    /// This request has stored them.
+    /// Number of values that this request stored.
     pub stored: u64,
-    /// An earlier request had their id.
+    /// Number of values that were duplicates, because an earlier request had the same id.
     pub repeated: u64,
-    /// They are dead letters.
+    /// Number of values that became dead letters.
     pub dead_letters: u64,
 }
 
 impl InletHealth {
-    /// The health after the requests of both. Of two requests with the same time, that of `other` is the last.
+    /// Combines two health reports. If their last requests have the same time, the one in `other` counts as the last.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
         let last = if self.at > other.at { self } else { other };
@@ -267,7 +275,7 @@ impl InletHealth {
 }
 
 impl PutInlet {
-    /// The document as the broker stores and shows it.
+    /// The definition as the broker stores and returns it.
     #[must_use]
     pub fn without_secret(&self) -> Self {
         Self { secret: None, old_secret_ms: None, ..self.clone() }

@@ -1,4 +1,4 @@
-//! The login: sessions and tokens. Not here: tickets (`ticket`), and principals, grants and quotas (`access`).
+//! Authentication: sessions and tokens. Not here: tickets (`ticket`), and principals, grants and quotas (`access`).
 
 use std::fmt;
 
@@ -19,41 +19,41 @@ impl fmt::Debug for SecretText {
     }
 }
 
-/// How clients log in at this node.
+/// How clients authenticate with this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginInfo {
     /// Whether requests need a credential.
     pub required: bool,
-    /// Whether users can log in with the company's provider, at `/v1/session/oidc`.
+    /// Whether users can log in with single sign-on (SSO), at `/v1/session/oidc`.
     pub oidc: bool,
-    /// Whether this connection has TLS, or the public URL has https.
+    /// Whether this connection uses TLS, or the public URL uses HTTPS.
     pub tls: bool,
-    /// What the operator should change.
+    /// Security risks that the operator should fix.
     pub warnings: Vec<LoginWarning>,
 }
 
-/// A risk in the way that the node was started.
+/// A security risk in the way that the node was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginWarning {
-    /// The risk.
+    /// The kind of risk.
     pub code: LoginWarningCode,
-    /// The risk and its remedy, as a sentence.
+    /// A description of the risk and its remedy.
     pub detail: String,
 }
 
-/// The kind of a risk.
+/// A kind of security risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LoginWarningCode {
-    /// The node listens on a network, without a login.
+    /// The node listens on a network with authentication disabled.
     AuthOff,
-    /// The node has no login, and a proxy seems to forward requests to it.
+    /// Authentication is disabled, and a proxy appears to forward requests to the node.
     BehindProxy,
     /// Credentials cross the network without encryption.
     NoTls,
 }
 
-/// The credential for a new session: one of the two fields.
+/// The credential for a new session. Set one of the two fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateSession {
@@ -70,10 +70,10 @@ pub struct CreateSession {
 /// The code of a one-time link to the dashboard: `URL/#login=CODE`.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct LoginCode {
-    /// It works once, at any node, while the node that has created it runs.
+    /// The code. It can be used once, on any node, as long as the node that created it is running.
     #[schema(value_type = String)]
     pub code: SecretText,
-    /// When it ends.
+    /// When the code expires.
     pub expires_at: i64,
     /// The broker's `--public-url`, if it has one. The link begins with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,26 +81,27 @@ pub struct LoginCode {
     pub public_url: Option<String>,
 }
 
-/// The caller, and what it may do.
+/// The caller's identity and permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
-    /// Its name; `anonymous` without a login. `operator` needs no grants.
+    /// The caller's principal; `anonymous` if authentication is disabled. `operator` needs no grants.
     pub principal: String,
-    /// The names of its groups, without `group:`, also those of its JWT.
+    /// The names of the caller's groups, including those from its JWT, without the `group:` prefix.
     pub groups: Vec<String>,
-    /// Its own grants, those of its groups, and those of `everyone`.
+    /// The caller's own grants, the grants of its groups, and the grants of `everyone`.
     pub grants: Vec<Grant>,
-    /// The limits that count for it.
+    /// The quotas that apply to the caller.
     pub quotas: Quotas,
-    /// When its login ends; null if it does not.
+    /// When the caller's credential expires; null if it never does.
     #[schema(required = true)]
     pub expires_at: Option<i64>,
-    /// The id of its token or session; null for a credential that the broker does not store.
+    /// The id of the caller's token or session; null for a credential that the broker does not store.
     #[schema(required = true)]
     pub credential_id: Option<String>,
-    /// Whether it may change principals, grants and quotas.
+    /// Whether the caller may change principals, grants and quotas.
     pub may_manage: bool,
-    /// Until when the groups of its last company login count for the work that it owns. Absent if none are remembered.
+    /// Until when the groups from the caller's last single sign-on (SSO) apply to the work that it owns. Absent if the
+    /// broker remembers no such groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub owner_groups_expire_at: Option<i64>,
@@ -111,30 +112,30 @@ pub struct Whoami {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"principal": "sensor", "description": "the sensor on the roof"}))]
 pub struct CreateToken {
-    /// Its principal, of `a-z 0-9 . _ -`. It is created if it does not exist.
+    /// The token's principal, whose name consists of `a-z 0-9 . _ -`. The principal is created if it does not exist.
     pub principal: String,
-    /// What it is for, in at most 200 characters.
+    /// What the token is for, in at most 200 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub description: Option<String>,
-    /// How long it is valid. Defaults to a year. `null` has the effect of `never_expires`.
+    /// How long the token is valid. Defaults to one year. `null` has the same effect as `never_expires`.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
     pub lifetime_ms: Option<Option<u64>>,
-    /// Whether it is valid until it is revoked.
+    /// Whether the token stays valid until it is revoked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_expires: bool,
-    /// All groups of the principal from now on, as `NAME` or `group:NAME`. They do not change if this is absent or
-    /// empty.
+    /// Replaces all of the principal's groups, given as `NAME` or `group:NAME`. If absent or empty, the groups are
+    /// unchanged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
 }
 
-/// How a token is replaced.
+/// A request to rotate a token.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateToken {
-    /// How long the old token still works. Defaults to an hour.
+    /// How long the old token remains valid. Defaults to one hour.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub grace_ms: Option<u64>,
@@ -143,18 +144,18 @@ pub struct RotateToken {
 /// A new token.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
-    /// Its id, which is no secret.
+    /// The token's id, which is not secret.
     pub id: String,
     /// The token. The broker does not store it, and never shows it again.
     #[schema(value_type = String)]
     pub token: SecretText,
-    /// Its principal.
+    /// The token's principal.
     pub principal: String,
-    /// What it is for.
+    /// What the token is for.
     pub description: String,
-    /// When it was created.
+    /// When the token was created.
     pub created_at: i64,
-    /// When it ends; null if it does not.
+    /// When the token expires; null if it never does.
     #[schema(required = true)]
     pub expires_at: Option<i64>,
 }
@@ -162,20 +163,20 @@ pub struct CreatedToken {
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Token {
-    /// Its id.
+    /// The token's id.
     pub id: String,
-    /// Its principal.
+    /// The token's principal.
     pub principal: String,
-    /// What it is for.
+    /// What the token is for.
     pub description: String,
-    /// When it was created.
+    /// When the token was created.
     pub created_at: i64,
-    /// When it ends; null if it does not.
+    /// When the token expires; null if it never does.
     #[schema(required = true)]
     pub expires_at: Option<i64>,
 }
 
-/// A page of tokens, by id.
+/// A page of tokens, ordered by id.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TokenList {
     /// The tokens.

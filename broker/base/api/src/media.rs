@@ -1,8 +1,8 @@
 //! The media types of requests and responses.
 
-/// One JSON text.
+/// One JSON value.
 pub const JSON: &str = "application/json";
-/// One JSON text in each line.
+/// One JSON value per line.
 pub const NDJSON: &str = "application/x-ndjson";
 /// The other names of [`NDJSON`] that clients send.
 pub const NDJSON_ALIASES: [&str; 4] =

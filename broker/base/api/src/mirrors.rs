@@ -1,19 +1,20 @@
-//! Mirrors: stored documents that keep the tables of a PostgreSQL database as tables of the broker.
+//! Mirrors: change data capture (CDC) from PostgreSQL into tables in the broker.
 //!
-//! Not here: their checks and their work (`levada_mirrors`).
+//! Not here: their validation and replication (`levada_mirrors`).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::SecretText;
 
-/// The document of a mirror.
+/// The definition of a mirror: change data capture (CDC) from PostgreSQL into tables in the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"url": "postgresql://levada:secret@db.example.com/shop?sslmode=verify-full"}))]
 pub struct PutMirror {
-    /// The database, as `psql` takes it. No response shows the password. Without a password, an existing mirror keeps
-    /// its password for the same server and user. A changed `ca` needs the password again.
+    /// The database's connection URL, as `psql` accepts it. The password is never returned in a response. If you omit
+    /// the password, an existing mirror keeps its password as long as the server and user are the same. Changing `ca`
+    /// requires the password again.
     #[serde(deserialize_with = "crate::strict::secret")]
     #[schema(value_type = String)]
     pub url: SecretText,
@@ -21,80 +22,81 @@ pub struct PutMirror {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub publication: Option<String>,
-    /// The text before the name of each table and its topic, such as `shop.`.
+    /// A prefix for the name of each table and its topic, such as `shop.`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub prefix: Option<String>,
-    /// The authorities that may sign the server's certificate, as PEM. Defaults to those of the system.
+    /// The certificate authorities that may sign the server's certificate, in PEM format. Defaults to the system's
+    /// trusted authorities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub ca: Option<String>,
 }
 
-/// A mirror.
+/// A mirror: change data capture (CDC) from PostgreSQL into tables in the broker.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Mirror {
-    /// Its name.
+    /// The mirror's name.
     pub name: String,
-    /// The principal that has changed it last, and with whose permissions and quotas it writes.
+    /// The principal that last changed the mirror. The mirror writes with this principal's permissions and quotas.
     pub owner: String,
-    /// Its document. The URL has no password.
+    /// The mirror's definition, without the password in the URL.
     pub document: PutMirror,
-    /// Whether it has a password.
+    /// Whether the mirror has a password.
     pub has_password: bool,
-    /// Whether a restore has removed its password. It waits until it gets one.
+    /// Whether a restore removed the mirror's password. The mirror waits until it gets a password.
     pub needs_password: bool,
-    /// What it does.
+    /// The mirror's replication status.
     pub status: MirrorStatus,
-    /// Only in the response to a PUT: whether the request has changed the mirror, or with `dry_run` would change it.
+    /// Only in the response to a PUT: whether the request changed the mirror or, with `dry_run`, would change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub changed: Option<bool>,
 }
 
-/// The mirrors that the client may describe.
+/// The mirrors (change data capture from PostgreSQL) that the client may describe.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct MirrorList {
-    /// In the order of their names.
+    /// The mirrors, ordered by name.
     pub mirrors: Vec<Mirror>,
 }
 
-/// What is left of a deleted mirror in the database.
+/// What a deleted mirror has left behind in the database.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeletedMirror {
-    /// A warning with its statement, if the broker could not drop the slot.
+    /// A warning with the SQL statement to run, if the broker could not drop the replication slot.
     pub findings: Vec<MirrorFinding>,
 }
 
-/// What a mirror does, and how far it is.
+/// A mirror's replication state and progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MirrorStatus {
-    /// Its state.
+    /// The mirror's state.
     pub state: MirrorState,
-    /// Why it waits, or for what its copy waits.
+    /// Why the mirror is waiting, or what its copy (snapshot) is waiting for.
     #[schema(required = true)]
     pub reason: Option<String>,
-    /// The node that runs it.
+    /// The node that runs the mirror.
     #[schema(required = true)]
     pub node: Option<u32>,
-    /// The database's position of the last commit, as PostgreSQL writes it, such as `0/16B3748`.
+    /// The log sequence number (LSN) of the last commit, in PostgreSQL's format, such as `0/16B3748`.
     #[schema(required = true)]
     pub position: Option<String>,
-    /// How long ago the tables last had all commits of the database; null before the first commit.
+    /// How long ago the tables were last fully caught up with the database; null before the first commit.
     #[schema(required = true)]
     pub lag_ms: Option<u64>,
-    /// The name of its slot in the database; null without a slot.
+    /// The name of the mirror's replication slot in the database; null if it has none.
     #[schema(required = true)]
     pub slot: Option<String>,
-    /// The WAL that the database keeps for the slot; null if that is not known.
+    /// The amount of WAL that the database retains for the replication slot; null if unknown.
     #[schema(required = true)]
     pub held_wal_bytes: Option<u64>,
-    /// The running copy, or else the last one since the mirror's task has started.
+    /// The running copy (snapshot) or, if none is running, the last one since the mirror's task started.
     #[schema(required = true)]
     pub copy: Option<MirrorCopy>,
-    /// The tables of the publication, in the order of their names.
+    /// The tables of the publication, ordered by name.
     pub tables: Vec<MirrorTable>,
-    /// What the last check of the database has found.
+    /// The findings of the last database check.
     pub findings: Vec<MirrorFinding>,
 }
 
@@ -102,39 +104,40 @@ pub struct MirrorStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorState {
-    /// It connects to the database, or no node has taken it yet.
+    /// The mirror is connecting to the database, or no node has picked it up yet.
     #[default]
     Starting,
-    /// It compares tables with the database's, or has been asked to. Readers keep the last commit.
+    /// A copy (snapshot) is running or has been requested. Readers still see the last commit.
     Copying,
-    /// It writes the database's changes.
+    /// The mirror is streaming the database's changes.
     Following,
-    /// It cannot continue, and tries again. `reason` has the cause.
+    /// The mirror cannot continue, and is retrying. `reason` gives the cause.
     Waiting,
-    /// A user has paused it.
+    /// A user has paused the mirror.
     Paused,
 }
 
-/// A comparison of tables with those of the database.
+/// A copy: a snapshot that reads every row of the database's tables, and writes the rows that differ from those in the
+/// broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MirrorCopy {
-    /// Why it has begun, such as `the first load`.
+    /// Why the copy started, such as `the first load`.
     pub cause: String,
-    /// When it has begun, in milliseconds since 1970.
+    /// When the copy started, in milliseconds since 1970.
     pub started_at: i64,
-    /// When it has committed; null while it runs.
+    /// When the copy committed; null while it is running.
     #[schema(required = true)]
     pub ended_at: Option<i64>,
-    /// The tables that it compares.
+    /// Number of tables that the copy covers.
     pub tables: u32,
-    /// The tables that it has finished.
+    /// Number of tables that the copy has finished.
     pub tables_done: u32,
-    /// The rows that it has read.
+    /// Number of rows that the copy has read.
     pub rows: u64,
-    /// The database's estimate of all its rows; null if the database has none.
+    /// The database's estimate of the total number of rows to read; null if it has none.
     #[schema(required = true)]
     pub estimated_rows: Option<u64>,
-    /// The rows that it has added, changed or deleted.
+    /// Number of rows that the copy has added, changed or deleted.
     pub differences: u64,
 }
 
@@ -143,22 +146,23 @@ pub struct MirrorCopy {
 pub struct MirrorTable {
     /// The name of the table and of its topic in the broker.
     pub name: String,
-    /// Its name in the database, such as `public.orders`.
+    /// The table's name in the database, such as `public.orders`.
     pub source: String,
-    /// Its state.
+    /// The table's state.
     pub state: MirrorTableState,
-    /// Why it has failed, or why it needs a copy.
+    /// Why the table has failed, or why it needs a copy (snapshot).
     #[schema(required = true)]
     pub reason: Option<String>,
-    /// The rows that its running or last copy has read; null without a copy since the mirror's task has started.
+    /// Number of rows that the table's running or last copy (snapshot) has read; null if there has been no copy since
+    /// the mirror's task started.
     #[schema(required = true)]
     pub copied_rows: Option<u64>,
-    /// The rows that this copy has added, changed or deleted.
+    /// Number of rows that the table's running or last copy has added, changed or deleted.
     #[schema(required = true)]
     pub differences: Option<u64>,
-    /// What its readers should know, such as a column that is left out.
+    /// Warnings for readers of the table, such as that a column is left out.
     pub warnings: Vec<String>,
-    /// Only in the response to a PUT: its columns in their order, unless it has failed.
+    /// Only in the response to a PUT: the table's columns in order, unless the table has failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<MirrorColumn>,
 }
@@ -167,16 +171,17 @@ pub struct MirrorTable {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type in the broker's SQL, such as `DECIMAL(10, 2)`.
+    /// The column's type in the broker's SQL, such as `DECIMAL(10, 2)`.
     #[serde(rename = "type")]
     pub sql_type: String,
-    /// Whether it is a part of the key.
+    /// Whether the column is part of the key.
     pub is_key: bool,
-    /// The name of its type in the database, such as `uuid`. For an array or a domain, that of the type below it.
+    /// The name of the column's type in the database, such as `uuid`. For an array or a domain, it is the name of the
+    /// underlying type.
     pub database_type: String,
-    /// Whether that type is an enum.
+    /// Whether `database_type` is an enum.
     pub is_enum: bool,
 }
 
@@ -184,25 +189,25 @@ pub struct MirrorColumn {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorTableState {
-    /// It needs a copy, or its copy is not committed yet.
+    /// The table needs a copy (snapshot), or its copy is not committed yet.
     #[default]
     Pending,
-    /// The copy reads it.
+    /// The copy is reading the table.
     Copying,
-    /// It equals the database's table at the mirror's last commit.
+    /// The table is consistent with the database as of the mirror's last commit.
     Ready,
-    /// Its queries fail. `reason` has the cause.
+    /// Queries on the table fail. `reason` gives the cause.
     Failed,
 }
 
-/// A problem that a check of the database has found.
+/// A problem that a check of the database found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MirrorFinding {
-    /// Whether the mirror can run nevertheless.
+    /// Whether the mirror can run despite the problem.
     pub severity: FindingSeverity,
-    /// The problem, and its remedy if that is no statement.
+    /// The problem, and its remedy if that is not a SQL statement.
     pub detail: String,
-    /// The SQL that mends it, for an administrator of the database.
+    /// The SQL statement that fixes the problem, for a database administrator to run.
     #[schema(required = true)]
     pub statement: Option<String>,
 }
@@ -213,7 +218,7 @@ pub struct MirrorFinding {
 pub enum FindingSeverity {
     /// The mirror cannot run.
     Error,
-    /// The mirror runs, with a risk or without a table.
+    /// The mirror runs, but with a risk or without one of its tables.
     Warning,
 }
 
@@ -221,7 +226,7 @@ impl MirrorState {
     /// All states.
     pub const ALL: [Self; 5] = [Self::Starting, Self::Copying, Self::Following, Self::Waiting, Self::Paused];
 
-    /// The word that JSON has.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -234,7 +239,7 @@ impl MirrorState {
 }
 
 impl MirrorTableState {
-    /// The word that JSON has.
+    /// The value as a string.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",

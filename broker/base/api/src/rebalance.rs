@@ -10,90 +10,92 @@ use crate::strict::whole_if_there;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"bytes_per_second": 50_000_000}))]
 pub struct BeginRebalance {
-    /// The most that one node copies for it in a second. If it is absent: 100 MiB, or the limit of the running
-    /// rebalance.
+    /// The replication throttle: the maximum bytes per second that one node copies for the rebalance. Defaults to 100
+    /// MiB, or to the limit of the running rebalance.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub bytes_per_second: Option<u64>,
 }
 
-/// The last rebalance, and all partitions that move.
+/// The most recent cluster rebalance, and all partition moves.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Rebalance {
-    /// Whether it runs.
+    /// Whether the rebalance is running.
     pub state: RebalanceState,
-    /// Whether it began because a node has joined.
+    /// Whether the rebalance started automatically because a node joined.
     pub automatic: bool,
-    /// The most that one node copies for it in a second; 0 before the first rebalance.
+    /// The replication throttle: the maximum bytes per second that one node copies for the rebalance; 0 before the
+    /// first rebalance.
     pub bytes_per_second: u64,
-    /// Why no further move begins, and what to do; absent if nothing holds it up.
+    /// Why no further move can start, and what to do; absent if the rebalance is not blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub waits_for: Option<String>,
-    /// How far it is.
+    /// The progress of the rebalance.
     pub progress: RebalanceProgress,
-    /// At most 1,000 moves: first those that run, also for a drain or a reassignment, then those that wait.
+    /// At most 1,000 moves. Running moves come first, including those of a drain or a reassignment, followed by waiting
+    /// moves.
     pub moves: Vec<PartitionMove>,
 }
 
-/// Whether a rebalance runs.
+/// The state of a cluster rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RebalanceState {
     /// The cluster has had no rebalance.
     None,
-    /// It has moves that run or wait.
+    /// The rebalance has running or waiting moves.
     Running,
-    /// All its moves are done or were skipped.
+    /// All moves are complete or were skipped.
     Done,
-    /// An operator has ended it.
+    /// An operator cancelled the rebalance.
     Cancelled,
 }
 
-/// How far a rebalance is.
+/// The progress of a cluster rebalance.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RebalanceProgress {
-    /// The moves of its plan.
+    /// Number of moves in the plan.
     pub moves: u64,
-    /// Those whose partition has its new replicas.
+    /// Number of completed moves, whose partitions have their new replicas.
     pub moves_done: u64,
-    /// Those whose partition or nodes have changed in another way.
+    /// Number of moves that were skipped because their partition or nodes changed in some other way.
     pub moves_skipped: u64,
-    /// The bytes of all moves that were not skipped, by the sizes when it began.
+    /// Total bytes of all moves that were not skipped, based on the sizes at the start of the rebalance.
     pub bytes: u64,
-    /// Those of them that are copied.
+    /// How many of `bytes` have been copied.
     pub bytes_copied: u64,
 }
 
-/// A partition that gets other replicas, or another preferred leader.
+/// A move, which gives a partition different replicas or a different preferred leader.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PartitionMove {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// Its nodes before.
+    /// The nodes that hold the replicas before the move.
     pub from: Vec<u32>,
-    /// Its nodes afterwards. The first is the preferred leader.
+    /// The nodes that hold the replicas after the move. The first is the preferred leader.
     pub to: Vec<u32>,
-    /// What the new replicas must copy together.
+    /// Total bytes that the new replicas must copy.
     pub bytes: u64,
-    /// What they have of it.
+    /// Bytes that the new replicas have copied so far.
     pub bytes_copied: u64,
-    /// Whether it has begun.
+    /// Whether the move has started.
     pub running: bool,
 }
 
 /// What a rebalance would do.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RebalancePlan {
-    /// The number of its moves; 0 if the cluster is balanced.
+    /// Number of moves; 0 if the cluster is balanced.
     pub move_count: u64,
-    /// What they copy together.
+    /// Total bytes that the moves would copy.
     pub bytes: u64,
     /// The first 1,000 moves, in the order in which they would begin.
     pub moves: Vec<PartitionMove>,
-    /// The nodes that are alive and not draining, by id.
+    /// The nodes that are alive and not draining, ordered by id.
     pub nodes: Vec<PlannedNode>,
 }
 
@@ -102,19 +104,19 @@ pub struct RebalancePlan {
 pub struct PlannedNode {
     /// The node's id.
     pub id: u32,
-    /// Its load without the rebalance.
+    /// The node's load before the rebalance.
     pub before: NodeLoad,
-    /// Its load afterwards.
+    /// The node's load after the rebalance.
     pub after: NodeLoad,
 }
 
-/// What a node has.
+/// The load of a node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 pub struct NodeLoad {
-    /// Number of partitions of which it has a replica.
+    /// Number of partition replicas on the node.
     pub replicas: u64,
-    /// Number of partitions whose preferred leader it is.
+    /// Number of partitions for which the node is the preferred leader.
     pub leaders: u64,
-    /// The bytes of its replicas.
+    /// Total size of the node's replicas.
     pub bytes: u64,
 }

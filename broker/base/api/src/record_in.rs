@@ -164,7 +164,7 @@ fn explain(text: &str, path: &Path, error: &ReadError) -> InvalidRecords {
 /// Why parsing stopped.
 #[derive(Debug, Error)]
 enum ReadError {
-    /// The message is for a text that is valid JSON, as [`explain`] checks.
+    /// The message assumes that the body is valid JSON, which [`explain`] checks.
     #[error("the value is nested deeper than {JSON_DEPTH_MAX}; send it as value_text")]
     Json,
     #[error(transparent)]

@@ -8,27 +8,28 @@ use utoipa::ToSchema;
 use crate::groups::GroupStart;
 use crate::strict::{whole, whole_if_there};
 
-/// Which dead letters to send back, and how fast.
+/// A redrive request, which sends dead letters back to where they came from. It selects the dead letters and limits the
+/// rate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"rate": 50, "dry_run": true}))]
 pub struct Redrive {
-    /// Stop after sending this many. When you continue a run, subtract those that were sent.
+    /// The maximum number of dead letters to send. When you continue a run, subtract the number already sent.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "whole_if_there")]
     #[schema(nullable = false)]
     pub max: Option<u64>,
-    /// Send at most this many per second.
+    /// The maximum number of dead letters to send per second.
     #[serde(default, deserialize_with = "rate", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u32>, minimum = 1)]
     pub rate: Option<NonZeroU32>,
-    /// Skip dead letters that were sent back this many times. Defaults to 3.
+    /// Skips dead letters that have already been redriven this many times. Defaults to 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_redrives: Option<u32>,
-    /// Send all to this topic instead of their original topics.
+    /// Sends all dead letters to this topic instead of their original topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// If true, the dead letter of a queue or webhook returns to that queue alone, and nothing is stored again. Its
-    /// record must still be in the topic. Not together with `to`.
+    /// If true, a dead letter from a queue or webhook returns only to that queue, and nothing is stored again. The
+    /// original record must still be in the topic. Cannot be combined with `to`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub to_queue: bool,
     /// Where to start in partitions without committed progress: `earliest`, `latest`, `time:MS` or `time:DATE`.
@@ -39,15 +40,16 @@ pub struct Redrive {
     /// If true, nothing is sent or committed.
     #[serde(default)]
     pub dry_run: bool,
-    /// Respond after about this time, even if dead letters remain; 30000 if absent, at most 60000.
+    /// The broker responds after about this long, even if dead letters remain. The default is 30000, and the maximum is
+    /// 60000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
-    /// To continue a run: `remaining` of its last response. If absent or empty, a new run begins.
+    /// To continue a run, pass the `remaining` field of its last response. If absent or empty, a new run starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<Vec<RedriveRange>>,
 }
 
-/// Offsets of a partition of dead letters.
+/// A range of offsets in a partition of a dead-letter topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RedriveRange {
@@ -61,21 +63,22 @@ pub struct RedriveRange {
     pub to: u64,
 }
 
-/// What one request of a redrive has done.
+/// The result of one redrive request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RedriveReport {
-    /// One for each dead letter, at most 1,000.
+    /// One result per dead letter, at most 1,000.
     pub results: Vec<RedriveResult>,
     /// Offsets that were deleted or damaged before they could be sent.
     pub lost: Vec<RedriveRange>,
-    /// What the run has not reached yet; empty at its end.
+    /// The offsets that the run has not reached yet; empty when the run is complete.
     pub remaining: Vec<RedriveRange>,
-    /// The readers that get one of these records twice, such as `queue shipping`. The reader that has rejected it does
-    /// not count.
+    /// The readers that receive one of these records twice, such as `queue shipping`. The reader that rejected the
+    /// record is not included.
     #[serde(default)]
     #[schema(required = true)]
     pub readers: Vec<String>,
-    /// Which topics get records a second time, who reads them twice, and how to repeat nothing.
+    /// Warnings about which topics receive records a second time, who reads them twice, and how to avoid the
+    /// duplicates.
     #[serde(default)]
     #[schema(required = true)]
     pub warnings: Vec<String>,
@@ -86,18 +89,18 @@ pub struct RedriveReport {
 pub struct RedriveResult {
     /// The partition of the dead letter.
     pub partition: u32,
-    /// Its offset.
+    /// The dead letter's offset.
     pub offset: u64,
-    /// What happened.
+    /// What happened to the dead letter.
     pub outcome: RedriveOutcome,
-    /// The target topic; null if it was skipped.
+    /// The target topic; null if the dead letter was skipped.
     #[schema(required = true)]
     pub to: Option<String>,
-    /// The queue to which it returns alone.
+    /// The queue to which the dead letter returns, without being stored in the topic again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub queue: Option<String>,
-    /// The inlet through which it passes again, because it is a whole request.
+    /// The inlet that processes the dead letter again, because the dead letter is a whole request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub inlet: Option<String>,
@@ -113,7 +116,7 @@ pub struct RedriveResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub redrive_count: Option<u32>,
-    /// Why it was skipped or refused.
+    /// Why the dead letter was skipped or refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,
@@ -123,15 +126,15 @@ pub struct RedriveResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RedriveOutcome {
-    /// It was sent.
+    /// The dead letter was sent.
     Sent,
-    /// An earlier request has sent it, or its inlet knows its id. It was not stored again.
+    /// An earlier request already sent the dead letter, or its inlet recognizes its id. It was not stored again.
     SentAlready,
-    /// It would be sent without `dry_run`.
+    /// The dead letter would be sent without `dry_run`.
     WouldBeSent,
-    /// It cannot be sent back, and the run continues after it.
+    /// The dead letter cannot be sent back, and the run continues after it.
     Skipped,
-    /// The target topic or the queue rejected it. The run of its partition ends here.
+    /// The target topic or queue rejected the dead letter. The run stops here for this partition.
     Refused,
 }
 

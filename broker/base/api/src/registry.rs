@@ -1,5 +1,5 @@
-//! The bodies of the schema registry. They are those of Confluent's API, so unknown fields are ignored. They also read
-//! the responses of other registries, which lack some fields.
+//! The request and response bodies of the schema registry. They follow Confluent's API, so unknown fields are ignored.
+//! They can also parse the responses of other registries, which omit some fields.
 
 use levada_model::{Compatibility, CompatibilityPolicy, SchemaType};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -11,29 +11,30 @@ use utoipa::ToSchema;
 #[serde(rename_all = "camelCase")]
 #[schema(example = json!({"schema": r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#}))]
 pub struct SchemaBody {
-    /// Its text. Protobuf may also be a file descriptor in base64.
+    /// The schema's text. A Protobuf schema may also be a base64-encoded file descriptor.
     pub schema: String,
-    /// `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
+    /// The schema type: `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_type: Option<String>,
-    /// The schemas that it uses.
+    /// The other schemas that this schema references.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<SchemaLink>,
-    /// The id that it gets. Only in the mode `IMPORT`.
+    /// The id to assign to the schema. Only allowed in `IMPORT` mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<i32>,
-    /// The version that it gets. Only in the mode `IMPORT`.
+    /// The version to assign to the schema. Only allowed in `IMPORT` mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<i32>,
-    /// The GUID that it gets, together with `id`. If absent, it follows from the text and the references.
+    /// The GUID to assign to the schema, together with `id`. If absent, it is derived from the text and the references.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guid: Option<String>,
 }
 
-/// A version of a subject that a schema uses.
+/// A reference from a schema to a version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SchemaLink {
-    /// What the schema calls it: a type's name in Avro, the imported file in Protobuf, and the `$ref` in JSON Schema.
+    /// The name by which the schema refers to it: a type name in Avro, the imported file in Protobuf, or the `$ref` in
+    /// JSON Schema.
     pub name: String,
     /// The subject.
     pub subject: String,
@@ -54,7 +55,7 @@ pub struct SubjectSchema {
     /// The schema's text, type and references.
     #[serde(flatten)]
     pub content: SchemaContent,
-    /// Whether the version is deleted softly.
+    /// Whether the version is soft-deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub deleted: Option<bool>,
@@ -64,29 +65,29 @@ pub struct SubjectSchema {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SchemaContent {
-    /// Its identity in frames with a GUID.
+    /// The schema's GUID, by which a serializer can identify the schema instead of by id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub guid: Option<String>,
-    /// `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
+    /// The schema type: `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub schema_type: Option<SchemaType>,
-    /// The schemas that it uses; absent if there are none.
+    /// The other schemas that this schema references; absent if there are none.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<SchemaLink>,
-    /// Its text, in the form that `format` asks for.
+    /// The schema's text, in the form that `format` requests.
     pub schema: String,
-    /// For an id: a subject that has it, which is that of the parameter `subject` or else the first one that the client
-    /// may describe.
+    /// For a lookup by id: a subject that contains the schema. It is the one in the `subject` parameter, or else the
+    /// first one that the client may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
-    /// Its version in that subject.
+    /// The schema's version in `subject`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<u32>,
-    /// With `fetchMaxId`: the highest id that the registry has given or skipped.
+    /// With `fetchMaxId`: the highest id that the registry has assigned or skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_id: Option<u32>,
@@ -98,31 +99,32 @@ pub struct SchemaContent {
 pub struct RegisteredSchema {
     /// The id of the schema.
     pub id: u32,
-    /// Its version in the subject.
+    /// The schema's version in the subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<u32>,
-    /// Its identity in frames with a GUID.
+    /// The schema's GUID, by which a serializer can identify the schema instead of by id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub guid: Option<String>,
-    /// The stored text of Protobuf with maps, if it is not the given one. Java's serializer counts the messages in it.
+    /// For a Protobuf schema with maps: the stored text, if it differs from the submitted text. The Java serializer
+    /// derives its message indexes from this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub schema: Option<String>,
-    /// With `schema`: `PROTOBUF`.
+    /// Present with `schema`, and always `PROTOBUF`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub schema_type: Option<SchemaType>,
-    /// With `schema`: the schemas that it uses.
+    /// Present with `schema`: the other schemas that it references.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<SchemaLink>,
-    /// What the broker ignores in the schema, or cannot check.
+    /// Warnings about parts of the schema that the broker ignores or cannot check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// A version that has a schema.
+/// A subject and version under which a schema is registered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubjectVersion {
     /// The subject.
@@ -131,10 +133,10 @@ pub struct SubjectVersion {
     pub version: u32,
 }
 
-/// The result of a test of compatibility.
+/// The result of a compatibility check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CompatibilityCheck {
-    /// Whether the subject's level of compatibility allows the schema.
+    /// Whether the subject's compatibility level allows the schema.
     pub is_compatible: bool,
     /// With `verbose`: each conflict, with its field and the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -146,8 +148,8 @@ pub struct CompatibilityCheck {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RegistryConfig {
-    /// Which earlier versions a new schema must fit: `NONE`, `BACKWARD`, `FORWARD` or `FULL`; the last three also with
-    /// `_TRANSITIVE`.
+    /// The compatibility level that a new schema must meet: `NONE`, `BACKWARD`, `FORWARD` or `FULL`. The last three can
+    /// have the suffix `_TRANSITIVE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility_level: Option<Compatibility>,
@@ -166,18 +168,19 @@ pub struct RegistryConfig {
     pub validate_new_schemas: Option<bool>,
 }
 
-/// A change of a config. An absent field keeps its value.
+/// Changes to the config of a subject or of the registry. Omitted fields keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(example = json!({"compatibility": "FULL"}))]
 pub struct AlterRegistryConfig {
-    /// `NONE`, `BACKWARD`, `FORWARD` or `FULL`; the last three also with `_TRANSITIVE`.
+    /// The compatibility level: `NONE`, `BACKWARD`, `FORWARD` or `FULL`. The last three can have the suffix
+    /// `_TRANSITIVE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility: Option<String>,
-    /// Another name of `compatibility`.
+    /// An alias of `compatibility`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility_level: Option<String>,
-    /// `STRICT` or `LENIENT`.
+    /// The compatibility policy: `STRICT` or `LENIENT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility_policy: Option<String>,
     /// Whether a registration ignores the order of fields and properties.
@@ -199,7 +202,7 @@ pub struct ModeBody {
 /// An error of the registry or of REST Proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfluentError {
-    /// Confluent's code, such as 40401 for an unknown subject. Without such a code, it is the status.
+    /// Confluent's error code, such as 40401 for an unknown subject. If there is no such code, it is the HTTP status.
     pub error_code: u32,
     /// What has failed, and the remedy.
     pub message: String,

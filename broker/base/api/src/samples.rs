@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::groups::GroupState;
 use crate::processors::ProcessorState;
 
-/// Recent samples.
+/// Recent metric samples.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SampleList {
     /// The samples, oldest first.
@@ -16,54 +16,55 @@ pub struct SampleList {
 /// What the broker did in one interval. Divide a count by `interval_ms` to get a rate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Sample {
-    /// The end of the interval, in milliseconds since 1970. It is higher in each sample.
+    /// The end of the interval, in milliseconds since 1970. It increases with each sample.
     pub time: i64,
     /// The length of the interval: about 1000.
     pub interval_ms: u64,
-    /// The node that responds.
+    /// The metrics of the responding node.
     pub broker: BrokerSample,
-    /// Its 100 busiest topics, busiest first, without idle and internal ones.
+    /// The responding node's 100 busiest topics, busiest first, excluding idle and internal topics.
     pub topics: Vec<TopicSample>,
-    /// The 100 groups with the highest lag, highest first, without internal ones.
+    /// The 100 groups with the highest lag, highest first, excluding internal groups.
     pub groups: Vec<GroupSample>,
     /// At most 100 processors: failed ones first, then by lag.
     pub processors: Vec<ProcessorSample>,
-    /// How many did not fit into these lists.
+    /// How many topics, groups and processors did not fit into the lists.
     pub omitted: OmittedSamples,
-    /// `broker` and `topics` of all nodes; absent if the cluster has one node.
+    /// The `broker` and `topics` metrics of all nodes; absent in a single-node cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cluster: Option<ClusterSample>,
 }
 
-/// All nodes in one interval. The counts of another node are those of its latest sample, scaled to this interval.
+/// The metrics of all nodes for one interval. The counts of other nodes come from their latest samples, scaled to this
+/// interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterSample {
-    /// The sums of `nodes`; for `write_p99_ms` and `topics`, the highest.
+    /// The totals over `nodes`. For `write_p99_ms` and `topics`, the maximum is used instead.
     pub broker: BrokerSample,
-    /// The 100 busiest topics, busiest first: the sums of what the nodes list.
+    /// The 100 busiest topics, busiest first, summed over the topics that the nodes report.
     pub topics: Vec<TopicSample>,
-    /// The nodes that have answered, by id.
+    /// The nodes that responded, ordered by id.
     pub nodes: Vec<NodeSample>,
-    /// The other nodes: they are down or slow, or a node has an older version.
+    /// The nodes that are missing from `nodes`, because they are down or slow, or because a node runs an older version.
     pub missing_nodes: Vec<u32>,
 }
 
-/// One node in one interval.
+/// The metrics of one node for one interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSample {
-    /// Its id.
+    /// The node's id.
     pub node: u32,
-    /// Its numbers.
+    /// The node's metrics.
     pub broker: BrokerSample,
 }
 
-/// The broker in one interval.
+/// The broker's metrics for one interval.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BrokerSample {
-    /// Records that were stored, without those of internal topics.
+    /// Records that were stored, excluding internal topics.
     pub records_in: u64,
-    /// Records that clients and processors have read, before any filter, without those of internal topics.
+    /// Records that clients and processors read, before any filter, excluding internal topics.
     pub records_out: u64,
     /// Bytes of batches that were stored, in all topics.
     pub bytes_in: u64,
@@ -73,28 +74,28 @@ pub struct BrokerSample {
     pub records_rejected: u64,
     /// Records that became dead letters.
     pub dead_letters: u64,
-    /// 99 % of the appends to partitions took at most this long, from entering the queue until they were stored; null
-    /// without appends. It is up to 13 % too high.
+    /// The 99th percentile latency of partition appends, from entering the queue until being stored; null if there were
+    /// no appends. It can overestimate by up to 13 %.
     #[schema(required = true)]
     pub write_p99_ms: Option<f64>,
     /// CPU time of all modules.
     pub module_cpu_ms: f64,
-    /// Memory of module instances now.
+    /// Current memory use of module instances.
     pub module_memory_bytes: u64,
-    /// Bytes of all log segments now.
+    /// Current size of all log segments.
     pub log_bytes: u64,
-    /// Open HTTP connections now, with WebSockets.
+    /// Number of currently open HTTP connections, including WebSockets.
     pub connections: u64,
-    /// Open transactions now.
+    /// Number of currently open transactions.
     pub transactions_open: u64,
-    /// Number of topics now, without internal ones.
+    /// Current number of topics, excluding internal topics.
     pub topics: u64,
 }
 
-/// A topic in one interval.
+/// The metrics of a topic for one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopicSample {
-    /// Its name.
+    /// The topic's name.
     pub topic: String,
     /// Records that were stored.
     pub records_in: u64,
@@ -104,33 +105,33 @@ pub struct TopicSample {
     pub bytes_in: u64,
 }
 
-/// A consumer group in one interval.
+/// The metrics of a consumer group for one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupSample {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// Its state now.
+    /// The group's current state.
     pub state: GroupState,
-    /// Number of members now.
+    /// Current number of members.
     pub members: u64,
-    /// The sum of the lags of its committed offsets now.
+    /// The group's current lag, summed over its committed offsets.
     pub lag: u64,
-    /// How far its committed offsets have moved forward. The first commit in a partition does not count.
+    /// How far the group's committed offsets advanced. The first commit in a partition does not count.
     pub committed: u64,
 }
 
-/// A processor in one interval.
+/// The metrics of a processor for one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessorSample {
-    /// Its name.
+    /// The processor's name.
     pub processor: String,
-    /// Its state now.
+    /// The processor's current state.
     pub state: ProcessorState,
-    /// The sum of the lags of its tasks now.
+    /// The processor's current lag, summed over its tasks.
     pub lag: u64,
-    /// Records that it has read.
+    /// Records that the processor read.
     pub records_in: u64,
-    /// Records that it has written.
+    /// Records that the processor wrote.
     pub records_out: u64,
     /// Records that failed.
     pub errors: u64,
@@ -139,10 +140,10 @@ pub struct ProcessorSample {
 /// How many entries a sample leaves out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OmittedSamples {
-    /// Topics that were not idle.
+    /// Number of omitted topics that were not idle.
     pub topics: u64,
-    /// Groups.
+    /// Number of omitted groups.
     pub groups: u64,
-    /// Processors.
+    /// Number of omitted processors.
     pub processors: u64,
 }

@@ -10,17 +10,18 @@ use crate::DryRunFailure;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"schema": r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#}))]
 pub struct DryRunSchema {
-    /// Its text.
+    /// The schema's text.
     pub schema: String,
-    /// `AVRO` (the default), `PROTOBUF` or `JSON`.
+    /// The schema type: `AVRO` (the default), `PROTOBUF` or `JSON`.
     #[serde(default, alias = "schemaType", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub schema_type: Option<levada_model::SchemaType>,
-    /// The versions that it uses, each with `name`, `subject` and `version`.
+    /// The schema's references, each with `name`, `subject` and `version`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     pub references: Vec<levada_model::SchemaReference>,
-    /// The topic whose records are tried. If it is absent: the subject's name without `-key` or `-value`.
+    /// The topic whose records are tested against the schema. Defaults to the subject's name without `-key` or
+    /// `-value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
@@ -36,18 +37,18 @@ pub struct DryRunSchema {
 pub struct SchemaDryRun {
     /// Whether the compatibility level of the subject allows the schema.
     pub compatible: bool,
-    /// Why it does not.
+    /// Why the schema is incompatible.
     pub messages: Vec<String>,
     /// Number of records that were read.
     pub read: u64,
-    /// The records among them that the schema cannot encode. Surplus fields are ignored.
+    /// The records that were read, but that the schema cannot encode. Extra fields are ignored.
     pub failed: Vec<DryRunFailure>,
-    /// Each column that would vanish or no longer fit, in what the caller may describe.
+    /// The columns that would disappear or no longer match, limited to resources that the caller may describe.
     pub breaks: Vec<SchemaBreak>,
     /// True if the dry run ended at a limit before the end of the topic, so that further records may fail.
     #[serde(default)]
     pub truncated: bool,
-    /// What the broker would ignore in the schema, or cannot check. Absent if there is nothing.
+    /// Warnings about parts of the schema that the broker would ignore or cannot check. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -55,13 +56,13 @@ pub struct SchemaDryRun {
 /// A column that a schema would break.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SchemaBreak {
-    /// What has the column.
+    /// The kind of resource that has the column.
     pub kind: SchemaBreakKind,
-    /// The name of the declaration or the query, or the topic of the table.
+    /// The name of the declaration or query, or the topic of the Iceberg table.
     pub name: String,
     /// The column.
     pub column: String,
-    /// What would happen to it.
+    /// What would happen to the column.
     pub detail: String,
 }
 
@@ -69,7 +70,7 @@ pub struct SchemaBreak {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaBreakKind {
-    /// A declared stream or table of SQL.
+    /// A stream or table that is declared in SQL.
     Declaration,
     /// A persistent query, or another processor with declared columns, that uses the column.
     Query,

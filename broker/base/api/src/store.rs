@@ -1,19 +1,19 @@
-//! The object store: its state, its checks, its backups, and what a topic has in it.
+//! Object storage: its state, its checks, its backups, and what a topic keeps in it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The bucket or directory with tiers, backups and tables.
+/// The cluster's object storage: the bucket or directory for tiered storage, backups and Iceberg tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Store {
-    /// Its URL at the responding node.
+    /// The URL of the object storage, as configured on the responding node.
     pub url: String,
-    /// The folder of this cluster below the URL; null while the store is unused.
+    /// This cluster's folder under the URL; null until object storage is first used.
     #[schema(required = true)]
     pub id: Option<String>,
-    /// Whether it works.
+    /// The health of the object storage.
     pub state: StoreState,
-    /// Why it does not work, and what to do; absent if it works.
+    /// What is wrong with the object storage, and what to do; absent if it is healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub error: Option<String>,
@@ -30,75 +30,77 @@ pub struct Store {
     #[serde(default)]
     #[schema(required = true)]
     pub failed_uploads: Vec<FailedUpload>,
-    /// When the whole store was last compared with the manifests, in milliseconds since 1970; absent if it was not.
+    /// When all of object storage was last checked against the manifests, in milliseconds since 1970; absent if it
+    /// never was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub checked_at: Option<i64>,
-    /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep deletes what no backup
-    /// needs.
+    /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep is the garbage collection
+    /// that deletes objects which neither the cluster nor a retained backup needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub swept_at: Option<i64>,
-    /// Why the last sweep failed; absent if it did not.
+    /// Why the last sweep (garbage collection) failed; absent if it did not fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub sweep_error: Option<String>,
-    /// Topics without `remote.storage.enable`. A backup has their settings, but none of their records.
+    /// Topics without `remote.storage.enable`. A backup contains their settings, but none of their records.
     pub topics_without_tier: Vec<String>,
-    /// Sums for the cluster.
+    /// Totals for the cluster.
     pub totals: StoreTotals,
 }
 
-/// Whether the store works.
+/// The health of the object storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum StoreState {
-    /// Nothing has needed it yet.
+    /// Nothing has needed object storage yet.
     Unused,
-    /// It works.
+    /// Object storage is healthy.
     Ok,
-    /// It answers, but uploads or the sweep fail: see `failed_uploads` and `sweep_error`.
+    /// Object storage responds, but uploads or the sweep fail: see `failed_uploads` and `sweep_error`.
     Failing,
-    /// It answers, but objects are missing or damaged: see `bad_objects`.
+    /// Object storage responds, but objects are missing or damaged: see `bad_objects`.
     Damaged,
-    /// Calls of the responding node fail. Uploads, cold reads, backups and tables wait.
+    /// The responding node's requests to object storage fail. Uploads, cold reads, backups and Iceberg tables wait.
     Unavailable,
-    /// A restored cluster or a copy of a data directory uses it. This cluster writes nothing to it.
+    /// A restored cluster or a copy of a data directory has taken over the object storage. This cluster does not write
+    /// to it.
     TakenOver,
 }
 
-/// An object of the store that is missing or damaged.
+/// An object that is missing from object storage, or damaged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BadObject {
-    /// Its name after the URL of the store.
+    /// The object's path, relative to the object storage URL.
     pub path: String,
-    /// What it has.
+    /// What the object contains.
     pub kind: ObjectKind,
-    /// The topic of records, a manifest or a table.
+    /// The topic that the object belongs to, for records, a manifest or an Iceberg table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub topic: Option<String>,
-    /// The partition of records or a manifest.
+    /// The partition that the object belongs to, for records or a manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub partition: Option<u32>,
-    /// The first offset that cannot be read from the store without it.
+    /// The first offset that cannot be read from object storage without this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub start_offset: Option<u64>,
-    /// The offset after the last of these.
+    /// The offset after the last one that cannot be read without this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub end_offset: Option<u64>,
-    /// What is wrong with it.
+    /// What is wrong with the object.
     pub cause: String,
-    /// Why this request could not repair it.
+    /// Why this request could not repair the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub repair_error: Option<String>,
 }
 
-/// What an object of the store has.
+/// What an object in object storage contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ObjectKind {
@@ -106,7 +108,7 @@ pub enum ObjectKind {
     Records,
     /// The list of a partition's objects, or a part of it.
     Manifest,
-    /// Rows or metadata of a table.
+    /// Rows or metadata of an Iceberg table.
     Table,
     /// A module.
     Module,
@@ -114,7 +116,7 @@ pub enum ObjectKind {
     Backup,
 }
 
-/// A partition whose leader cannot upload. Its disk grows meanwhile.
+/// A partition whose leader cannot upload to object storage. Its disk usage grows in the meantime.
 // Nodes also send it to each other, and those of older releases must be able to read it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct FailedUpload {
@@ -122,35 +124,35 @@ pub struct FailedUpload {
     pub topic: String,
     /// The partition.
     pub partition: u32,
-    /// Its leader.
+    /// The partition's leader.
     pub node: u32,
     /// Why the last upload failed.
     pub error: String,
 }
 
-/// The result of a check of the store.
+/// The result of verifying object storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoreCheck {
     /// Number of checked objects.
     pub objects: u64,
-    /// Their bytes.
+    /// Total size of the checked objects.
     pub bytes: u64,
-    /// The objects that are missing or damaged. The store is whole if there is none.
+    /// The objects that are missing or damaged. Object storage is intact if there are none.
     pub bad_objects: Vec<BadObject>,
-    /// The objects that were bad, and that this request has written again or replaced.
+    /// The missing or damaged objects that this request rewrote or replaced.
     pub repaired: Vec<BadObject>,
 }
 
-/// What is on the disks and what is in the store. Each partition counts once, as its leader has it.
+/// Totals for local disks and object storage. Each partition counts once, with its size on the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoreTotals {
-    /// Number of topics with a tier.
+    /// Number of topics that use tiered storage.
     pub tiered_topics: u64,
     /// Number of topics with an Iceberg table.
     pub tables: u64,
-    /// Bytes of log segments, without those of internal topics.
+    /// Bytes of log segments on local disks, excluding internal topics.
     pub local_bytes: u64,
-    /// Bytes of records in the store.
+    /// Bytes of records in object storage.
     pub store_bytes: u64,
     /// Bytes of tiered topics that are not uploaded yet.
     pub pending_bytes: u64,
@@ -159,24 +161,25 @@ pub struct StoreTotals {
 /// A backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Backup {
-    /// Its id, for `levada store restore --backup`.
+    /// The backup's id, for `levada store restore --backup`.
     pub id: String,
-    /// It has all records of tiered topics that were committed before this time, in milliseconds since 1970.
+    /// The backup contains all records of tiered topics that were committed before this time, in milliseconds since
+    /// 1970.
     pub time: i64,
-    /// The exceptions: partitions whose upload did not finish in time.
+    /// The partitions whose upload did not finish in time, so that the backup lacks some records from before `time`.
     pub behind: Vec<BehindPartition>,
-    /// The processors that a restore would not continue exactly, for example because the node of a task has not
-    /// answered.
+    /// The processors that would not resume exactly where they were after a restore, for example because a task's node
+    /// did not respond.
     #[serde(default)]
     #[schema(required = true)]
     pub behind_processors: Vec<String>,
-    /// Missing or damaged objects that it needs. With one of these, it can be restored only in part.
+    /// Missing or damaged objects that the backup needs. If there are any, the backup can be restored only in part.
     #[serde(default)]
     #[schema(required = true)]
     pub bad_objects: Vec<BadObject>,
 }
 
-/// A partition whose newest records a backup lacks.
+/// A partition whose newest records are missing from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BehindPartition {
     /// The topic.
@@ -185,21 +188,21 @@ pub struct BehindPartition {
     pub partition: u32,
 }
 
-/// The backups in the store.
+/// The backups in object storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupList {
     /// The backups, the newest first.
     pub backups: Vec<StoredBackup>,
 }
 
-/// A backup, as the store lists it.
+/// A summary of a backup in object storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoredBackup {
-    /// Its id, for `levada store restore --backup`.
+    /// The backup's id, for `levada store restore --backup`.
     pub id: String,
-    /// When it was written, in milliseconds since 1970.
+    /// When the backup was written, in milliseconds since 1970.
     pub time: i64,
-    /// Its size, without the records that it refers to.
+    /// The backup's size, without the records that it refers to.
     pub bytes: u64,
 }
 
@@ -208,13 +211,13 @@ pub struct StoredBackup {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders", "new_name": "orders-before"}))]
 pub struct RestoreTopic {
-    /// Its name in the backup.
+    /// The topic's name in the backup.
     pub topic: String,
-    /// The name of the new topic. Defaults to `topic`. No topic may have it.
+    /// The name of the new topic, which must not exist yet. Defaults to `topic`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_name: Option<String>,
-    /// The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the
-    /// topic.
+    /// The id of a backup, or the number in the middle of the id. Defaults to the newest backup that contains records
+    /// of the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// If true, the new topic gets `retention.ms` -1, and so keeps the records that have expired since the backup.
@@ -230,17 +233,18 @@ pub struct RestoreTopic {
 pub struct RestoredTopic {
     /// The name of the new topic.
     pub topic: String,
-    /// Its name in the backup.
+    /// The topic's name in the backup.
     pub source: String,
     /// The id of the backup.
     pub backup: String,
-    /// The time of the backup, in milliseconds since 1970. The topic has the records that were committed before.
+    /// The time of the backup, in milliseconds since 1970. The topic contains the records that were committed before
+    /// this time.
     pub time: i64,
     /// The restored offsets, by partition.
     pub partitions: Vec<RestoredOffsets>,
-    /// Where the groups were at the backup. No group has offsets in the new topic.
+    /// The groups' committed offsets at the time of the backup. No group has committed offsets in the new topic.
     pub group_offsets: Vec<SavedOffset>,
-    /// What the topic lacks, and how it differs from the topic in the backup.
+    /// Warnings about what is missing from the new topic, and how it differs from the topic in the backup.
     pub warnings: Vec<String>,
 }
 
@@ -251,7 +255,7 @@ pub struct RestoredOffsets {
     pub partition: u32,
     /// The first offset.
     pub start_offset: u64,
-    /// The offset after the last one. The next new record gets it.
+    /// The offset after the last restored one. The next new record gets this offset.
     pub end_offset: u64,
 }
 
@@ -266,14 +270,14 @@ pub struct SavedOffset {
     pub offset: u64,
 }
 
-/// The part of a partition that is in the store.
+/// The part of a partition that is in tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tier {
-    /// The first offset on the leader's disk. Earlier records are read from the store.
+    /// The first offset on the leader's disk. Earlier records are read from object storage.
     pub local_start_offset: u64,
-    /// The offset after the last record in the store.
+    /// The offset after the last record in object storage.
     pub end_offset: u64,
-    /// Bytes in the store.
+    /// Bytes in object storage.
     pub bytes: u64,
     /// Bytes that are not uploaded yet.
     pub pending_bytes: u64,
@@ -282,22 +286,25 @@ pub struct Tier {
 /// The Iceberg table of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IcebergTable {
-    /// The URL of its current metadata file; null before the first commit.
+    /// The URL of the table's current metadata file; null before the first commit.
     #[schema(required = true)]
     pub metadata_location: Option<String>,
     /// Number of rows.
     pub rows: u64,
-    /// Rows with a `record_error`: their value is not JSON, cannot be decoded, or does not fit the schema.
+    /// Number of rows with a `record_error`, because their value is not JSON, cannot be decoded, or does not match the
+    /// schema.
     pub bad_rows: u64,
-    /// Offsets that the table lacks: they were removed or damaged before it had them, or a restore gave up their file.
+    /// Number of offsets that are missing from the table, because they were deleted or damaged before they were written
+    /// to it, or because a restore gave up their file.
     pub skipped: u64,
-    /// Offsets that are not in the table yet.
+    /// Number of offsets that are not in the table yet.
     pub lag: u64,
-    /// Why the table does not advance; absent if it does.
+    /// Why the table is not advancing; absent if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub error: Option<String>,
-    /// With `iceberg.columns=subject`: the fields that get no column, or do not fit theirs. Absent if there are none.
+    /// With `iceberg.columns=subject`: a warning about fields that get no column, or do not match their column. Absent
+    /// if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,

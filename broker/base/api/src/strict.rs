@@ -43,7 +43,7 @@ fn problem_of(body: &[u8], path: &serde_path_to_error::Path, error: &serde_json:
     Problem::new(ErrorCode::InvalidField, format!("{}: {detail}", shown(&pointer))).at(pointer, detail)
 }
 
-/// The text of serde_json for a syntax error, and also for a value of the wrong type instead of an enum.
+/// The message of serde_json for a syntax error, and also for a value of the wrong type instead of an enum.
 const EXPECTED_VALUE: &str = "expected value";
 
 /// Whether the JSON is valid although serde_json reports a syntax error: for a value of the wrong type, or a number
@@ -54,7 +54,7 @@ fn is_valid_json(body: &[u8], error: &serde_json::Error) -> bool {
         && str::from_utf8(body).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
-/// Reads a member of an object whose JSON is valid.
+/// Reads a field of an object whose JSON is valid.
 ///
 /// # Errors
 /// 422 `invalid-field` with a JSON pointer, which begins at the object.
@@ -92,7 +92,7 @@ fn pointer(path: &serde_path_to_error::Path) -> String {
     text
 }
 
-/// The text for an error in valid JSON.
+/// The message for an error in valid JSON.
 fn detail_of(error: &serde_json::Error) -> String {
     match without_place(&error.to_string()) {
         detail if detail == EXPECTED_VALUE => "the value has the wrong type".to_owned(),
@@ -133,7 +133,7 @@ pub(crate) fn object<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserialize
     Object::deserialize(deserializer).map(|Object(read)| read)
 }
 
-/// The same for a field that may be absent. Null is an error.
+/// Like `object`, for a field that may be absent. Null is an error.
 pub(crate) fn object_if_there<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
@@ -208,19 +208,19 @@ pub(crate) fn whole<'de, T: TryFrom<u64>, D: Deserializer<'de>>(deserializer: D)
     deserializer.deserialize_u64(WholeVisitor(PhantomData))
 }
 
-/// The same for a field that may be absent. Null is an error.
+/// Like `whole`, for a field that may be absent. Null is an error.
 pub(crate) fn whole_if_there<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     whole(deserializer).map(Some)
 }
 
-/// The same for a field that may be null.
+/// Like `whole`, for a field that may be null.
 pub(crate) fn required_whole_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     Ok(Option::<Whole<u64>>::deserialize(deserializer)?.map(|Whole(n)| n))
 }
 
-/// The same for a field that may be absent or null, with different meanings.
+/// Like `whole`, for a field in which absent and null have different meanings.
 pub(crate) fn whole_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<u64>>, D::Error> {
     required_whole_or_null(deserializer).map(Some)
 }

@@ -1,4 +1,5 @@
-//! Tickets for web pages: the request that makes one, and the request of a page that runs one of its queries.
+//! Tickets, which are scoped, short-lived tokens for web pages: the request that creates one, and the request with
+//! which a page runs one of its queries.
 
 use std::collections::BTreeMap;
 
@@ -10,55 +11,55 @@ use utoipa::ToSchema;
 use crate::SecretText;
 use crate::strict::{named_objects, whole_if_there};
 
-/// A ticket to create. It needs at least one topic, query or write.
+/// A request for a ticket: a scoped, short-lived token for a web page. It needs at least one topic, query or write.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topics": ["orders"]}))]
 pub struct CreateTicket {
-    /// At most 20 topics, of which it reads all records.
+    /// Up to 20 topics in which the bearer may read all records.
     #[serde(default)]
     pub topics: Vec<String>,
-    /// The user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits, and its own
-    /// idempotency keys. If it is absent, a ticket with queries or writes is its own subject.
+    /// Identifies the user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits,
+    /// and its own idempotency keys. If absent, a ticket with queries or writes counts as its own subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
-    /// At most 100 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`.
+    /// Up to 100 queries that the bearer may run, by name. A name has 1 to 64 characters from `A-Z a-z 0-9 . _ -`.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]
     pub queries: BTreeMap<String, CreateTicketQuery>,
-    /// At most 20 topics to which it writes values, by their names.
+    /// Up to 20 topics to which the bearer may write values, by topic name.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]
     pub writes: BTreeMap<String, CreateTicketWrite>,
-    /// How long it is valid; 10 minutes if it is absent, at most a day.
+    /// How long the ticket is valid, at most one day. Defaults to 10 minutes.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 86400000)]
     pub lifetime_ms: Option<u64>,
 }
 
-/// A query of a ticket. The holder of the ticket can read all of this.
+/// A query that a ticket allows. The ticket's bearer can read all of these fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateTicketQuery {
-    /// One `SELECT`. It runs with the permissions of the ticket's maker.
+    /// One `SELECT` statement. It runs with the permissions of the ticket's creator.
     pub sql: String,
-    /// A value for each `?`, in order. It is null exactly at the positions of `page_params`.
+    /// A value for each `?`, in order. The values at the positions in `page_params` must be null, and no others may be.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Value>)]
     pub params: Vec<Box<RawValue>>,
-    /// The positions in `params` that the page fills, from 1, in ascending order.
+    /// The 1-based positions in `params` whose values the page supplies, in ascending order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub page_params: Vec<u32>,
     /// Where the query begins to read streams, as in `POST /v1/sql`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,
-    /// After this time without records, stream time follows the clock, so that windows close.
+    /// After this long without records, stream time advances with the wall clock, so that windows close.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
 }
 
-/// What the broker adds to each value that a ticket writes to a topic.
+/// The key and headers that the broker adds to each value that a ticket's bearer writes to a topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateTicketWrite {
@@ -71,15 +72,15 @@ pub struct CreateTicketWrite {
     pub headers: BTreeMap<String, String>,
 }
 
-/// A new ticket.
+/// A new ticket: a scoped, short-lived token for a web page.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreatedTicket {
     /// The value for `?ticket=`.
     #[schema(value_type = String)]
     pub ticket: SecretText,
-    /// When it ends.
+    /// When the ticket expires.
     pub expires_at: i64,
-    /// What is probably a mistake in its queries. The holder of the ticket never gets these warnings.
+    /// Warnings about probable mistakes in the ticket's queries. The bearer never receives these warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<TicketWarning>,
 }
@@ -91,23 +92,24 @@ pub struct TicketWarning {
     pub query: String,
     /// What needs attention, and why.
     pub detail: String,
-    /// Its stable code, as in `WarningDetail`.
+    /// The warning's stable code, as in `WarningDetail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub code: Option<WarningCode>,
 }
 
-/// The request of a ticket's holder for one of its queries. Its fields are the same in a body, in a URL and in a
+/// A bearer's request to run one of a ticket's queries. Its fields are the same in a body, in a URL and in a
 /// `subscribe` frame.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedQuery {
     /// The name of the query in the ticket.
     pub name: String,
-    /// A value for each of its `page_params`, in order.
+    /// A value for each of the query's `page_params`, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub params: Vec<Box<RawValue>>,
-    /// As in a [`SqlRequest`](crate::SqlRequest), but rounded up to one of a few values, so that viewers share runs.
+    /// As in a [`SqlRequest`](crate::SqlRequest), but rounded up to one of a few values, so that subscribers share
+    /// runs.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub interval_ms: Option<u64>,
     /// The `cursor` of a `progress` line of the same query with the same values.
@@ -115,7 +117,7 @@ pub struct NamedQuery {
     pub cursor: Option<String>,
 }
 
-/// Parameters are equal if their texts are.
+/// Parameters are equal if their JSON text is equal.
 impl PartialEq for NamedQuery {
     fn eq(&self, other: &Self) -> bool {
         let Self { name, params, interval_ms, cursor } = self;

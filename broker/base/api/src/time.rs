@@ -3,7 +3,7 @@
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{TimeCause, TimeDoubt, Timestamp, parse_date};
 
-/// What a time can be.
+/// The accepted forms of a time.
 const RULE: &str = "milliseconds since 1970, below 2^53, or a date from 1970 on, like 2026-01-31T12:00:00Z";
 
 /// Reads plain digits as milliseconds since 1970, and other text as a date. A URL turns `+` into a space, so

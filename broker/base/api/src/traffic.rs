@@ -8,22 +8,23 @@ use utoipa::ToSchema;
 pub struct TopicVolume {
     /// The start of the first bucket, in milliseconds since 1970.
     pub from: i64,
-    /// The end of the last bucket, which is not part of it.
+    /// The end of the last bucket (exclusive).
     pub to: i64,
     /// The length of a bucket. The last one may be shorter.
     pub bucket_ms: u64,
-    /// The number of offsets in each bucket, of all partitions.
+    /// The number of offsets in each bucket, summed over all partitions.
     pub counts: Vec<u64>,
 }
 
 /// Readers of topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReaderList {
-    /// At most 10,000 readers, by topic, kind and name. A reader of several topics is listed for each.
+    /// At most 10,000 readers, ordered by topic, kind and name. A reader of several topics is listed once per topic.
     pub readers: Vec<Reader>,
-    /// How many more there are.
+    /// Number of readers that were left out of the list.
     pub omitted: u64,
-    /// The nodes whose WebSockets and event streams are missing: they are down or slow, or a node has an older version.
+    /// The nodes whose WebSockets and event streams are missing from the list, because they are down or slow, or
+    /// because a node runs an older version.
     #[serde(default)]
     pub missing_nodes: Vec<u32>,
 }
@@ -33,17 +34,17 @@ pub struct ReaderList {
 pub struct Reader {
     /// The topic.
     pub topic: String,
-    /// How it reads.
+    /// The kind of reader.
     pub kind: ReaderKind,
     /// The name of the group or processor, or else the client's `User-Agent`.
     pub name: String,
-    /// Groups and processors: the lag in this topic. That of a processor can be null while a node is missing.
+    /// Groups and processors: the lag in this topic. A processor's lag can be null while a node is missing.
     #[schema(required = true)]
     pub lag: Option<u64>,
     /// Groups: the number of members that read this topic.
     #[schema(required = true)]
     pub members: Option<u64>,
-    /// WebSockets and event streams: when it began, in milliseconds since 1970.
+    /// WebSockets and event streams: when the reader started, in milliseconds since 1970.
     #[schema(required = true)]
     pub since: Option<i64>,
     /// WebSockets and event streams: the module that filters its records, as `NAME` or `NAME@VERSION`.
@@ -56,12 +57,12 @@ pub struct Reader {
     /// WebSockets and event streams: the principal of the client.
     #[serde(default)]
     pub principal: Option<String>,
-    /// Whether it is a bounded or a push query of SQL.
+    /// Whether the reader is a one-time or push query in SQL.
     #[serde(default)]
     pub query: bool,
 }
 
-/// How a reader reads.
+/// A kind of reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReaderKind {
@@ -71,6 +72,6 @@ pub enum ReaderKind {
     Processor,
     /// A WebSocket subscription without a group.
     Websocket,
-    /// An event stream, or the lines of a query in another form over HTTP.
+    /// An event stream, or a query whose result is sent over HTTP in another format.
     EventStream,
 }

@@ -1,7 +1,7 @@
-//! Transactions: beginning, offsets, the list of open ones, and whole transactions in one request.
+//! Transactions: beginning one, adding offsets, listing the open ones, and single-request transactions.
 //!
-//! Not here: the records of a whole transaction (`record_in` reads them), and the format of a transaction's id, which
-//! only the broker reads.
+//! Not here: the records of a single-request transaction (`record_in` parses them), and the format of a transaction's
+//! id, which only the broker reads.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -11,16 +11,16 @@ use crate::queues::TransactionAccept;
 use crate::record_in::RecordIn;
 use crate::strict::{objects, whole, whole_within};
 
-/// The producer of a new transaction.
+/// A request to begin a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"producer_id": 7, "producer_epoch": 0}))]
 pub struct BeginTransaction {
-    /// The id from `POST /v1/producers`, or from the end of the previous transaction.
+    /// The producer id from `POST /v1/producers`, or from the response that ended the previous transaction.
     #[serde(deserialize_with = "whole")]
     #[schema(minimum = 0)]
     pub producer_id: i64,
-    /// The epoch from the same response. Each transaction has its own epoch.
+    /// The producer epoch from the same response as `producer_id`. Each transaction has its own epoch.
     #[serde(deserialize_with = "epoch")]
     #[schema(minimum = 0, maximum = 32767)]
     pub producer_epoch: i16,
@@ -29,11 +29,11 @@ pub struct BeginTransaction {
 /// A transaction that has begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BegunTransaction {
-    /// Its id, for the header `Transaction` and for paths.
+    /// The transaction's id, for use in the `Transaction` header and in paths.
     pub transaction: String,
 }
 
-/// Offsets of a group that are committed together with a transaction.
+/// Consumer group offsets to commit as part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"group": "billing", "member_id": null, "offsets": [{"topic": "orders", "partition": 0, "offset": 10}]}))]
@@ -51,7 +51,7 @@ pub struct TransactionOffsets {
 /// Offsets that will be committed with a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PendingOffsets {
-    /// The offsets of the request. They are committed when the transaction is.
+    /// The offsets from the request. They take effect when the transaction commits.
     pub pending: Vec<GroupPlace>,
 }
 
@@ -71,29 +71,29 @@ pub struct TransactionList {
 /// A transaction that is open or ending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OpenTransaction {
-    /// The transactional id. Ids that begin with `__` belong to transactions in one request.
+    /// The transactional id. Ids that begin with `__` belong to single-request transactions.
     pub transactional_id: String,
-    /// Its id.
+    /// The transaction's id.
     pub transaction: String,
     /// The id of its producer.
     pub producer_id: i64,
     /// The epoch of its producer.
     pub producer_epoch: i16,
-    /// Its state.
+    /// The transaction's state.
     pub state: TransactionState,
-    /// When it began, in milliseconds since 1970.
+    /// When the transaction began, in milliseconds since 1970.
     pub started_at: i64,
-    /// It is aborted after this time, in milliseconds.
+    /// The transaction is aborted after this many milliseconds.
     pub timeout_ms: u64,
-    /// The partitions that it may have written to, without deleted topics; at most 100.
+    /// The partitions that the transaction may have written to, excluding deleted topics; at most 100.
     pub partitions: Vec<GroupPartition>,
-    /// The number of these partitions, if `partitions` does not have all.
+    /// The total number of partitions, if `partitions` is truncated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_count: Option<u64>,
-    /// Groups whose offsets it will commit.
+    /// The groups whose offsets the transaction will commit.
     pub groups: Vec<String>,
-    /// In how many of these partitions and groups the end is not written yet, if known; null while the transaction is
-    /// open.
+    /// Number of the transaction's partitions and groups in which its commit or abort has not been written yet, if
+    /// known; null while the transaction is open.
     #[schema(required = true)]
     pub unfinished: Option<u64>,
 }
@@ -121,7 +121,7 @@ impl TransactionState {
     }
 }
 
-/// A whole transaction in one request.
+/// A single-request transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExecuteIn {
     /// Records, each with the name of its topic.
@@ -132,23 +132,23 @@ pub struct ExecuteIn {
     pub accept: Option<TransactionAccept>,
 }
 
-/// The response to a whole transaction, which is committed.
+/// The response to a single-request transaction, which has been committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExecutedTransaction {
     /// The positions of the records, in the order of the request.
     pub records: Vec<ExecutedRecord>,
 }
 
-/// The position of a record of a whole transaction.
+/// The position of a record that a single-request transaction stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExecutedRecord {
-    /// Its topic.
+    /// The record's topic.
     pub topic: String,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// Its stored timestamp, in milliseconds since 1970.
+    /// The record's stored timestamp, in milliseconds since 1970.
     pub timestamp: i64,
 }
 

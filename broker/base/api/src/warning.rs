@@ -1,4 +1,4 @@
-//! A warning as a client gets it. Not here: the codes and what they mean (`levada_model`).
+//! A warning as a client receives it. Not here: the codes and what they mean (`levada_model`).
 
 use levada_model::{Warning, WarningCode};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 /// A warning with its code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WarningDetail {
-    /// What needs attention, and why. The wording can change, so programs should decide by `code`.
+    /// What needs attention, and why. The wording can change, so programs should check `code` instead.
     pub detail: String,
     /// A stable code, such as `late` or `null-value`. The manual lists all codes. Later releases can add more.
     #[schema(value_type = String)]
@@ -20,7 +20,7 @@ pub struct WarningDetail {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub last_at: Option<i64>,
-    /// True if `ACCEPT WARNINGS` can end the warning of a stored result; absent otherwise.
+    /// True if `ACCEPT WARNINGS` can clear this warning from a stored result; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub acceptable: bool,
 }

@@ -1,4 +1,4 @@
-//! The frames of the WebSocket: JSON objects with a member `type`.
+//! The frames of the WebSocket: JSON objects with a `type` field.
 //!
 //! Not here: the socket, and how frames are processed (the server).
 

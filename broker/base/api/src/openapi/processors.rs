@@ -22,7 +22,7 @@ impl PartialSchema for ProcessorStep {
         ObjectBuilder::new()
             .schema_type(Type::Object)
             .description(Some(
-                "A step: exactly one of filter, map, rekey, transform, select and call. Its output goes to the next step",
+                "A step: exactly one of filter, map, rekey, transform, select and call. Its output feeds the next step",
             ))
             .property("filter", Ref::from_schema_name(FilterStep::name()))
             .property("map", Ref::from_schema_name(MapStep::name()))

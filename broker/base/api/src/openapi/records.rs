@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The schema has only the list: a choice of two forms would change the types of generated clients.
-const PRODUCED_HEADERS: &str = "The headers, each as [name, string or null or {\"base64\":…}]. Order and duplicates are kept. The broker also accepts \
+const PRODUCED_HEADERS: &str = "Each header is [name, string or null or {\"base64\":…}]. Order and duplicates are kept. The broker also accepts \
                                 an object, such as {\"trace\":\"a1\"}";
 
 impl ToSchema for ProduceBody {
@@ -204,7 +204,7 @@ fn read_record(record: ObjectBuilder) -> ObjectBuilder {
         )
         .property(
             "value_text",
-            text("The value, if it is UTF-8 but not JSON. If value is also present, its exact text with all white space"),
+            text("The value, if it is UTF-8 but not JSON. If value is also present, its exact text with white space"),
         )
         .property("value_base64", base64("The value, if it is not UTF-8. With value_schema_id, the stored bytes"))
         .property("headers", headers());
@@ -274,7 +274,7 @@ fn time(description: &str) -> ObjectBuilder {
 
 fn headers() -> ArrayBuilder {
     ArrayBuilder::new()
-        .description(Some("The headers, each as [name, string or null or {\"base64\":…}]. Order and duplicates are kept"))
+        .description(Some("Each header is [name, string or null or {\"base64\":…}]. Order and duplicates are kept"))
         .items(RefOr::<Schema>::Ref(Ref::from_schema_name(RecordHeader::name())))
         .max_items(Some(RECORD_HEADERS_MAX))
 }
@@ -302,7 +302,8 @@ pub(crate) fn results() -> ArrayBuilder {
     let result = placed_schema("The position of a stored record, or why it was not stored")
         .title(Some("RecordResult"))
         .property("problem", problem);
-    let about = "The result for each record, if a request with an `Idempotency-Key` stored only some (`effect` is `partial`)";
+    let about =
+        "The result for each record, if a request with an `Idempotency-Key` stored only some (`effect` is `partial`)";
     ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
 }
 

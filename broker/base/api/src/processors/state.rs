@@ -64,7 +64,7 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused_by_restore: bool,
     /// Messages about late, skipped, failed and lost records that are missing from the result, but that `warning` does
-    /// not mention because they are few, old, or were dropped by upstream processors. Absent if there are none.
+    /// not mention because they are few, old, or belong to upstream processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<String>,
     /// The warnings in `warning` and `omissions`, each with its code. Absent if there are none.

@@ -9,15 +9,15 @@ use utoipa::ToSchema;
 use crate::GroupStart;
 use crate::strict::unique_names;
 
-/// A queue to create, or new settings of a queue.
+/// A queue to create, or new settings for an existing queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"topic": "orders", "config": {"share.delivery.count.limit": 3, "order": "key"}, "start": "earliest"}))]
 pub struct PutQueue {
-    /// The topic whose records the workers get. It cannot change.
+    /// The topic whose records the workers receive. It cannot be changed later.
     #[schema(pattern = "^[a-zA-Z0-9._-]{1,249}$")]
     pub topic: String,
-    /// Settings with other values than the defaults. They replace all earlier settings.
+    /// Queue settings that override the defaults. They replace all earlier settings.
     #[serde(default, deserialize_with = "unique_names")]
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
@@ -26,7 +26,7 @@ pub struct PutQueue {
     pub start: GroupStart,
 }
 
-/// A new beginning of a queue.
+/// A request to reset the position of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"start": "earliest"}))]
@@ -35,7 +35,7 @@ pub struct ResetQueue {
     pub start: GroupStart,
 }
 
-/// A page of queues, by name.
+/// A page of queues, ordered by name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct QueueList {
     /// The queues, without their partitions.
@@ -45,51 +45,51 @@ pub struct QueueList {
     pub next_cursor: Option<String>,
 }
 
-/// A queue.
+/// A work queue, like a share group in Kafka. Its workers lock and acknowledge individual records.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Queue {
-    /// Its name.
+    /// The queue's name.
     pub name: String,
-    /// The topic of its HTTP workers and its webhook; null if only Kafka clients use the queue, or if the client may
-    /// not see the topic.
+    /// The topic that the queue's HTTP workers and webhook read; null if only Kafka clients use the queue, or if you
+    /// may not see the topic.
     #[schema(required = true)]
     pub topic: Option<String>,
-    /// All topics in which it has partitions.
+    /// All topics in which the queue has partitions.
     pub topics: Vec<String>,
     /// All settings with their values.
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
-    /// The principal for which the broker stores its dead letters: the last one that has named their topic. Null
-    /// without such a topic, and if an earlier version has stored that setting.
+    /// The principal on whose behalf the broker stores the queue's dead letters: the one that last set the dead-letter
+    /// topic. Null if there is no dead-letter topic, or if an earlier version stored that setting.
     #[serde(default)]
     #[schema(required = true)]
     pub owner: Option<String>,
     /// Whether delivery is paused.
     pub paused: bool,
-    /// Whether it has a webhook.
+    /// Whether the queue has a webhook.
     pub has_webhook: bool,
     /// Number of Kafka clients that are members. Other workers do not join.
     pub members: u32,
-    /// Number of offsets that are not finished, including locked and delayed ones.
+    /// Number of unfinished offsets, including locked and delayed ones.
     pub lag: u64,
     /// Number of records that workers have locked.
     pub locked: u64,
-    /// Number of records that wait for their time.
+    /// Number of records whose delivery is delayed.
     pub delayed: u64,
-    /// When the first of these records can be delivered, in milliseconds since 1970; null without such a record.
+    /// When the first delayed record can be delivered, in milliseconds since 1970; null if no record is delayed.
     #[serde(default)]
     #[schema(required = true)]
     pub delayed_until: Option<i64>,
     /// Number of dead letters that the queue has stored.
     pub dead_letters: u64,
-    /// Number of dead records that were dropped, because the queue has no topic for dead letters.
+    /// Number of failed records that were dropped because the queue has no dead-letter topic.
     pub discarded: u64,
     /// Number of offsets that retention or damage removed before they were finished.
     pub lost: u64,
-    /// Why delivery is stopped, as a sentence; null if it is not.
+    /// A message that says why delivery is blocked; null if it is not.
     #[schema(required = true)]
     pub waiting: Option<String>,
-    /// Its partitions, ordered by topic and number; empty in a list.
+    /// The queue's partitions, ordered by topic and number; empty in a list.
     pub partitions: Vec<QueuePartition>,
 }
 
@@ -102,17 +102,17 @@ pub struct QueuePartition {
     pub partition: u32,
     /// All records before this offset are finished.
     pub start_offset: u64,
-    /// No record from this offset on was delivered.
+    /// No record at or after this offset has been delivered.
     pub next_offset: u64,
-    /// Number of offsets that are not finished, including locked and delayed ones.
+    /// Number of unfinished offsets, including locked and delayed ones.
     pub lag: u64,
     /// Number of records that workers have locked.
     pub locked: u64,
-    /// Number of records that wait for their time.
+    /// Number of records whose delivery is delayed.
     pub delayed: u64,
 }
 
-/// The schema of settings. As for topics, a setting has its default only in its description.
+/// The schema of queue settings. As with topics, a setting's default appears only in its description.
 #[derive(Debug)]
 #[cfg(feature = "openapi")]
 pub(crate) struct QueueSettings;

@@ -9,48 +9,48 @@ use utoipa::ToSchema;
 use crate::strict::{secret_if_there, secret_text, unique_names, whole_if_there};
 use crate::{ProcessorStep, SecretText};
 
-/// A URL to which the broker posts the records of a queue.
+/// The definition of a webhook, which posts the records of a queue to a URL.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"url": "https://example.com/orders", "concurrency": 8, "timeout_ms": 15000, "body": "value"}))]
 pub struct PutWebhook {
-    /// An `http` or `https` URL without credentials. `--webhook-allow` must allow it, or with a `reply_topic`
-    /// `--webhook-reply-allow`.
+    /// An `http` or `https` URL without credentials. It must be allowed by `--webhook-allow` or, with a `reply_topic`,
+    /// by `--webhook-reply-allow`.
     pub url: String,
-    /// Most requests at a time; 8 if it is absent, and at most 256.
+    /// Maximum number of concurrent requests, at most 256. Defaults to 8.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 256)]
     pub concurrency: Option<u32>,
-    /// Longest time of a request; 15000 if it is absent, and at most 300000.
+    /// The timeout of each request, at most 300000. Defaults to 15000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 300_000)]
     pub timeout_ms: Option<u64>,
-    /// The steps for each record, as in a processor. Each output is one request.
+    /// The steps that are applied to each record, as in a processor. Each output record becomes one request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<ProcessorStep>,
     /// The body of each request. Defaults to `value`.
     #[serde(default)]
     pub body: WebhookBodyWord,
-    /// An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has
-    /// the key of the record, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
+    /// An existing topic that receives a reply for each successful request, in the same transaction that accepts the
+    /// record. A reply has the record's key, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reply_topic: Option<String>,
-    /// Whether each reply also has the field `record`: the record before the steps, as reads return it.
+    /// Whether each reply also has a `record` field, which holds the record before the steps, as a read returns it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reply_with_record: bool,
-    /// Statuses from 400 to 499 whose responses are replies too, and no failures, such as `[404]`.
+    /// HTTP statuses from 400 to 499 that are stored as replies instead of counting as failures, such as `[404]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reply_statuses: Vec<u16>,
-    /// Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows
-    /// their values. If this is absent, an existing webhook keeps its headers, and then its URL must keep its origin.
-    /// `{}` removes them.
+    /// Additional headers for each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. Their values
+    /// are never returned in a response. If absent, an existing webhook keeps its headers, and the origin of its URL
+    /// must then stay the same. `{}` removes the headers.
     // The schema is no map, because Java clients send `{}` for an absent map.
     #[serde(default, deserialize_with = "headers", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub headers: Option<BTreeMap<String, SecretText>>,
-    /// The key of the signatures: `whsec_` and Base64. If it is absent, a new webhook gets a random one, and an
-    /// existing webhook keeps its own.
+    /// The signing secret: `whsec_` followed by Base64. If absent, a new webhook gets a random secret, and an existing
+    /// webhook keeps its secret.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
@@ -67,47 +67,47 @@ pub enum WebhookBodyWord {
     Record,
 }
 
-/// A webhook.
+/// A webhook, which posts the records of a queue to a URL.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Webhook {
-    /// Its queue.
+    /// The webhook's queue.
     pub queue: String,
-    /// The principal that has chosen its URL, and with whose permissions it runs.
+    /// The principal that set the webhook's URL. The webhook runs with this principal's permissions.
     pub owner: String,
-    /// Its URL. A client without Alter on the queue sees only its origin.
+    /// The webhook's URL. A client without the `alter` permission on the queue sees only the origin.
     pub url: String,
-    /// Most requests at a time.
+    /// Maximum number of concurrent requests.
     pub concurrency: u32,
-    /// Longest time of a request.
+    /// The timeout of each request.
     pub timeout_ms: u64,
     /// The steps for each record.
     pub steps: Vec<ProcessorStep>,
     /// The body of each request.
     pub body: WebhookBodyWord,
-    /// The topic that gets its replies; absent if it stores none.
+    /// The topic that receives the webhook's replies; absent if replies are not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reply_topic: Option<String>,
-    /// Whether each reply also has the record; absent if not.
+    /// True if each reply also includes the record; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reply_with_record: bool,
-    /// Statuses from 400 to 499 whose responses are replies too, and no failures, such as `[404]`.
+    /// HTTP statuses from 400 to 499 that are stored as replies instead of counting as failures, such as `[404]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reply_statuses: Vec<u16>,
-    /// Says that its replies come back to the topic of its queue; absent if they do not.
+    /// A warning that the replies flow back into the queue's own topic; absent if they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// Whether it sends further headers.
+    /// Whether the webhook sends additional headers.
     pub has_headers: bool,
-    /// Their names; absent if it has none.
+    /// The names of the additional headers; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub header_names: Vec<String>,
-    /// The key of the signatures. Only the response that generates the key has it.
+    /// The signing secret. It is returned only in the response that generates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
-    /// The last failure since its sender started; null if there was none.
+    /// The last failure since the webhook's sender started; null if there was none.
     #[schema(required = true)]
     pub last_error: Option<WebhookFailure>,
 }
@@ -115,9 +115,9 @@ pub struct Webhook {
 /// A failure of a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookFailure {
-    /// When it happened, in milliseconds since 1970.
+    /// When the failure occurred, in milliseconds since 1970.
     pub at: i64,
-    /// What failed. It has nothing of the body of the endpoint's response.
+    /// What failed. It never includes any of the endpoint's response body.
     pub reason: String,
     /// Number of failures since the last success; 0 if the webhook works again.
     pub failures_in_a_row: u64,

@@ -7,20 +7,21 @@ use crate::FormatWord;
 use crate::record_schema::QueueRecord;
 use crate::strict::whole_if_there;
 
-/// A request for records. All fields may be absent, and so may the body.
+/// A request to receive records from a queue. All fields are optional, and so is the body.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"max_records": 10, "wait_ms": 1000, "lock_ms": 30000}))]
 pub struct Receive {
-    /// Most records; 1 if it is absent, and at most 10000.
+    /// Maximum number of records to return, at most 10000. Defaults to 1.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 10_000)]
     pub max_records: Option<u64>,
-    /// Most bytes as stored; 1 MiB if it is absent, and at most 64 MiB. The first record may be larger.
+    /// Maximum number of bytes to return, measured as stored, at most 64 MiB. Defaults to 1 MiB. The first record may
+    /// exceed the limit.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 67_108_864)]
     pub max_bytes: Option<u64>,
-    /// How long to wait if no record is ready; 0 if it is absent, and at most 60000.
+    /// How long to wait if no record is available, at most 60000. Defaults to 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 60_000)]
     pub wait_ms: Option<u64>,
@@ -33,13 +34,13 @@ pub struct Receive {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub format: Option<FormatWord>,
-    /// Receipts of records to accept first, at most 10000.
+    /// Receipts of records to accept before receiving new ones, at most 10000.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 10_000)]
     pub accept: Vec<String>,
 }
 
-/// The response to a receive.
+/// The response to a receive request.
 #[derive(Debug, ToSchema)]
 pub struct ReceivedRecords {
     /// The locked records, in order within each partition.
@@ -48,32 +49,33 @@ pub struct ReceivedRecords {
     pub refused: Vec<RefusedReceipt>,
 }
 
-/// What to do with received records: lists of receipts, with 1 to 10000 receipts in all. A receipt may occur only once.
+/// Acknowledges received records by their receipts. The lists must contain 1 to 10000 receipts in total, and each
+/// receipt may occur only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"accept": ["RECEIPT-1"], "release": ["RECEIPT-2"], "delay_ms": 5000}))]
 pub struct Acknowledge {
-    /// Records that are finished.
+    /// Receipts of records that were processed successfully.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<String>,
-    /// Records to deliver again.
+    /// Receipts of records to deliver again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub release: Vec<String>,
-    /// How long the records of `release` wait, at most 7 days. Defaults to the queue's backoff.
+    /// How long the records in `release` wait before redelivery, at most 7 days. Defaults to the queue's backoff.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 604_800_000)]
     pub delay_ms: Option<u64>,
-    /// Records whose lock begins again.
+    /// Receipts of records whose lock is renewed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extend: Vec<String>,
-    /// How long the records of `extend` are locked, from 100 ms to 12 hours. Defaults to as long as before.
+    /// How long the records in `extend` are locked, from 100 ms to 12 hours. Defaults to their previous lock duration.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,
-    /// Records that become dead letters.
+    /// Receipts of records that become dead letters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reject: Vec<String>,
-    /// Why the records of `reject` failed: the header `error` of their dead letters.
+    /// Why the records in `reject` failed. It is stored in the `error` header of their dead letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_length = 4096)]
     pub reason: Option<String>,
@@ -82,7 +84,7 @@ pub struct Acknowledge {
 /// The response to an acknowledgement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Acknowledged {
-    /// The receipts that had no effect. All others are acknowledged, and this is on the disk.
+    /// The receipts that had no effect. All other receipts are durably acknowledged.
     pub refused: Vec<RefusedReceipt>,
 }
 
@@ -91,11 +93,11 @@ pub struct Acknowledged {
 pub struct RefusedReceipt {
     /// The receipt.
     pub receipt: String,
-    /// Why, as a sentence.
+    /// Why the receipt had no effect.
     pub reason: String,
 }
 
-/// Records of a queue that are accepted together with a transaction.
+/// Queue records that are accepted as part of a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"queue": "billing", "receipts": ["RECEIPT-1"]}))]

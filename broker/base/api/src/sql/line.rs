@@ -126,7 +126,7 @@ pub struct SqlVersion {
     pub as_of: i64,
     /// The warnings of this version, which replace those of the previous version.
     pub warnings: Vec<String>,
-    /// The same warnings with their codes.
+    /// The entries of `warnings`, each with its code.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warning_details: Vec<WarningDetail>,
     /// The keys of all rows, if the query has `ORDER BY` and they differ from those of the earlier version.

@@ -1,5 +1,4 @@
-//! Reads the frames of clients: each member of a frame with its own rule. Not here: the pass that finds them
-//! (`members`).
+//! Parses client frames, applying each field's own rule. Not here: the pass that finds the fields (`members`).
 
 mod frame;
 mod members;
@@ -27,7 +26,7 @@ use members::{find_members, lenient_id};
 /// Reads a frame.
 ///
 /// # Errors
-/// 400 `invalid-json` if the frame is not JSON, 422 `invalid-field` with a JSON pointer if a member is invalid.
+/// 400 `invalid-json` if the frame is not JSON, 422 `invalid-field` with a JSON pointer if a field is invalid.
 ///
 /// # Panics
 /// If `frame` is not UTF-8. The protocol guarantees this for text frames.
@@ -43,7 +42,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 
 const TYPES: &str = "subscribe, credit, commit, acknowledge, unsubscribe, produce, ping, authenticate, sync";
 
-/// The names of the members that configure a group's member, except its topics.
+/// The names of the fields that configure a group member, except its topics.
 const JOIN_NAMES: [&str; 7] = [
     "from",
     "assignor",
@@ -54,7 +53,7 @@ const JOIN_NAMES: [&str; 7] = [
     "instance_id",
 ];
 
-/// The members of a frame that are not read yet.
+/// The fields of a frame that have not been read yet.
 struct Members<'f> {
     left: Vec<(Cow<'f, str>, &'f RawValue)>,
     kind: &'static str,
@@ -299,18 +298,18 @@ fn missing(name: &str) -> Problem {
     whole(&format!("the field {name} is missing"))
 }
 
-/// An error of the whole frame.
+/// An error in the frame as a whole.
 fn whole(detail: &str) -> Problem {
     Problem::new(ErrorCode::InvalidField, detail).at("", detail)
 }
 
-/// An error of a member, whose name is a JSON pointer without the first slash.
+/// An error in a field. `name` is a JSON pointer without the leading slash.
 fn invalid_member(name: &str, detail: impl Into<String>) -> Problem {
     let detail = detail.into();
     Problem::new(ErrorCode::InvalidField, format!("/{name}: {detail}")).at(format!("/{name}"), detail)
 }
 
-/// The member `from`: an offset, a word or a cursor.
+/// The field `from`: an offset, a keyword or a cursor.
 enum FromField {
     Offset(u64),
     Word(String),

@@ -6,13 +6,13 @@ use levada_model::limits::{JSON_INTEGER_MAX, WS_FRAME_ID_CHARS_MAX};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The `id` of a frame: a short text or an integer. Frames of the server repeat it unchanged.
+/// The `id` of a frame: a short string or an integer. The server's frames echo it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(untagged)]
 pub enum FrameId {
     /// An integer from 0 to 2^53 - 1.
     Number(u64),
-    /// A text of 1 to 64 characters.
+    /// A string of 1 to 64 characters.
     Text(Box<str>),
 }
 
@@ -24,7 +24,7 @@ impl<'de> Deserialize<'de> for FrameId {
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 write!(
                     f,
-                    "a text of 1 to {WS_FRAME_ID_CHARS_MAX} characters or an integer from 0 to {JSON_INTEGER_MAX}"
+                    "a string of 1 to {WS_FRAME_ID_CHARS_MAX} characters or an integer from 0 to {JSON_INTEGER_MAX}"
                 )
             }
             fn visit_u64<E: Error>(self, n: u64) -> Result<FrameId, E> {

@@ -36,7 +36,7 @@ pub enum ServerFrame {
         #[serde(flatten)]
         member: Option<StreamMember>,
     },
-    /// A subscription of a queue has begun. It has no positions, because the queue keeps them.
+    /// A subscription to a queue has begun. It has no positions, because the queue keeps them.
     #[serde(rename = "subscribed")]
     SubscribedToQueue {
         /// The subscription.
@@ -66,7 +66,7 @@ pub enum ServerFrame {
     Rebalance {
         /// The subscription.
         id: FrameId,
-        /// Its partitions and its state.
+        /// The member's partitions and state.
         #[serde(flatten)]
         membership: GroupHeartbeat,
         /// The cursor after all delivered records, for a commit.
@@ -99,7 +99,7 @@ pub enum ServerFrame {
     },
     /// Offsets were skipped.
     Gap(StreamGap),
-    /// The last version of a live query has all writes that were acknowledged before a `sync`.
+    /// The last version of a live query reflects all writes that were acknowledged before a `sync` frame.
     Synced {
         /// The subscription.
         id: FrameId,
@@ -111,9 +111,9 @@ pub enum ServerFrame {
         /// The subscription.
         id: FrameId,
     },
-    /// A request was rejected, or a subscription or the login has ended.
+    /// A request was rejected, a subscription has ended, or the socket's credential is no longer valid.
     Error {
-        /// The subscription or request; null if it is unknown, and for the login.
+        /// The subscription or request; null if it is unknown, and for an error about the credential.
         id: Option<FrameId>,
         /// The error.
         problem: Box<Problem>,
@@ -123,9 +123,9 @@ pub enum ServerFrame {
         /// The reason.
         reason: &'static str,
     },
-    /// The login ends soon. The client can continue with `authenticate`.
+    /// The socket's credential expires soon. The client can continue by sending `authenticate`.
     Expiring {
-        /// The time until it ends. It is no time of day, since the clock of a client may be wrong.
+        /// The time until the credential expires. It is a duration, because the client's clock may be wrong.
         expires_in_ms: u64,
     },
     /// The socket continues with the credential of an `authenticate`.
@@ -133,7 +133,7 @@ pub enum ServerFrame {
         /// The id of the `authenticate`.
         #[serde(skip_serializing_if = "Option::is_none")]
         id: Option<FrameId>,
-        /// The time until the new login ends; null if it does not expire.
+        /// The time until the new credential expires; null if it never does.
         expires_in_ms: Option<u64>,
     },
     /// The response to a `ping`.
@@ -149,7 +149,7 @@ pub enum ServerFrame {
 pub struct StreamMember {
     /// The member's id.
     pub member_id: String,
-    /// Its partitions and its state.
+    /// The member's partitions and state.
     #[serde(flatten)]
     pub membership: GroupHeartbeat,
 }
@@ -179,31 +179,32 @@ pub enum SkipCause {
     Removed,
     /// The records were damaged.
     Damaged,
-    /// The committed offset of the group has expired, so the member began at its start.
+    /// The group's committed offset has expired, so the member began at its start position.
     Expired,
-    /// The committed offset of the group was beyond the end, so the member began at its start.
+    /// The group's committed offset was beyond the end, so the member began at its start position.
     BeyondEnd,
 }
 
 /// The limits of a WebSocket. The names end with the units.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WsLimits {
-    /// Largest message of the client.
+    /// Maximum size of a client's message.
     pub max_message_bytes: usize,
-    /// Most bytes of incomplete messages of all WebSockets together. Messages up to 64 KiB are always accepted.
+    /// Maximum total size of the incomplete messages on all WebSockets. Messages of up to 64 KiB are always accepted.
     pub max_all_messages_bytes: usize,
-    /// Longest time from the first byte of a message to its last, while the server reads.
+    /// Maximum time from the first byte of a message to its last, while the server is reading.
     pub message_timeout_ms: u64,
-    /// Most open subscriptions.
+    /// Maximum number of open subscriptions.
     pub max_subscriptions: usize,
-    /// Most topics of a subscription.
+    /// Maximum number of topics in a subscription.
     pub max_subscription_topics: usize,
-    /// Most produce requests without a response. After that the server reads no further messages until it has sent
-    /// some.
+    /// Maximum number of unanswered produce requests. At this limit, the server stops reading messages until it has
+    /// sent some responses.
     pub max_inflight_produces: usize,
-    /// Most bytes of these requests and their responses. One request is always accepted.
+    /// Maximum total size of the unanswered produce requests and their responses. One request is always accepted.
     pub max_inflight_bytes: usize,
-    /// Most bytes of responses that the client has not read. After that the server reads no further messages.
+    /// Maximum total size of the responses that the client has not read. At this limit, the server stops reading
+    /// messages.
     pub max_answer_bytes: usize,
     /// How often the server sends a ping. If the client misses two, the connection is closed.
     pub ping_interval_ms: u64,

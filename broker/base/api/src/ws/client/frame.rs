@@ -14,25 +14,25 @@ use crate::{Acknowledge, GroupPlace, JoinGroup, NamedQuery, Problem, SqlRequest}
 pub enum ClientFrame {
     /// Begins a subscription.
     Subscribe(Box<Subscribe>),
-    /// Begins a subscription of a query.
+    /// Subscribes to a query.
     Query {
         /// The subscription.
         id: FrameId,
         /// The query.
         request: Box<SqlRequest>,
-        /// Whether the client shows only whole versions, which a live query needs.
+        /// Whether the client displays only complete versions, which a live query requires.
         versions: bool,
     },
-    /// Begins a subscription of a query that the socket's ticket names.
+    /// Subscribes to a query that the socket's ticket names.
     NamedQuery {
         /// The subscription.
         id: FrameId,
         /// The query.
         request: Box<NamedQuery>,
-        /// Whether the client shows only whole versions, which a live query needs.
+        /// Whether the client displays only complete versions, which a live query requires.
         versions: bool,
     },
-    /// Begins a subscription of a queue.
+    /// Subscribes to a queue.
     Queue(FrameId, StreamQueue),
     /// Acknowledges records of a subscription's queue.
     Acknowledge(FrameId, Box<Acknowledge>),
@@ -45,7 +45,7 @@ pub enum ClientFrame {
         /// The cursor.
         cursor: String,
     },
-    /// Requests a version of a live query that has all earlier writes.
+    /// Requests a version of a live query that reflects all earlier writes.
     Sync {
         /// The subscription.
         id: FrameId,
@@ -64,7 +64,7 @@ pub enum ClientFrame {
         /// Returned with the `pong`.
         id: Option<FrameId>,
     },
-    /// Continues the socket with another credential of its principal.
+    /// Replaces the socket's credential with another one for the same principal.
     Authenticate(Authenticate),
 }
 
@@ -86,28 +86,28 @@ impl fmt::Debug for Authenticate {
 /// The description of a subscription.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Subscribe {
-    /// Its id, chosen by the client.
+    /// The subscription's id, chosen by the client.
     pub id: FrameId,
-    /// What it delivers.
+    /// What the subscription delivers.
     pub of: StreamOf,
-    /// Which records of transactions it delivers.
+    /// The isolation level.
     pub isolation: IsolationWord,
-    /// The form of its records.
+    /// The format of the subscription's records.
     pub form: StreamForm,
-    /// The filter for its records.
+    /// The filter for the subscription's records.
     pub filter: Option<StreamFilter>,
     /// Whether the client wants `progress` frames.
     pub progress: bool,
 }
 
-/// A subscription of a queue.
+/// A subscription to a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamQueue {
     /// The queue.
     pub queue: String,
-    /// How long its records are locked, if not as the queue says.
+    /// How long records are locked, overriding the queue's setting.
     pub lock_ms: Option<u64>,
-    /// The form of its records; never stored batches.
+    /// The format of the records; never stored batches.
     pub form: StreamForm,
 }
 
@@ -125,30 +125,30 @@ pub struct StreamFilter {
 pub enum StreamOf {
     /// Records of topics.
     Topics {
-        /// The topics, without repetitions.
+        /// The topics, without duplicates.
         topics: Vec<String>,
-        /// Where it begins.
+        /// Where the subscription starts.
         start: StreamStart,
     },
     /// Records of the partitions of a group's member.
     Group {
         /// The group.
         group: String,
-        /// How it joins; without topics it reads those that the group already reads.
+        /// How the member joins. Without topics, it reads the topics that the group already reads.
         join: Box<JoinGroup>,
-        /// Its position, if it was a member before.
+        /// The member's position, if it was a member before.
         cursor: Option<String>,
     },
 }
 
-/// Where a subscription of topics begins.
+/// Where a subscription to topics starts.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamStart {
     /// Not given.
     Default,
     /// `from`: this offset in every partition.
     At(u64),
-    /// `from`: a word or a cursor.
+    /// `from`: a keyword or a cursor.
     From(String),
     /// `cursor`.
     Cursor(String),
@@ -156,16 +156,16 @@ pub enum StreamStart {
     Positions(Vec<GroupPlace>),
 }
 
-/// The form of records.
+/// The format of a subscription's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StreamForm {
     /// Text frames of record objects.
     #[default]
     Json,
-    /// The same, with UTF-8 values as `value_text`, even if they are JSON.
+    /// Like `Json`, but with UTF-8 values as `value_text`, even if they are JSON.
     Text,
-    /// The same, with all values as `value_base64`.
+    /// Like `Json`, but with all values as `value_base64`.
     Base64,
     /// Binary frames of stored batches.
     Batches,

@@ -1,4 +1,4 @@
-//! The first pass over a client's frame: finds the members of its object, and leaves their values as text.
+//! The first pass over a client's frame, which finds the fields of its object and leaves their values unparsed.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::strict::{pointer_token, without_place};
 use crate::ws::FrameId;
 use crate::{ErrorCode, Problem};
 
-/// The names of all members of all frames.
+/// The names of all fields of all frames.
 const NAMES: [&str; 39] = [
     "assignor",
     "assignor_config",
@@ -99,7 +99,7 @@ fn explain(text: &str, unknown: Option<String>, error: &serde_json::Error) -> Pr
     }
 }
 
-/// Finds the members of a frame, and stores the name of an invalid one.
+/// Finds the fields of a frame, and stores the name of an invalid one.
 struct MembersSeed<'r> {
     invalid: &'r mut Option<String>,
 }
