@@ -4,7 +4,7 @@
   import { readCluster } from '../../api/cluster';
   import { ifFound } from '../../api/reads';
   import { readStore, STORE_POLL_MS } from '../../api/store';
-  import { countOffsets, readTopic } from '../../api/topics';
+  import { readTopic } from '../../api/topics';
   import PageTitle from '../../components/PageTitle.svelte';
   import { plural } from '../../format';
   import { href } from '../../links';
@@ -17,7 +17,7 @@
   import FlowDiagram from './FlowDiagram.svelte';
   import FlowList from './FlowList.svelte';
   import type { Inventory } from './inventory';
-  import { limitFlow, placeNodes } from './layout';
+  import { limitFlow, placeNodes, recordActivity, type Activity } from './layout';
   import NewestRecords from './NewestRecords.svelte';
   import { summarize, type Summary } from './summary';
 
@@ -36,16 +36,16 @@
   let width = $state(0);
   const summary = $derived(samples.retryAt ? UNKNOWN : summarize(inventory, store.value, cluster.value));
   const wholeFlow = $derived(buildFlow(inventory));
-  const flow = $derived(limitFlow(wholeFlow, NODES_MAX));
-  const nodes = $derived(placeNodes(flow));
+  let history: Activity = new Map();
+  const activity = $derived.by(() => (history = recordActivity(history, wholeFlow.nodes)));
+  const flow = $derived(limitFlow(wholeFlow, NODES_MAX, activity));
+  const nodes = $derived(placeNodes(flow, activity));
   const omitted = $derived(
     inventory.totals.topics + wholeFlow.nodes.filter(({ kind }) => kind !== 'topic').length - nodes.length,
   );
 
-  const firstWithRecords = untrack(
-    () => inventory.topics.find(({ partitions }) => countOffsets(partitions) > 0)?.name,
-  );
-  const shownName = $derived(router.query('topic') ?? firstWithRecords);
+  const firstBusiest = untrack(() => inventory.busiest);
+  const shownName = $derived(router.query('topic') ?? firstBusiest);
   const listed = $derived(inventory.topics.find(({ name }) => name === shownName));
   // The shown topic stays when others become busier.
   const chosen = new Resource(async () =>

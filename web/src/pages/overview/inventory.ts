@@ -11,13 +11,22 @@ import {
 } from '../../api/lists';
 import { addWebhookFailures } from '../../api/queues';
 import { ifFound, readGroup } from '../../api/reads';
-import { listReaders, summarizeTopics, type Reader, type Topic } from '../../api/topics';
+import {
+  countOffsets,
+  listReaders,
+  summarizeTopics,
+  whyUnavailable,
+  type Reader,
+  type Topic,
+} from '../../api/topics';
 import { isStuck } from '../groups/ladder';
 import { reportOn } from '../groups/report';
 
 export interface Inventory {
   /** Those in trouble and the busiest ones, by name. */
   topics: Topic[];
+  /** The busiest topic that has records and is available. */
+  busiest?: string;
   /** Of all topics, except internal ones. */
   totals: Schemas['TopicTotals'];
   mirrors: Mirror[];
@@ -53,6 +62,9 @@ export async function loadInventory(): Promise<Inventory> {
   ]);
   return {
     topics,
+    busiest: summary.topics.find(
+      ({ partitions }) => countOffsets(partitions) > 0 && !partitions.some(whyUnavailable),
+    )?.name,
     totals: summary.totals,
     mirrors,
     processors,

@@ -36,10 +36,26 @@ export interface PlacedNode extends FlowNode {
 
 const FIRST_COLUMNS = { mirror: -1, topic: 0, processor: 1, reader: 1 };
 
+/**
+ * The highest rate so far of each node that has been busy or in trouble, in the order in which the nodes became so. The
+ * layout follows this history instead of the current rates, so rows do not move when a rate fluctuates.
+ */
+export type Activity = ReadonlyMap<string, number>;
+
+/** Adds the current rates to the history, and forgets deleted nodes. Of the newly active nodes, the busiest is first. */
+export function recordActivity(before: Activity, nodes: FlowNode[]): Activity {
+  const ids = new Set(nodes.map(({ id }) => id));
+  const after = new Map([...before].filter(([id]) => ids.has(id)));
+  for (const { id, rate = 0, trouble } of sortByImportance(nodes, ({ rate }) => rate)) {
+    if (rate > 0 || trouble) after.set(id, Math.max(rate, after.get(id) ?? 0));
+  }
+  return after;
+}
+
 /** Keeps the nodes in trouble and then the busiest ones, each with the topics that it reads, or with its mirror. */
-export function limitFlow({ nodes, edges }: Flow, nodesMax: number): Flow {
+export function limitFlow({ nodes, edges }: Flow, nodesMax: number, activity: Activity): Flow {
   const kept = new Set<string>();
-  for (const node of nodes.toSorted((a, b) => importance(b) - importance(a))) {
+  for (const node of sortByImportance(nodes, ({ id }) => activity.get(id))) {
     if (kept.size === nodesMax) break;
     const inputs = edges.filter(({ to }) => to === node.id).map(({ from }) => from);
     const sources = node.kind === 'topic' ? inputs.filter((id) => id.startsWith('mirror/')) : inputs;
@@ -52,8 +68,8 @@ export function limitFlow({ nodes, edges }: Flow, nodesMax: number): Flow {
   };
 }
 
-/** Returns the nodes in depth-first order, which is also their order as a list. */
-export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
+/** Returns the nodes in depth-first order, which is also their order as a list. Active pipelines come first. */
+export function placeNodes({ nodes, edges }: Flow, activity: Activity): PlacedNode[] {
   const placed = new Map<string, PlacedNode>();
   const upstreamFirst: PlacedNode[] = [];
   let rows = 0;
@@ -72,8 +88,14 @@ export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
     return [entry.row];
   }
 
-  // A cycle has no node without input, so all nodes follow the sources.
-  for (const node of [...nodes.filter(({ id }) => !edges.some(({ to }) => to === id)), ...nodes]) visit(node);
+  for (const first of [...activity.keys(), ...nodes.map(({ id }) => id)]) {
+    if (placed.has(first)) continue;
+    const connected = findConnected(edges, first);
+    const pipeline = nodes.filter(({ id }) => connected.has(id));
+    const sources = pipeline.filter(({ id }) => !edges.some(({ to }) => to === id));
+    // A cycle has no node without input, so all nodes follow the sources.
+    for (const node of [...sources, ...pipeline]) visit(node);
+  }
   for (const [index, node] of upstreamFirst.entries()) {
     const inputs = upstreamFirst.slice(0, index).filter(({ id }) => isLinked(edges, id, node.id));
     node.column = Math.max(FIRST_COLUMNS[node.kind], ...inputs.map(({ column }) => column + 1));
@@ -91,6 +113,19 @@ function isLinked(edges: FlowEdge[], from: string, to: string): boolean {
   return edges.some((edge) => edge.from === from && edge.to === to);
 }
 
-function importance(node: FlowNode): number {
-  return node.trouble ? Number.MAX_SAFE_INTEGER : (node.rate ?? 0);
+/** The ids of a node and of all nodes that edges connect it to, in either direction. */
+function findConnected(edges: FlowEdge[], first: string): Set<string> {
+  const connected = new Set([first]);
+  for (const id of connected) {
+    for (const { from, to } of edges) {
+      if (from === id || to === id) connected.add(from).add(to);
+    }
+  }
+  return connected;
+}
+
+function sortByImportance(nodes: FlowNode[], rateOf: (node: FlowNode) => number | undefined): FlowNode[] {
+  return nodes.toSorted(
+    (a, b) => Number(Boolean(b.trouble)) - Number(Boolean(a.trouble)) || (rateOf(b) ?? 0) - (rateOf(a) ?? 0),
+  );
 }
