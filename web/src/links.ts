@@ -22,3 +22,8 @@ export function recordHref(topic: string, partition: number, offset: number): st
 export function schemaHref(topic: string, part: 'key' | 'value', id: number): string {
   return href('topics', topic, { tab: 'schemas', part: part === 'key' ? part : undefined, schema: id });
 }
+
+/** A page of the manual, by its path in the repository. */
+export function manualHref(page: string): string {
+  return href('manual', undefined, { page }).replaceAll('%2F', '/');
+}

@@ -1,5 +1,6 @@
-<!-- @component The links to the sections: a side bar, or a tab bar on narrow screens. -->
+<!-- @component The links to the sections: a side bar, or on narrow screens a tab bar with a menu of all pages. -->
 <script lang="ts">
+  import Dialog from '../components/Dialog.svelte';
   import Icon from '../components/Icon.svelte';
   import { formatCount } from '../format';
   import { href } from '../links';
@@ -10,6 +11,8 @@
 
   let { onkeys }: { onkeys: () => void } = $props();
 
+  let isMenuOpen = $state(false);
+  const isBeyondTabs = $derived(SECTIONS.findIndex(({ id }) => id === router.section) >= MAIN_SECTIONS);
   const counts = $derived.by((): Record<string, number> => {
     if (!samples.latest) return {};
     const { broker, groups, processors, omitted } = samples.latest;
@@ -20,16 +23,39 @@
     };
   });
   const failed = $derived(samples.latest?.processors.filter(({ state }) => state === 'failed').length);
+
+  function closeMenu() {
+    isMenuOpen = false;
+  }
 </script>
 
 <nav aria-label="Pages">
   <a class="brand" href="/"><Brand /></a>
+  {@render links()}
+  <button class="keys dim" onclick={onkeys}>Keyboard shortcuts <kbd>?</kbd></button>
+  <button
+    class={['section more', { current: isBeyondTabs }]}
+    aria-haspopup="dialog"
+    onclick={() => (isMenuOpen = true)}
+  >
+    <Icon name="menu" /> More
+  </button>
+</nav>
+
+{#if isMenuOpen}
+  <Dialog title="All pages" bare onclose={closeMenu}>
+    <div class="menu">{@render links()}</div>
+  </Dialog>
+{/if}
+
+{#snippet links()}
   {#each SECTIONS as { id, title, icon, startsGroup }, index (id)}
     {#if startsGroup}<hr />{/if}
     <a
-      class={['section', { more: index >= MAIN_SECTIONS }]}
+      class={['section', { current: router.section === id, beyond: index >= MAIN_SECTIONS }]}
       href={href(id)}
       aria-current={router.section === id ? 'page' : undefined}
+      onclick={closeMenu}
     >
       <Icon name={icon} />
       {title}
@@ -40,11 +66,8 @@
       {/if}
     </a>
   {/each}
-  <div class="foot dim">
-    <a href="/docs">API reference</a>
-    <button onclick={onkeys}>Keyboard shortcuts <kbd>?</kbd></button>
-  </div>
-</nav>
+  <a class="section beyond" href="/docs"><Icon name="api" /> API reference</a>
+{/snippet}
 
 <style>
   nav {
@@ -71,14 +94,14 @@
     color: var(--ink-2);
   }
   .section:hover,
-  [aria-current].section {
+  .current {
     background: var(--sunk);
     color: var(--ink);
   }
-  [aria-current] {
+  .current {
     font-weight: 560;
   }
-  [aria-current] :global(.icon) {
+  .current :global(.icon) {
     color: var(--water);
   }
   .count {
@@ -90,23 +113,36 @@
     border: 0;
     border-top: 1px solid var(--line);
   }
-  .foot {
-    display: grid;
+  button {
+    border: 0;
+    background: none;
+  }
+  .keys {
+    display: flex;
+    align-items: center;
+    justify-content: space-between;
     margin-top: auto;
     padding: 12px 8px 0;
     font-size: 12px;
     line-height: 24px;
   }
-  .foot > :hover {
+  .keys:hover {
     color: var(--ink);
   }
-  button {
-    display: flex;
-    align-items: center;
-    justify-content: space-between;
-    padding: 0;
-    border: 0;
-    background: none;
+  .more {
+    display: none;
+  }
+  .menu {
+    display: grid;
+    grid-template-columns: 1fr 1fr;
+    gap: 0 8px;
+    padding: 12px;
+  }
+  .menu .section {
+    height: 40px;
+  }
+  .menu hr {
+    grid-column: 1 / -1;
   }
 
   @media (max-width: 760px) {
@@ -120,8 +156,9 @@
       border-top: 1px solid var(--line-2);
       background: var(--sheet);
     }
-    .section {
-      flex: auto;
+    nav .section {
+      display: flex;
+      flex: 1;
       flex-direction: column;
       justify-content: center;
       gap: 3px;
@@ -131,11 +168,7 @@
       font-size: 11px;
       line-height: 14px;
     }
-    .brand,
-    hr,
-    .more,
-    .count,
-    .foot {
+    nav :is(.brand, hr, .section.beyond, .count, .keys) {
       display: none;
     }
   }

@@ -19,8 +19,8 @@ export interface Destination {
   href: string;
 }
 
-/** An empty query lists every page: narrow screens have no other way to most of them. */
-const RESULTS_MAX = 19;
+/** An empty query lists every page. */
+const RESULTS_MAX = 20;
 
 export async function loadDestinations(): Promise<Destination[]> {
   const [topics, processors, modules, groups, queues, inlets, mirrors] = await Promise.all([

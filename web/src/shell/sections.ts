@@ -17,8 +17,8 @@ export interface Section {
   detail?: () => Promise<{ default: Component<{ name: string }> }>;
 }
 
-/** Narrow screens show this many sections in their tab bar. The search leads to the others. */
-export const MAIN_SECTIONS = 7;
+/** Narrow screens show this many sections in their tab bar. Its button *More* lists all of them. */
+export const MAIN_SECTIONS = 5;
 
 export const SECTIONS: Section[] = [
   {
@@ -100,7 +100,7 @@ export const SECTIONS: Section[] = [
   },
   {
     id: 'viewers',
-    title: 'Viewers',
+    title: 'Subscribers',
     icon: 'viewer',
     needsCluster: true,
     index: () => import('../pages/viewers/ViewersPage.svelte'),
@@ -128,4 +128,11 @@ export const SECTIONS: Section[] = [
   { id: 'grants', title: 'Grants', icon: 'grant', index: () => import('../pages/grants/GrantsPage.svelte') },
   { id: 'quotas', title: 'Quotas', icon: 'quota', index: () => import('../pages/quotas/QuotasPage.svelte') },
   { id: 'audit', title: 'Audit', icon: 'audit', index: () => import('../pages/audit/AuditPage.svelte') },
+  {
+    id: 'manual',
+    title: 'Manual',
+    icon: 'manual',
+    startsGroup: true,
+    index: () => import('../pages/manual/ManualPage.svelte'),
+  },
 ];

@@ -7,6 +7,7 @@ class Router {
   #segments = $derived(this.#url.pathname.split('/').slice(2).map(decodeSegment));
 
   readonly path = $derived(this.#url.pathname);
+  readonly hash = $derived(this.#url.hash);
   readonly section = $derived(this.#segments[0] ?? '');
   readonly name = $derived(this.#segments[1] || undefined);
 

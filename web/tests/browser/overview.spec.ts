@@ -75,6 +75,9 @@ test('with many topics, the pages that poll load a summary, and the overview fin
     await broker.produce('z-busy', numbered(1));
     expect(await page.getByRole('link', { name: 'topic z-busy' }).count()).toBe(1);
   }).toPass({ intervals: [300] });
+  await expect(page.getByRole('group', { name: 'Data flow' }).getByRole('link').first()).toContainText(
+    'z-busy',
+  );
 
   await broker.request('PUT', '/v1/processors/copy', {
     sources: [{ topic: 'z-source' }],
@@ -91,6 +94,24 @@ test('with many topics, the pages that poll load a summary, and the overview fin
   await page.goto('/ui/dead-letters');
   await expect(page.getByText('No record has failed')).toBeVisible();
   expect(paths).not.toContain('/v1/topics');
+});
+
+test('on a phone, the menu leads to every page and to the manual', async ({ page }) => {
+  await page.goto('/ui/topics');
+  const links = page.getByRole('navigation', { name: 'Pages' }).locator('a.section');
+  await expect(links.last()).toHaveText('API reference');
+  const titles = await links.allInnerTexts();
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.getByRole('button', { name: 'More' }).click();
+  const menu = page.getByRole('dialog', { name: 'All pages' });
+  await expect(menu.getByRole('link')).toHaveText(titles);
+  await menu.getByRole('link', { name: 'Manual' }).click();
+  await expect(menu).toBeHidden();
+  await page.getByRole('link', { name: 'The log', exact: true }).click();
+  await expect(page.getByRole('article').getByRole('img').first()).not.toHaveJSProperty('naturalWidth', 0);
+  await expectAccessible(page);
+  await page.goto('/ui/manual?page=broker/docs/reference/glossary.md#storage');
+  await expect(page.getByRole('heading', { name: 'Storage', exact: true })).toBeInViewport();
 });
 
 test('the keyboard opens the search, a record and the shortcuts, and the theme is remembered', async ({

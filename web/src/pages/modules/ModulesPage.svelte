@@ -8,7 +8,9 @@
 </script>
 
 {#if page}
-  {#await import('./script/ManualPage.svelte') then { default: ManualPage }}<ManualPage {page} />{/await}
+  {#await import('../manual/ManualPage.svelte') then { default: ManualPage }}
+    <ManualPage initial="plugins/docs/{page}.md" />
+  {/await}
 {:else if router.query('new')}
   <ScriptPage />
 {:else}

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { AxeBuilder } from '@axe-core/playwright';
 import { test as base, expect, type BrowserContext, type Page } from '@playwright/test';
-import { Broker } from './broker';
+import { Broker, ROOT } from './broker';
 
 export { expect };
 export { Broker, readFeed } from './broker';
@@ -53,6 +53,9 @@ export const test = base.extend<Fixtures>({
 /** Serves the pages from a folder, so that a change can be tested without a new build of the program. */
 export async function serveBuild(context: BrowserContext, url: string, folder: string): Promise<void> {
   await context.grantPermissions(['local-network-access']);
+  await context.route(`${url}/manual/**`, (route) =>
+    route.fulfill({ path: join(ROOT, route.request().url().slice(`${url}/manual/`.length)) }),
+  );
   await context.route(
     ({ origin, pathname }) => origin === url && /^\/($|ui\/|assets\/|client\/|examples\/)/.test(pathname),
     (route) => {
