@@ -73,7 +73,7 @@
     margin: 0 -3px;
     padding: 1px 3px;
     border-radius: 2px;
-    background: var(--wait-fill);
+    background: var(--change-fill);
   }
   .when {
     font-family: var(--sans);

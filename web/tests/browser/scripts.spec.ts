@@ -106,6 +106,7 @@ async function tryTransform(page: Page, broker: Broker) {
   await page.goto(NEW);
   await expect(title).toHaveText('The script passes 90 of 90 records');
   await expect(page.getByLabel('Output of the script')).toContainText('checked');
+  await expect(page.getByLabel('Output of the script').locator('.marked')).toHaveText(['true']);
 
   await editor.fill(keeping('value.magnitude >='));
   await expect(title).toHaveText('The script does not start');
@@ -163,9 +164,10 @@ async function useKeysAndDrafts(page: Page) {
   await expect(editor).not.toBeFocused();
 
   const opened = page.context().waitForEvent('page');
-  await page.getByRole('link', { name: 'Manual' }).click();
+  await page.getByRole('main').getByRole('link', { name: 'Manual' }).click();
   const manual = await opened;
-  await manual.getByRole('navigation').getByRole('link', { name: 'Aggregators' }).click();
+  await manual.getByRole('link', { name: 'Contents' }).click();
+  await manual.getByRole('link', { name: 'Aggregators', exact: true }).click();
   await expect(manual.locator('h1')).toHaveText('Writing an aggregator');
   await manual.close();
 }
@@ -246,6 +248,11 @@ async function tryAggregator(page: Page, broker: Broker) {
   await broker.request('GET', '/v1/topics/team.rate-out');
   await page.goto('/ui/modules/team.rate?edit=1');
   await expect(title).toHaveText('The script computes 2 windows for 1 group');
+
+  // Each earthquake has its own key.
+  await page.goto(`${NEW}&topic=team.quakes`);
+  await page.getByRole('button', { name: 'aggregator' }).click();
+  await expect(page.getByLabel('Group by')).toHaveValue('/network');
 }
 
 async function tryStateful(page: Page, broker: Broker) {

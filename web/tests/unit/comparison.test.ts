@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { cellsOf, changedFields } from '../../src/pages/modules/comparison';
+import { cellsOf, changedFields, groupCells, removedFields } from '../../src/pages/modules/comparison';
 
 function cells(run: object) {
   return cellsOf({ failed: [], differences: [], ...run } as unknown as Parameters<typeof cellsOf>[0]);
@@ -51,4 +51,21 @@ test('a field that differs only in its last digit has changed', () => {
 test('a record keeps the name of its output', () => {
   const outputs = outputsFor(0).map((output) => ({ ...output, to: 'big' }));
   expect(cells({ world: 'transform', inputs: 1, outputs })[0]?.tried.outputs).toMatchObject([{ to: 'big' }]);
+});
+
+test('records that go to different outputs are drawn apart', () => {
+  const outputs = outputsFor(0, 1, 2, 2, 3).map((output, index) => ({
+    ...output,
+    to: [undefined, 'big', 'big', undefined, 'big'][index],
+  }));
+  expect(groupCells(cells({ world: 'transform', inputs: 4, outputs }))).toMatchObject([
+    { outputs: '', indexes: [0] },
+    { outputs: 'big', indexes: [1, 3] },
+    { outputs: 'big and the sink', indexes: [2] },
+  ]);
+});
+
+test('white space is not a change, and a missing field is named', () => {
+  const [before, after] = ['{"a": [1, 2], "card": 7}', '{"a":[1,2]}'];
+  expect([changedFields(after, before), removedFields(before, after)]).toEqual([[], ['card']]);
 });

@@ -4,7 +4,8 @@ import type { Schemas } from '../../src/api/client';
 import { assignmentOf, groupOf, withoutMember } from '../../src/pages/modules/script/assignments';
 import { FUNCTIONS, suggest } from '../../src/pages/modules/script/completion';
 import { countKeys, placementOf } from '../../src/pages/modules/script/placement';
-import { fieldsOf } from '../../src/pages/modules/script/sample';
+import { fieldsOf, findCategory } from '../../src/pages/modules/script/sample';
+import { templatesFor } from '../../src/pages/modules/script/templates';
 import type { StoredRecord } from '../../src/records/payload';
 
 function topicOf(name: string, sizes: number[]) {
@@ -68,4 +69,18 @@ test('completion has each function of the SDK', () => {
   const exported = Array.from(types.matchAll(/^export function (\w+)/gm), ([, name]) => name);
   expect(exported).toContain('murmur2');
   expect(Object.keys(FUNCTIONS)).toEqual(expect.arrayContaining(exported));
+});
+
+test.each([
+  ['all differ', (index: number) => `k${index}`, '/home town'],
+  ['are missing', () => undefined, '/home town'],
+  ['repeat', (index: number) => `k${index % 3}`, undefined],
+])('if the keys %s, the first examples choose their field accordingly', (_, keyAt, pointer) => {
+  const records = Array.from({ length: 12 }, (_, index) => {
+    const value = { id: `e${index}`, app: 'shop', count: index % 2, 'home town': `t${index % 3}` };
+    return { key: keyAt(index), value_text: JSON.stringify(value) } as StoredRecord;
+  });
+  const category = findCategory(records, fieldsOf(records));
+  expect(category?.pointer).toBe(pointer);
+  expect(templatesFor(category).partitioner).toContain(pointer ? 'value?.["home town"]' : '{ key }');
 });

@@ -23,11 +23,11 @@
       figures={[
         ['Calls', formatCount(stats.calls), `with ${plural(stats.records, 'record')}`],
         ['CPU time', formatDuration(stats.cpu_us / 1000)],
-        ['Time of a call, p99', formatDuration(stats.call_p99_us / 1000)],
+        ['Call latency, p99', formatDuration(stats.call_p99_us / 1000)],
         ['Peak memory', formatBytes(stats.memory_peak_bytes), plural(stats.instances, 'instance')],
         ['Errors', formatCount(stats.errors), stats.fallbacks ? plural(stats.fallbacks, 'fallback') : ''],
         ['Traps', formatCount(stats.traps)],
-        ['Time-outs', formatCount(stats.deadlines)],
+        ['Timeouts', formatCount(stats.deadlines)],
         ['Invalid results', formatCount(stats.refused_answers)],
         ...Object.entries(stats.counters).map(([counter, value]): [string, string, string] => [
           counter,

@@ -1,17 +1,20 @@
 <!-- @component The result of a dry run: the grid, the outputs for the selected cell side by side, and the cost. -->
 <script lang="ts">
   import type { Schemas } from '../../api/client';
+  import { readRecord } from '../../api/topics';
   import Figures from '../../components/Figures.svelte';
+  import Loaded from '../../components/Loaded.svelte';
   import LogLines from '../../components/LogLines.svelte';
   import PayloadText from '../../components/PayloadText.svelte';
-  import RecordAt from '../../components/RecordAt.svelte';
+  import RecordView from '../../components/RecordView.svelte';
   import ValueView from '../../components/ValueView.svelte';
-  import { formatBytes, formatCount, formatDuration, plural } from '../../format';
+  import { formatBytes, formatCount, formatDuration, formatSome, plural } from '../../format';
   import { recordHref } from '../../links';
-  import { headersOf, keyOf } from '../../records/payload';
+  import { headersOf, keyOf, valueOf } from '../../records/payload';
+  import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import RecordGrid from './RecordGrid.svelte';
-  import { changedFields, type Cell, type Outcome } from './comparison';
+  import { changedFields, removedFields, type Cell, type Outcome } from './comparison';
   import { INPUT_NOUNS } from './worlds';
 
   let {
@@ -30,6 +33,23 @@
   );
   const selected = $derived(Math.min(cells.length - 1, Number(router.query('cell') ?? firstNotable) || 0));
   const cell = $derived(cells[selected]);
+  /** The input is shown unless an output already shows it, or two versions have outputs to compare. */
+  const showsInput = $derived(
+    cell && !cell.compared?.outputs.length && !['passed', 'added'].includes(cell.kind),
+  );
+  // These are separate values, so that another dry run of the same record does not read it again.
+  const source = $derived(topic);
+  const partition = $derived(showsInput ? cell?.place?.partition : undefined);
+  const offset = $derived(cell?.place?.offset);
+  const input = new Resource(async () =>
+    partition === undefined || offset === undefined ? undefined : readRecord(source, { partition, offset }),
+  );
+  /** Absent while the record of another cell is still shown. */
+  const inputValue = $derived(
+    input.value && input.value.partition === partition && input.value.offset === offset
+      ? valueOf(input.value)
+      : undefined,
+  );
 
   function describeChange(field: 'instructions' | 'memory_peak_bytes'): string {
     const before = report.compared?.[field];
@@ -66,9 +86,11 @@
       {@render side(report.version, cell.tried, cell.compared)}
     </div>
   </div>
-  {#if cell.place && !cell.compared?.outputs.length && !['passed', 'added'].includes(cell.kind)}
+  {#if cell.place && showsInput}
     <h2>Input</h2>
-    <RecordAt {topic} {...cell.place} />
+    <Loaded resource={input} what="the record">
+      {#if input.value}<RecordView record={input.value} {topic} />{/if}
+    </Loaded>
   {/if}
 {/if}
 
@@ -80,7 +102,7 @@
       describeChange('instructions'),
     ],
     ['Peak memory', formatBytes(report.memory_peak_bytes), describeChange('memory_peak_bytes')],
-    ['Time of the dry run', formatDuration(report.elapsed_us / 1000), plural(report.failed.length, 'fault')],
+    ['Duration', formatDuration(report.elapsed_us / 1000), plural(report.failed.length, 'failure')],
   ]}
 />
 {#if report.logs.length > 0}<LogLines lines={report.logs} />{/if}
@@ -92,6 +114,8 @@
       <span class="dim">{version === active ? 'active' : 'dry run'}</span>
     </p>
     {#each outcome.outputs as { value, record, to }, index (index)}
+      {const before = $derived(other?.outputs[index]?.value ?? (record && inputValue))}
+      {const removed = $derived(before && !other ? removedFields(before, value) : [])}
       {#if record}
         <p class="facts">
           {#if to}<span><span class="dim">output:</span> {to}</span>{/if}
@@ -102,7 +126,8 @@
             </span>{/each}
         </p>
       {/if}
-      <ValueView payload={value} marked={changedFields(value, other?.outputs[index]?.value)} />
+      <ValueView payload={value} marked={changedFields(value, before)} />
+      {#if removed.length > 0}<p class="dim">Removed: {formatSome(removed)}</p>{/if}
     {:else}
       <p class={outcome.error ? 'fail' : 'dim'}>{outcome.error ?? 'No output.'}</p>
     {/each}

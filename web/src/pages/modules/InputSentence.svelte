@@ -41,7 +41,7 @@
   {#if worlds.length > 1}
     as <Choice
       name="world"
-      label="World"
+      label="Module kind"
       value={inputs.world}
       options={worlds.map((world) => [world, world])}
     />

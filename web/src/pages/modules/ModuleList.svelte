@@ -46,7 +46,7 @@
             <table>
               <thead>
                 <tr>
-                  <th>Module</th><th>World</th><th>Active version</th><th class="opt">Used by</th><th
+                  <th>Module</th><th>Kind</th><th>Active version</th><th class="opt">Used by</th><th
                     class="num opt"
                   >
                     Size

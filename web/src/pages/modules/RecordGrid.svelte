@@ -1,8 +1,7 @@
-<!-- @component One square for each input of a dry run, and one path for each kind. Differences are drawn larger. -->
+<!-- @component One square for each input of a dry run, coloured by its result and its outputs. Differences are drawn larger. -->
 <script lang="ts">
   import { formatCount } from '../../format';
-  import { groupBy } from '../../collections';
-  import { CELL_KINDS, type Cell, type CellKind } from './comparison';
+  import { groupCells, type Cell, type CellGroup } from './comparison';
 
   interface Props {
     cells: Cell[];
@@ -16,13 +15,15 @@
 
   const SCALES = { added: 0.86, removed: 0.74, failed: 0.9, changed: 0.72, passed: 0.72, dropped: 0.26 };
   const TARGET_HEIGHT = 130;
+  /** The series colours that resemble no state. */
+  const OUTPUT_COLOURS = [4, 6, 5, 7, 8];
 
   let width = $state(0);
   const labels = $derived({
     added: 'newly passed',
     removed: 'newly dropped',
     failed: 'rejected or failed',
-    changed: 'output changed',
+    changed: comparing ? 'output changed' : 'changed',
     passed: comparing ? 'passed as before' : 'passed',
     dropped: comparing ? 'dropped as before' : 'dropped',
   });
@@ -30,7 +31,8 @@
     Math.max(5, Math.min(24, Math.floor(Math.sqrt((width * TARGET_HEIGHT) / cells.length)))),
   );
   const columns = $derived(Math.max(1, Math.floor(width / pitch)));
-  const indexes = $derived(groupBy([...cells.keys()], (index) => cells[index]?.kind));
+  const groups = $derived(groupCells(cells));
+  const currentGroup = $derived(groups.find(({ indexes }) => indexes.includes(selected)));
   const current = $derived(cells[selected]);
 
   function square(index: number, scale: number): string {
@@ -39,9 +41,17 @@
     return `M${(index % columns) * pitch + inset} ${Math.floor(index / columns) * pitch + inset}h${size}v${size}h${-size}z`;
   }
 
-  function selectNext(kind: CellKind) {
-    const all = indexes.get(kind) ?? [];
-    onselect(all.find((index) => index > selected) ?? all[0] ?? 0, false);
+  function labelOf({ kind, outputs }: CellGroup): string {
+    return outputs ? `to ${outputs}` : labels[kind];
+  }
+
+  function colourOf(group: CellGroup): string | undefined {
+    const position = groups.filter(({ outputs }) => outputs).indexOf(group);
+    return position < 0 ? undefined : `var(--series-${OUTPUT_COLOURS[position % OUTPUT_COLOURS.length]})`;
+  }
+
+  function selectNext({ indexes }: CellGroup) {
+    onselect(indexes.find((index) => index > selected) ?? indexes[0] ?? 0, false);
   }
 
   function onclick({ offsetX, offsetY }: MouseEvent) {
@@ -66,11 +76,13 @@
 
 <div>
   <div class="legend">
-    {#each CELL_KINDS.filter((kind) => indexes.has(kind)) as kind (kind)}
-      <button title="Show the next one" onclick={() => selectNext(kind)}>
-        <svg width="10" height="10" aria-hidden="true"><path class={kind} d="M1 1h8v8H1z" /></svg>
-        <b class="num">{formatCount(indexes.get(kind)?.length ?? 0)}</b>
-        <span class="mid">{labels[kind]}</span>
+    {#each groups as group (group.kind + group.outputs)}
+      <button title="Show the next one" onclick={() => selectNext(group)}>
+        <svg width="10" height="10" aria-hidden="true">
+          <path class={group.kind} style:fill={colourOf(group)} d="M1 1h8v8H1z" />
+        </svg>
+        <b class="num">{formatCount(group.indexes.length)}</b>
+        <span class="mid">{labelOf(group)}</span>
       </button>
     {/each}
   </div>
@@ -82,19 +94,17 @@
     aria-valuemin={0}
     aria-valuemax={cells.length - 1}
     aria-valuenow={selected}
-    aria-valuetext={current && `${current.label}: ${labels[current.kind]}`}
+    aria-valuetext={current && currentGroup && `${current.label}: ${labelOf(currentGroup)}`}
     bind:clientWidth={width}
     {onclick}
     {onkeydown}
   >
     {#if width > 0}
       <svg width="100%" height={Math.ceil(cells.length / columns) * pitch} aria-hidden="true">
-        {#each CELL_KINDS as kind (kind)}<path
-            class={kind}
-            d={indexes
-              .get(kind)
-              ?.map((index) => square(index, SCALES[kind]))
-              .join('')}
+        {#each groups as group (group.kind + group.outputs)}<path
+            class={group.kind}
+            style:fill={colourOf(group)}
+            d={group.indexes.map((index) => square(index, SCALES[group.kind])).join('')}
           />{/each}
         <path class="selected" d={square(selected, 1 + 5 / pitch)} />
       </svg>
@@ -146,8 +156,8 @@
     fill: var(--fail-mark);
   }
   .changed {
-    fill: var(--wait-mark);
-    opacity: 0.7;
+    fill: var(--change);
+    opacity: 0.75;
   }
   .passed {
     fill: var(--water-2);

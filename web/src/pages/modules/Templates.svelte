@@ -15,7 +15,7 @@
 </script>
 
 <div class="actions">
-  <nav class="seg" aria-label="World">
+  <nav class="seg" aria-label="Module kind">
     {#each Object.keys(WORLDS) as id (id)}<a
         href={router.withQuery({ world: id })}
         aria-current={id === world || undefined}
@@ -53,7 +53,7 @@
       />
       <CodeSheet title={template.source_path} text={template.source} />
     {:else}
-      <p class="mid">This language has no template of this world. Choose another language.</p>
+      <p class="mid">This language has no template for this kind of module. Choose another language.</p>
     {/if}
   {/snippet}
 </Loaded>

@@ -23,8 +23,9 @@
   {onclose}
 >
   <p>
-    If a call of a processor or a validator fails during the trial, the broker repeats it with version {fallback}.
-    If that succeeds, version {fallback} becomes active again. A trial does not find wrong results that do not fail.
+    A trial is a canary release with automatic rollback. If a call of a processor or a validator fails during
+    the trial, the broker repeats it with version {fallback}. If that succeeds, version {fallback} becomes active
+    again. A trial does not find wrong results that do not fail.
   </p>
   <Field label="Length of the trial">
     <select bind:value={trialMs}>

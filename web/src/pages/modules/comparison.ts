@@ -3,6 +3,7 @@
 import type { Schemas } from '../../api/client';
 import { formatCount, plural } from '../../format';
 import { groupBy } from '../../collections';
+import { compactJson } from '../../records/edit';
 import { readFields } from '../../records/json';
 import { textOf, valueOf, type Payload, type StoredRecord } from '../../records/payload';
 import { INPUT_NOUNS } from './worlds';
@@ -26,6 +27,14 @@ export interface Cell {
   differs: boolean;
   tried: Outcome;
   compared?: Outcome;
+}
+
+/** Cells that are drawn alike. */
+export interface CellGroup {
+  kind: CellKind;
+  /** The outputs that they are written to, such as "alerts and the sink"; empty if that is only the sink. */
+  outputs: string;
+  indexes: number[];
 }
 
 /** The run must be parsed with `parseKeepingValues`. */
@@ -78,13 +87,37 @@ export function describeCells(subject: string, run: Schemas['ModuleDryRun'], cel
   return `${subject} ${run.world === 'transform' ? 'passes' : 'has a result for'} ${formatCount(passed)} of ${all}`;
 }
 
-/** The top-level fields of `value` that have another text in `other`. */
+/**
+ * The indexes of the cells of each kind, in the order of the legend. If one version runs alone, the cells that have
+ * results are also split by their named outputs.
+ */
+export function groupCells(cells: Cell[]): CellGroup[] {
+  const byKind = groupBy([...cells.entries()], ([, { kind }]) => kind);
+  return CELL_KINDS.flatMap((kind) =>
+    [...groupBy(byKind.get(kind) ?? [], ([, cell]) => (cell.compared ? '' : outputsOf(cell.tried)))]
+      .sort(([a], [b]) => a.localeCompare(b))
+      .map(([outputs, entries]) => ({ kind, outputs, indexes: entries.map(([index]) => index) })),
+  );
+}
+
+/** The top-level fields of `before` that `after` lacks. */
+export function removedFields(before: Payload, after: Payload): string[] {
+  const kept = new Set(readFields(textOf(after)).map(({ name }) => name));
+  return readFields(textOf(before)).flatMap(({ name }) => (kept.has(name) ? [] : name));
+}
+
+/** The top-level fields of `value` that `other` lacks, or has with different JSON. */
 export function changedFields(value: Payload, other: Payload | undefined): string[] {
   if (other === undefined) return [];
-  const others = new Map(readFields(textOf(other)).map(({ name, text }) => [name, text]));
+  const others = new Map(readFields(textOf(other)).map(({ name, text }) => [name, compactJson(text)]));
   return readFields(textOf(value))
-    .filter(({ name, text }) => others.get(name) !== text)
+    .filter(({ name, text }) => others.get(name) !== compactJson(text))
     .map(({ name }) => name);
+}
+
+function outputsOf({ outputs }: Outcome): string {
+  if (outputs.every(({ to }) => !to)) return '';
+  return [...new Set(outputs.map(({ to }) => to ?? 'the sink'))].sort().join(' and ');
 }
 
 function kindOf(after: Outcome, before: Outcome | undefined, changed: boolean): CellKind {

@@ -125,7 +125,7 @@
   <PageButtons bind:page size={PAGE_SIZE} total={shown.shares.length} what="members" />
 </div>
 {#if !isReal}<p class="dim">
-    These members are invented. If the group has not committed, its lag is the whole topic.
+    These members are simulated. If the group has not committed, its lag is the whole topic.
   </p>{/if}
 
 <style>

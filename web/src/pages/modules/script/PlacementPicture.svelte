@@ -27,6 +27,7 @@
     Math.max(28, Math.min(96, Math.floor((width - 1 + GAP) / partitions.length) - GAP)),
   );
   const height = $derived((barWidth + GAP) * partitions.length > width + GAP ? 48 : 132);
+  const title = $derived(placement.hasRepeatedKeys ? 'Busiest keys' : 'Sample keys');
   const heaviest = $derived(
     keys.filter(({ chosen }) => selected === undefined || chosen.includes(selected)).slice(0, KEYS_MAX),
   );
@@ -81,17 +82,26 @@
 
 <div>
   <div class="head">
-    <h2>Heaviest keys{selected === undefined ? '' : ` of partition ${selected}`}</h2>
+    <h2>{title}{selected === undefined ? '' : ` of partition ${selected}`}</h2>
+    {#if !placement.hasRepeatedKeys}<span class="dim">No key occurs twice in the sample.</span>{/if}
   </div>
-  <Scroller label="Heaviest keys">
+  <Scroller label={title}>
     <table>
-      <thead><tr><th>Key</th><th class="load" colspan="2">Records</th><th>Partition</th></tr></thead>
+      <thead>
+        <tr>
+          <th>Key</th>{#if placement.hasRepeatedKeys}<th class="load" colspan="2">Records</th>{/if}<th>
+            Partition
+          </th>
+        </tr>
+      </thead>
       <tbody>
         {#each heaviest as { key, records, today, chosen, moves }, index (index)}
           <tr>
             <td class="clip"><PayloadText payload={key} /></td>
-            <td><Meter value={records} inner={records} max={keys[0]?.records ?? 0} /></td>
-            <td title={plural(Math.round(records), 'record')}>{share(records)}</td>
+            {#if placement.hasRepeatedKeys}<td>
+                <Meter value={records} inner={records} max={keys[0]?.records ?? 0} />
+              </td>
+              <td title={plural(Math.round(records), 'record')}>{share(records)}</td>{/if}
             <td class="clip">
               {#if moves}<span class="dim">{formatSome(today.map(String))} →</span>{/if}
               <b class={{ wait: moves }}>{formatSome(chosen.map(String))}</b>

@@ -6,7 +6,7 @@
   import CodeEditor from '../../../components/CodeEditor.svelte';
   import PageTitle from '../../../components/PageTitle.svelte';
   import State from '../../../components/State.svelte';
-  import { href } from '../../../links';
+  import { manualHref } from '../../../links';
   import { jsonError, textAt } from '../../../records/json';
   import { Resource } from '../../../state/resource.svelte';
   import { router } from '../../../state/router.svelte';
@@ -17,7 +17,7 @@
   import ScriptSentence from './ScriptSentence.svelte';
   import { NEW_GROUP } from './assignments';
   import { suggest } from './completion';
-  import { operatorPointer } from './documents';
+  import { BY_KEY, operatorPointer } from './documents';
   import { draftKey, readDraft, writeDraft } from './drafts';
   import {
     guessWorld,
@@ -27,8 +27,8 @@
     type ScriptInputs,
     type ScriptRun,
   } from './runs';
-  import { fieldsOf, fittingWindowMs } from './sample';
-  import { TEMPLATES } from './templates';
+  import { fieldsOf, findCategory, fittingWindowMs } from './sample';
+  import { TEMPLATES, templatesFor } from './templates';
 
   interface Props {
     /** Absent for a new script. */
@@ -56,7 +56,6 @@
   let others = $state.raw(draft?.others ?? {});
   let isSaved = $state(false);
   let isKept = $state(true);
-  const isChanged = $derived(module ? text !== stored : !Object.values(TEMPLATES).includes(text));
   $effect(() => {
     const search = `?${router.withQuery({}).split('?')[1] ?? ''}`;
     const isNeeded = !isSaved && (text !== stored || Object.keys(others).length > 0);
@@ -77,6 +76,11 @@
     records: topic ? await new RecentRecords(topic, SAMPLE_RECORDS).read().catch(() => []) : [],
   }));
   const fields = $derived(fieldsOf(sample.value?.records ?? []));
+  const category = $derived(findCategory(sample.value?.records ?? [], fields));
+  const templates = $derived(templatesFor(category));
+  const isChanged = $derived(
+    module ? text !== stored : ![...Object.values(TEMPLATES), templates.partitioner].includes(text),
+  );
   const timeField = $derived(fields.find(({ pointer }) => pointer === router.query('time')));
   const fittingMs = $derived(fittingWindowMs(sample.value?.records ?? [], timeField));
 
@@ -108,7 +112,7 @@
     config: router.query('config')?.trim() ?? usage.config ?? '{}',
     document,
     grouping: {
-      by: router.query('by') ?? '',
+      by: router.query('by') ?? category?.pointer ?? BY_KEY,
       time: router.query('time') ?? '',
       timeUnit: timeField?.timeUnit,
       window: router.query('windows') ?? 'tumbling',
@@ -185,7 +189,7 @@
     <a
       class="btn"
       target="levada-manual"
-      href={href('modules', undefined, { manual: MANUAL_PAGES[world] ?? 'scripts' })}
+      href={manualHref(`plugins/docs/${MANUAL_PAGES[world] ?? 'scripts'}.md`)}
     >
       Manual
     </a>
@@ -197,7 +201,7 @@
     {#if !module}
       <div class="wide">
         <div class="seg" role="group" aria-label="Template">
-          {#each Object.entries(TEMPLATES) as [id, template] (id)}
+          {#each Object.entries(templates) as [id, template] (id)}
             <button aria-pressed={id === world} onclick={() => changeWorld(id, template)}>{id}</button>
           {/each}
         </div>
@@ -219,7 +223,7 @@
         {#if isChanged}
           <span class={['draft', { wait: !isKept }]}>
             {isKept ? 'Draft kept.' : 'This browser cannot keep the draft.'}
-            <button class="link" onclick={() => (text = module ? stored : TEMPLATES[world])}>
+            <button class="link" onclick={() => (text = module ? stored : templates[world])}>
               Discard
             </button>
           </span>
@@ -227,7 +231,7 @@
       </div>
     </div>
     {#if isFunction}
-      <p class="mid">This is a function of SQL. Change it with <code>CREATE OR REPLACE FUNCTION</code>.</p>
+      <p class="mid">This is a SQL function. Change it with <code>CREATE OR REPLACE FUNCTION</code>.</p>
     {/if}
     <Saving
       {module}
@@ -245,7 +249,9 @@
     {:else if run.error}
       <State kind="error" title="The dry run failed" text={run.error.message} />
     {:else if shown?.picture && (shown.picture.world === world || !error)}
-      {#if isOutdated}<p class="mid">These are the results of the last text that worked.</p>{/if}
+      {#if isOutdated}<p class="mid">
+          These are the results of the last version of the code that worked.
+        </p>{/if}
       <Results run={shown} active={module?.active_version} />
     {:else if error}
       <State kind="empty" title="The results appear when the script works" />

@@ -7,7 +7,7 @@
   import InputSentence from '../InputSentence.svelte';
   import type { Usage } from '../inputs';
   import { NEW_GROUP } from './assignments';
-  import { HOPS, ONE_GROUP } from './documents';
+  import { BY_KEY, HOPS, ONE_GROUP } from './documents';
   import type { ScriptInputs } from './runs';
   import { WINDOW_SIZES_MS, type Field } from './sample';
 
@@ -57,7 +57,7 @@
         label="Group by"
         value={grouping.by}
         options={[
-          ['', 'the key'],
+          [BY_KEY, 'the key'],
           ...optionsOf(fields.filter(({ isScalar }) => isScalar)),
           [ONE_GROUP, 'nothing'],
         ]}
@@ -75,7 +75,7 @@
           {grouping.window === 'session' ? 'that end after' : 'of'}
           <Choice name="size" label="Window size" value={grouping.sizeMs} options={DURATIONS} />
           {#if grouping.window === 'hopping'}every {formatDuration(grouping.sizeMs / HOPS)}{/if}
-          and a grace of <Choice
+          and a grace period of <Choice
             name="grace"
             label="Grace"
             value={grouping.graceMs}

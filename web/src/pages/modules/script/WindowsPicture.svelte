@@ -61,7 +61,7 @@
 <Figures
   figures={[
     ['Records', formatCount(run.records_in)],
-    ['Late', formatCount(run.late?.length ?? 0), run.late ? 'need more grace' : ''],
+    ['Late', formatCount(run.late?.length ?? 0), run.late ? 'need a longer grace period' : ''],
     ['Skipped', formatCount(run.skipped), run.skipped > 0 ? 'lack a group or time' : ''],
   ]}
 />

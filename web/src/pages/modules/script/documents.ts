@@ -4,7 +4,7 @@ import type { Schemas } from '../../../api/client';
 import { setAt } from '../../../records/edit';
 import { textAt } from '../../../records/json';
 
-/** How a processor forms its groups and windows. The pointers are empty for the key and the timestamp of a record. */
+/** How a processor forms its groups and windows. `time` is empty for the timestamp of a record. */
 export interface Grouping {
   by: string;
   time: string;
@@ -23,6 +23,8 @@ interface Parts {
   grouping: Grouping;
 }
 
+/** The value of `by` that groups by the record's key. */
+export const BY_KEY = 'key';
 /** The value of `by` for one group of all records. */
 export const ONE_GROUP = 'all';
 /** Hopping windows begin so often within their size. */
@@ -59,7 +61,7 @@ export function newDocument(name: string, parts: Parts): string {
       : { aggregate: use, window, shared_time: window && true };
   const document = {
     ...ends,
-    group_by: by ? { json: by === ONE_GROUP ? [] : by } : undefined,
+    group_by: by === BY_KEY ? undefined : { json: by === ONE_GROUP ? [] : by },
     timestamp: time ? { json: time, unit: timeUnit === 's' ? timeUnit : undefined } : undefined,
     ...operator,
   };

@@ -18,6 +18,8 @@ export interface Placement {
   /** The heaviest first. Records without a key have one entry. */
   keys: KeyLoad[];
   records: number;
+  /** If not, the load of a key says nothing. */
+  hasRepeatedKeys: boolean;
   /** Whether the topic has more records than the dry run has read. */
   isEstimate: boolean;
 }
@@ -67,6 +69,7 @@ export function placementOf(
     })),
     keys: keys.sort((a, b) => b.records - a.records),
     records: load(placed),
+    hasRepeatedKeys: byKey.size < placed.length,
     isEstimate: [...weights.values()].some((weight) => weight > 1),
   };
 }

@@ -1,6 +1,6 @@
 // What the newest records of a topic say about it: the fields of its values, and the time that they cover.
 
-import type { StoredRecord } from '../../../records/payload';
+import { keyOf, type StoredRecord } from '../../../records/payload';
 import { isNumber, pointerTo, readFields, textAt, unquote } from '../../../records/json';
 
 export interface Field {
@@ -17,6 +17,7 @@ const DEPTH_MAX = 4;
 const FIELDS_MAX = 200;
 const EXAMPLE_CHARACTERS = 24;
 const WINDOWS_MAX = 14;
+const CATEGORIES_MAX = 20;
 
 export const WINDOW_SIZES_MS = [1, 10, 60, 300, 900, 3600, 21_600, 86_400, 604_800].map(
   (seconds) => 1000 * seconds,
@@ -44,6 +45,22 @@ export function fieldsOf(records: StoredRecord[]): Field[] {
   }
   for (const record of records) visit(record.value_text ?? '', []);
   return [...fields.values()];
+}
+
+/**
+ * The first string field with only a few distinct values, if the keys are missing or nearly all distinct. Grouping by such
+ * keys would give an example nothing to aggregate.
+ */
+export function findCategory(records: StoredRecord[], fields: Field[]): Field | undefined {
+  const keys = new Set(records.map((record) => JSON.stringify(keyOf(record))));
+  if (records.some((record) => keyOf(record) !== null) && keys.size <= records.length * 0.8) return undefined;
+  return fields.find(({ pointer, example, timeUnit }) => {
+    if (!example.startsWith('"') || timeUnit) return false;
+    const values = new Set(records.map(({ value_text }) => textAt(value_text ?? '', pointer)));
+    return (
+      !values.has(undefined) && values.size > 1 && values.size <= Math.min(CATEGORIES_MAX, records.length / 2)
+    );
+  });
 }
 
 /** The smallest size, from a minute on, with which the records fill only a few windows. */

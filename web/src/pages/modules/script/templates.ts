@@ -1,6 +1,7 @@
 // The scripts with which the editor begins. Each runs on any topic, without a config.
 
 import type { Schemas } from '../../../api/client';
+import type { Field } from './sample';
 
 export const TEMPLATES: Record<Schemas['WorldWord'], string> = {
   transform: `import { transform } from 'levada';
@@ -62,3 +63,22 @@ export default assignor({
 });
 `,
 };
+
+/** The templates for a topic. If it has a `category`, the partitioner uses that field instead of the key. */
+export function templatesFor(category?: Field): typeof TEMPLATES {
+  if (!category) return TEMPLATES;
+  const access = category.path.map((name) =>
+    /^[a-z_]\w*$/i.test(name) ? `?.${name}` : `?.[${JSON.stringify(name)}]`,
+  );
+  const partitioner = `import { murmur2, partitioner } from 'levada';
+
+// Records with the same value in this field share a partition.
+export default partitioner({
+  partition({ value }, partitionCount, config) {
+    const field = String(value${access.join('')});
+    return (murmur2(field) & 0x7fffffff) % partitionCount;
+  },
+});
+`;
+  return { ...TEMPLATES, partitioner };
+}

@@ -36,7 +36,7 @@
   const BASIN = 26;
   const COLUMN = 38;
   const CHARACTER = 7;
-  const COLUMNS_MIN = 8;
+  const COLUMNS_MIN = 3;
   const SHORT = new Intl.NumberFormat('en-US', { notation: 'compact' });
 
   let width = $state(0);
@@ -54,7 +54,7 @@
       Math.min(Math.floor((width - left) / COLUMN), Math.ceil((newest - oldest) / timing.step)),
     ) * timing.step,
   );
-  const to = $derived(Number(router.query('until')) || Math.max(newest, oldest + span));
+  const to = $derived(Number(router.query('until')) || newest);
   const from = $derived(to - span);
   const bottom = $derived(TOP + rows.length * ROW);
   const boxes = $derived(rows.flatMap(layOut));
