@@ -110,8 +110,8 @@ test('the server page shows the node and its metrics', async ({ page, broker }) 
   await expect(page.locator('h1')).toContainText('runs on 1 node');
   await expect(page.getByText(/^commit [0-9a-f]{8}$/)).toBeVisible();
   await expect(page.getByText(/^feature level \d+$/)).toBeVisible();
-  await expect(page.getByRole('row', { name: 'Members of consumer groups 1' })).toBeVisible();
+  await expect(page.getByRole('row', { name: 'Group members 1' })).toBeVisible();
   await page.getByLabel('Search metrics').fill('compaction');
-  await expect(page.getByRole('row', { name: 'Members of consumer groups' })).toBeHidden();
+  await expect(page.getByRole('row', { name: 'Group members' })).toBeHidden();
   await expectAccessible(page);
 });

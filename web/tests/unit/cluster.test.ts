@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { Schemas } from '../../src/api/client';
 import { findClocks } from '../../src/api/cluster';
 import { describeForecast, findUrgent } from '../../src/forecast';
-import { parseMetrics } from '../../src/pages/server/metrics';
+import { labelOf, parseMetrics } from '../../src/pages/server/metrics';
 import { describeMove } from '../../src/pages/server/moves';
 import { describeUpgrade } from '../../src/pages/server/upgrade';
 
@@ -71,4 +71,12 @@ levada_group_lag{group="b\u2028levada_group_lag 9\u2028"} 3
 # HELP levada_group_loss_in_seconds Loss.
 levada_group_loss_in_seconds{group="a"} +Inf`;
   expect(parseMetrics(text)).toEqual([{ name: 'levada_group_lag', help: 'Lag', value: 5 }]);
+});
+
+test.each([
+  ['levada_http_requests_total', 'HTTP requests'],
+  ['levada_sql_memory_bytes_max', 'SQL memory limit'],
+  ['levada_store_checked_timestamp_seconds', 'Object storage checked'],
+])('the metric %s has the label %s', (name, label) => {
+  expect(labelOf(name)).toBe(label);
 });

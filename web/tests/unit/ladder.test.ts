@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { ownerOf } from '../../src/pages/transactions/owner';
 import type { Schemas } from '../../src/api/client';
 import { diagnose, positionsOf, worstOf, type GroupFacts } from '../../src/pages/groups/ladder';
 
@@ -82,4 +83,9 @@ test('a stuck partition is worse than one with more lag', () => {
   const stuck = diagnoseAll({ member: SILENT });
   expect(worstOf([...busy, ...stuck])).toBe(stuck[0]);
   expect(worstOf([...diagnoseAll({}), ...busy])).toBe(busy[0]);
+});
+
+test('the transaction of a processor or a mirror has the name of its owner', () => {
+  const ids = [`__processor.by.day.1.${'f'.repeat(32)}.0`, '__mirror.shop', 'import.0'];
+  expect(ids.map((id) => ownerOf(id).name)).toEqual(['by.day.1', 'shop', 'import.0']);
 });

@@ -2,6 +2,7 @@
 
 import type { Schemas } from '../../api/client';
 import { formatCount, formatDuration, plural } from '../../format';
+import { ownerOf } from '../transactions/owner';
 
 type Group = Schemas['GroupDescription'];
 type Member = Schemas['GroupMember'];
@@ -147,7 +148,9 @@ function checkTransactions({ transactions, time }: GroupFacts, position: Positio
     partitions.some((written) => idOf(written) === position.id),
   );
   const age = oldest ? Math.max(0, time - oldest.started_at) : 0;
-  const subject = oldest ? `${oldest.transactional_id} began it ${formatDuration(age)} ago. ` : '';
+  const subject = oldest
+    ? `${ownerOf(oldest.transactional_id).name} began it ${formatDuration(age)} ago. `
+    : '';
   return {
     id: 'transaction',
     result: age > PAUSE_MS_MAX ? 'stuck' : 'closed',

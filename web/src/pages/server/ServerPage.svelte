@@ -10,7 +10,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { samples } from '../../state/samples.svelte';
-  import { formatMetric, isFault, parseMetrics, type Metric } from './metrics';
+  import { formatMetric, isFault, labelOf, parseMetrics, type Metric } from './metrics';
   import Nodes from './Nodes.svelte';
   import NodeTable from './NodeTable.svelte';
   import { describeUpgrade } from './upgrade';
@@ -106,7 +106,9 @@
   <Loaded resource={metrics} what="the metrics">
     {#snippet children(all)}
       {const found = $derived(
-        all.filter(({ name, help }) => `${name} ${help}`.toLowerCase().includes(search.toLowerCase())),
+        all.filter(({ name, help }) =>
+          `${labelOf(name)} ${name} ${help}`.toLowerCase().includes(search.toLowerCase()),
+        ),
       )}
       <div class="tables">
         {@render table(
@@ -114,7 +116,7 @@
           found.filter(({ name }) => !name.endsWith('_total')),
         )}
         {@render table(
-          'Since the start',
+          'Since startup',
           found.filter(({ name }) => name.endsWith('_total')),
         )}
       </div>
@@ -129,7 +131,10 @@
       <tbody>
         {#each rows as metric (metric.name)}
           <tr class={{ fail: isFault(metric) }}>
-            <td class="help" title={metric.name}>{metric.help}</td>
+            <td class="help" title="{metric.name}: {metric.help}">
+              {labelOf(metric.name)}
+              {#if search}<p class="dim"><code>{metric.name}</code>: {metric.help}</p>{/if}
+            </td>
             <td class={['num', { dim: metric.value === 0 }]}>
               {formatMetric(metric)}
             </td>
@@ -156,5 +161,6 @@
   }
   .help {
     white-space: normal;
+    overflow-wrap: anywhere;
   }
 </style>

@@ -12,6 +12,26 @@ export interface Metric {
 /** Their sum over all labels means nothing. */
 const WITHOUT_SUM = /_(catch_up_seconds|loss_in_seconds|build_info|start_time_seconds|module_counter_total)$/;
 
+/** Rewrites of a metric's name, in order, that turn it into a label. */
+const LABEL_RULES: [RegExp, string][] = [
+  [/^levada | total$/g, ''],
+  [/^work seconds$/, 'CPU time of heavy work'],
+  [/^connections wanted$/, 'configured connection limit'],
+  [/^connections max$/, 'connection limit'],
+  [/^groups written$/, 'write groups'],
+  [/^groups$/, 'consumer groups'],
+  [/^process max fds$/, 'open file limit'],
+  [/^process open fds$/, 'open files'],
+  [/cpu seconds$/, 'CPU time'],
+  [/( timestamp)? seconds$/, ''],
+  [/( bytes)? max$/, ' limit'],
+  [/^store/, 'object storage'],
+  [/^table/, 'Iceberg table'],
+  [/^sync/, 'fsync'],
+  [/viewers/, 'subscribers'],
+  [/^websocket/, 'WebSocket'],
+];
+
 /** Parses the Prometheus text format. Histograms are left out. */
 export function parseMetrics(text: string): Metric[] {
   // Not the flag `m`: for it, a line also ends at characters that a user's name in a label can have.
@@ -28,8 +48,15 @@ export function parseMetrics(text: string): Metric[] {
   return [...metrics.values()];
 }
 
-export function formatMetric({ name, help, value }: Metric): string {
-  if (help.includes('seconds since 1970')) return value > 0 ? formatDateTime(value * 1000) : 'none';
+/** A short label for a metric: `levada_http_requests_total` is "HTTP requests". */
+export function labelOf(name: string): string {
+  return LABEL_RULES.reduce((text, [from, to]) => text.replace(from, to), name.replaceAll('_', ' '))
+    .replace(/^(http|isr|sql|tls)\b/, (acronym) => acronym.toUpperCase())
+    .replace(/^./, (first) => first.toUpperCase());
+}
+
+export function formatMetric({ name, value }: Metric): string {
+  if (/_(expiry|timestamp)_seconds$/.test(name)) return value > 0 ? formatDateTime(value * 1000) : 'none';
   if (/_seconds(_total)?$/.test(name)) return formatDuration(value * 1000);
   return name.includes('_bytes') ? formatBytes(value) : formatRate(value);
 }

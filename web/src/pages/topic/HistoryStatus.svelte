@@ -10,13 +10,15 @@
 </script>
 
 <p aria-live={reading ? 'off' : 'polite'}>
-  {filtered ? plural(history.matched, 'record matches', 'records match') : plural(history.matched, 'record')},
-  oldest first.
-  {#if history.status === 'complete'}
-    The whole range was read.
-  {:else}
-    Read {formatCount(history.checked)} of {plural(history.total, 'offset')}.
-  {/if}
+  {#if reading && history.checked === 0}Loading…{:else}
+    {filtered
+      ? plural(history.matched, 'record matches', 'records match')
+      : plural(history.matched, 'record')}, oldest first.
+    {#if history.status === 'complete'}
+      The whole range was read.
+    {:else}
+      Read {formatCount(history.checked)} of {plural(history.total, 'offset')}.
+    {/if}{/if}
   {#if hidden > 0}The first {formatCount(hidden)} have left the table.{/if}
 </p>
 {#if history.status !== 'complete'}

@@ -39,7 +39,9 @@
   {#if paused && tail.waiting > 0}<b class="wait">
       Paused. {plural(tail.waiting, 'new record is', 'new records are')} waiting.
     </b>{:else if paused}<b class="wait">Paused.</b>{/if}
-  {#if filter.terms.length > 0}
+  {#if !tail.caughtUp && received + dropped === 0}
+    {tail.error ? '' : 'Loading…'}
+  {:else if filter.terms.length > 0}
     {formatCount(matched)} of the last {plural(received + dropped, 'record')} match.
     {#if filter.module}The broker dropped {formatCount(dropped)} and did not send them.{/if}
   {:else}

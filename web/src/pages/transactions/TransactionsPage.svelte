@@ -15,6 +15,7 @@
   import { sum } from '../../collections';
   import { now } from '../../state/clock';
   import { Resource } from '../../state/resource.svelte';
+  import { ownerOf } from './owner';
 
   type Transaction = Schemas['OpenTransaction'];
 
@@ -38,6 +39,13 @@
     return [...new Set(partitions.map(({ topic }) => topic))];
   }
 
+  /** A processor's internal topics appear only if the transaction has written to no other topic. */
+  function shownTopicsOf(transaction: Transaction): string[] {
+    const all = topicsOf(transaction);
+    const visible = all.filter((topic) => !topic.startsWith('__'));
+    return visible.length > 0 ? visible : all;
+  }
+
   /** The offsets in its partitions that readers of committed records cannot read yet. */
   async function countBlocked(transaction: Transaction): Promise<number> {
     const topics = await Promise.all(topicsOf(transaction).map((name) => ifFound(readTopic(name))));
@@ -57,7 +65,7 @@
 
 <PageTitle
   title={oldest && blocked
-    ? `${oldest.transactional_id} blocks readers of ${topicsOf(oldest).join(', ')}`
+    ? `${ownerOf(oldest.transactional_id).name} blocks readers of ${shownTopicsOf(oldest).join(', ')}`
     : 'Transactions'}
 >
   <p>
@@ -81,25 +89,34 @@
           <table>
             <thead>
               <tr>
-                <th>Transactional id</th><th>State</th><th class="opt">Topics</th><th class="opt">
+                <th>Owner</th><th>State</th><th class="opt">Topics</th><th class="opt">
                   Offsets of groups
                 </th><th class="num opt">Producer, epoch</th><th class="num">Age</th><th class="num opt">
-                  Time-out
+                  Timeout
                 </th><th><span class="hide">Actions</span></th>
               </tr>
             </thead>
             <tbody>
               {#each transactions.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE) as row (row.transaction)}
+                {const { name, internal } = $derived(ownerOf(row.transactional_id))}
                 <tr>
-                  <td><b>{row.transactional_id}</b></td>
+                  <td title={row.transactional_id}>
+                    {#if internal}<a href={internal.href}><b>{name}</b></a>
+                      <span class="tag">{internal.kind}</span>{:else}<b>{name}</b>{/if}
+                  </td>
                   <td>
                     {#if row === oldest && blocked}<Status
                         kind="waiting"
                         text="blocks readers"
                       />{:else}<Status kind="running" text={row.state} />{/if}
                   </td>
-                  <td class="opt">{@render links('topics', topicsOf(row))}</td>
-                  <td class="opt">{@render links('groups', row.groups)}</td>
+                  <td class="opt">{@render links('topics', shownTopicsOf(row))}</td>
+                  <td class="opt">
+                    {@render links(
+                      'groups',
+                      row.groups.filter((group) => !group.startsWith('__processor.')),
+                    )}
+                  </td>
                   <td class="num opt mid">{row.producer_id}, {row.producer_epoch}</td>
                   <td class="num">{formatDuration(Math.max(0, now() - row.started_at))}</td>
                   <td class="num opt mid">{formatDuration(row.timeout_ms)}</td>
@@ -124,7 +141,8 @@
 </Loaded>
 
 {#if aborting}
-  {const { transaction, transactional_id: name, partitions, partition_count } = $derived(aborting)}
+  {const { transaction, transactional_id, partitions, partition_count } = $derived(aborting)}
+  {const { name } = $derived(ownerOf(transactional_id))}
   <Confirm
     title="Abort the transaction of {name}"
     {name}
