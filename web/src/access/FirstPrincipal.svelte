@@ -9,8 +9,8 @@
 </script>
 
 {#snippet consequence()}
-  The first token, grant or quota of a principal turns the login on, at once and at every node. Clients
-  without a token are then rejected.
+  The first token, grant or quota of a principal enables authentication, immediately and on every node.
+  Clients without a token are then rejected.
   {#if forcedOff}Start the broker without <code class="nb">--auth=off</code> first.{/if}
 {/snippet}
 
@@ -18,7 +18,7 @@
   <section class="sheet" aria-labelledby="first-principal">
     <div class="stack">
       <div>
-        <h2 id="first-principal">This broker needs no login yet</h2>
+        <h2 id="first-principal">Authentication is not enabled yet</h2>
         <p class="mid">{@render consequence()} So only the operator may do that.</p>
       </div>
       <OperatorHelp />
@@ -26,7 +26,7 @@
     <LoginForm operator />
   </section>
 {:else if !session.login?.required}
-  <div class="open"><Notice title="No login yet">{@render consequence()}</Notice></div>
+  <div class="open"><Notice title="Authentication is off">{@render consequence()}</Notice></div>
 {/if}
 
 <style>

@@ -35,7 +35,7 @@
   {/if}
   {#if company}
     <button class="btn go" type="button" onclick={() => session.logInWithCompany()}>
-      Log in with your company
+      Log in with single sign-on
     </button>
     <p class="or dim">or</p>
   {/if}

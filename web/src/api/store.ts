@@ -11,10 +11,10 @@ export type Usage = Pick<Schemas['StoreTotals'], 'local_bytes' | 'store_bytes' |
 export const STORE_POLL_MS = 10_000;
 
 const FAULTS: Partial<Record<Store['state'], string>> = {
-  failing: 'Uploads or sweeps of the object store fail',
-  damaged: 'The object store is not whole',
-  unavailable: 'The object store is unavailable',
-  'taken-over': 'Another cluster has taken the object store over',
+  failing: 'Uploads or garbage collection in object storage are failing',
+  damaged: 'Object storage has missing or damaged objects',
+  unavailable: 'Object storage is unavailable',
+  'taken-over': 'Another cluster has taken over the object storage',
 };
 
 export function readStore(): Promise<Store> {

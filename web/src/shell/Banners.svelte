@@ -8,7 +8,7 @@
   import { session } from '../state/session.svelte';
 
   const WARNING_TITLES: Record<string, string> = {
-    'auth-off': 'The login is off',
+    'auth-off': 'Authentication is off',
     'behind-proxy': 'Behind a proxy',
   };
   const FLAG = /(--[\w=-]+)/;

@@ -10,7 +10,7 @@
     Arrows: 'Move through records and windows, or move an edge of the time range',
     Enter: 'Open',
     'Ctrl Enter': 'Run the SQL in the editor',
-    'Ctrl Space': 'Suggest names, in the editor of SQL',
+    'Ctrl Space': 'Suggest names, in the SQL editor',
     Esc: 'Close',
     Space: 'Pause or resume, in the table of records',
     '?': 'Show this list',

@@ -23,7 +23,7 @@
   <main class="stack">
     <div>
       <h1>Log in</h1>
-      <p>The broker at <b>{location.host}</b> needs a login.</p>
+      <p>The broker at <b>{location.host}</b> requires authentication.</p>
     </div>
     <div role="alert" hidden={!session.notice}>
       {#if session.notice}<Notice title={session.notice.title}>{session.notice.text}</Notice>{/if}

@@ -70,7 +70,7 @@ class Session {
     const { code, error } = parseLoginFragment(location.hash) ?? {};
     if (code === undefined && error === undefined) return;
     router.go(location.pathname + location.search, { replace: true });
-    if (error !== undefined) this.notice = { title: 'The company login failed', text: error };
+    if (error !== undefined) this.notice = { title: 'Single sign-on failed', text: error };
     if (code === undefined) return;
     await this.logIn({ code }).catch((failure: unknown) => {
       this.notice = { title: 'The link did not log you in', text: ApiError.from(failure).message };
@@ -159,6 +159,6 @@ export const session = new Session();
 function describeEnd(wasAnonymous: boolean) {
   const next = 'Log in to return to your page.';
   return wasAnonymous
-    ? { title: 'The login was turned on', text: next }
+    ? { title: 'Authentication was enabled', text: next }
     : { title: 'Your session has ended', text: `It has expired, or its token was revoked. ${next}` };
 }

@@ -154,13 +154,13 @@ test.describe('with a login', () => {
 
     await page.getByRole('link', { name: 'Limit storage' }).click();
     await dialog.getByLabel('Prefix').fill('logs.');
-    await dialog.getByLabel('Most bytes').fill('1 KiB');
+    await dialog.getByLabel('Maximum size').fill('1 KiB');
     await page.keyboard.press('Enter');
     await expect(page.getByRole('row', { name: 'logs.' })).toContainText('full');
     await expect(() => expect(produce('logs.a')).rejects.toThrow('storage-quota')).toPass();
     await expectAccessible(page);
     await page.getByRole('button', { name: 'Change the storage of logs.' }).click();
-    await dialog.getByLabel('Most bytes').fill('');
+    await dialog.getByLabel('Maximum size').fill('');
     await dialog.getByRole('button', { name: 'Remove limit' }).click();
     await expect(page.getByText('No topics have a storage quota')).toBeVisible();
   });

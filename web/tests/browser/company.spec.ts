@@ -82,12 +82,10 @@ test('the company login leads back to the page, with the grants of its groups', 
   });
 
   await page.goto('/ui/topics/orders?filter=k1');
-  await page.getByRole('button', { name: 'Log in with your company' }).click();
+  await page.getByRole('button', { name: 'Log in with single sign-on' }).click();
   await page.getByRole('link', { name: 'Decline' }).click();
-  await expect(page.getByRole('note', { name: 'The company login failed' })).toContainText(
-    'you have declined',
-  );
-  await page.getByRole('button', { name: 'Log in with your company' }).click();
+  await expect(page.getByRole('note', { name: 'Single sign-on failed' })).toContainText('you have declined');
+  await page.getByRole('button', { name: 'Log in with single sign-on' }).click();
   await page.getByRole('link', { name: 'Allow' }).click();
   await expect(recordRows(page)).toHaveCount(1);
   await expect(page).toHaveURL('/ui/topics/orders?filter=k1');

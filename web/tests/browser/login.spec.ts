@@ -18,7 +18,7 @@ test('a link logs in once and leaves no code, and a token leaves only a cookie',
   await page.goBack();
   expect(page.url()).not.toContain('login=');
   await page.goto('/#login-error=%3Cb%3Eno%3C%2Fb%3E');
-  await expect(page.getByRole('note', { name: 'The company login failed' })).toContainText('<b>no</b>');
+  await expect(page.getByRole('note', { name: 'Single sign-on failed' })).toContainText('<b>no</b>');
   await page.getByLabel('Token').fill('lvd_wrong');
   await page.keyboard.press('Enter');
   await expect(page.getByLabel('Token')).toHaveAttribute('aria-invalid', 'true');
@@ -60,7 +60,7 @@ test('a user with few grants sees no errors, and returns to the live view after 
     ['Storage', 'need the permission to alter the cluster'],
     ['Tokens', first.id],
     ['Quotas', 'No quota limits you'],
-    ['Audit', 'You may not see the audit'],
+    ['Audit', 'You may not see the audit log'],
     ['Topics', '1 topic'],
   ] as const) {
     await pages.getByRole('link', { name }).click();

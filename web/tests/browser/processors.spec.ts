@@ -66,7 +66,7 @@ test('the form and the JSON agree, and a processor is created, replaced, reset a
     ['9007199254740993', '2'].map((cents) => ({ key: 'ada', value_text: `{"cents":${cents}}` })),
   );
   await page.goto('/ui/processors?new=1');
-  const json = page.getByRole('textbox', { name: 'Document' });
+  const json = page.getByRole('textbox', { name: 'Definition' });
   await json.fill('{"sources":[{"topic":"order"}],"sink":{"topic":"totals"}}');
   await expect(page.getByLabel('Sink topic')).toHaveValue('totals');
   await page.getByLabel('Name').fill('total');
@@ -88,7 +88,7 @@ test('the form and the JSON agree, and a processor is created, replaced, reset a
   await page.getByLabel('Compute').selectOption('min');
   await page.getByRole('button', { name: 'Dry run' }).click();
   await expect(page.getByText('1 row would differ')).toBeVisible();
-  await page.getByRole('button', { name: 'Replace document' }).click();
+  await page.getByRole('button', { name: 'Replace definition' }).click();
   await page.getByRole('button', { name: 'Reset and replace' }).click();
   await confirm(page, 'total', 'Discard the state');
   await expect(values).toHaveText('ada 2');
@@ -129,7 +129,7 @@ test('a dropped document keeps its fields, and a warning is shown by the dry run
     },
     [...Buffer.from(`\uFEFF${JSON.stringify(document)}`, 'utf16le')],
   );
-  await page.getByRole('textbox', { name: 'Document' }).dispatchEvent('drop', { dataTransfer });
+  await page.getByRole('textbox', { name: 'Definition' }).dispatchEvent('drop', { dataTransfer });
   await expect(page.getByLabel('Offset')).toHaveValue('-1 h');
   await page.getByLabel('Name').fill('count');
   await page.getByLabel('Start at').fill('2020-01-01');

@@ -208,7 +208,7 @@ test.describe(() => {
   });
 });
 
-test('a letter returns to its queue alone, and the dialog names who else would get it', async ({
+test('a dead letter returns to its queue alone, and the dialog names who else would get it', async ({
   page,
   broker,
 }) => {
@@ -228,7 +228,7 @@ test('a letter returns to its queue alone, and the dialog names who else would g
   await page.goto('/ui/dead-letters');
   await expect(page.locator('h1')).toHaveText('1 dead letter waits for a redrive');
   await page.getByRole('button', { name: 'Redrive' }).click();
-  const alone = page.getByLabel('Return the letters of a queue to that queue alone');
+  const alone = page.getByLabel('dead letters only to that queue');
   const warning = page.getByRole('note', { name: 'Warning' });
   await alone.uncheck();
   await expect(warning).toContainText('these readers get them twice: queue shipping');

@@ -85,7 +85,7 @@ test('the form changes only the field that the user edits', async ({ page, broke
   await page.goto('/ui/processors/saga?edit=1');
   await expect(page.getByLabel('Timers follow')).toHaveValue('wall');
   await page.getByLabel('Grace').fill('5 s');
-  await page.getByRole('button', { name: 'Replace document' }).click();
+  await page.getByRole('button', { name: 'Replace definition' }).click();
   await expect(page.getByText('version 2', { exact: true })).toBeVisible();
   const stored = await (await page.request.get('/v1/processors/saga')).text();
   expect(stored).toContain('9007199254740993');
@@ -108,7 +108,7 @@ test('the form sorts records, shares time and allows large states, and late reco
   await page.getByLabel("Order of a key's records").selectOption('sorted by time');
   await page.getByLabel('Stream time').selectOption('one for all tasks');
   await page.getByLabel('Largest state of a key').fill('1048576');
-  await page.getByRole('button', { name: 'Replace document' }).click();
+  await page.getByRole('button', { name: 'Replace definition' }).click();
   await expect(page.getByText('version 2', { exact: true })).toBeVisible();
   expect(await broker.request('GET', '/v1/processors/once')).toMatchObject({
     document: { stateful: { sorted: true, shared_time: true, state_bytes_max: 1_048_576 } },

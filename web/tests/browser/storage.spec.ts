@@ -5,7 +5,7 @@ import { expect, expectAccessible, test } from './harness';
 
 test.use({ serve: '--maintenance-interval-ms 200' });
 
-test('a topic gets a tier, a table and a backup, and a lost store shows with its cause', async ({
+test('a topic gets tiered storage, a table and a backup, and an outage shows its cause', async ({
   page,
   broker,
 }) => {
@@ -18,7 +18,7 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   await page.goto('/ui/storage');
   await expect(main).toContainText('levada serve --store-url');
   await page.getByRole('link', { name: 'orders' }).click();
-  await page.getByRole('button', { name: 'Turn the tier on' }).click();
+  await page.getByRole('button', { name: 'Enable tiered storage' }).click();
   await expect(page.getByRole('row', { name: 'Partition 0' })).toContainText('offsets 0 to 0');
 
   await page.getByRole('link', { name: 'Settings', exact: true }).click();
@@ -29,9 +29,9 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   await expect(page.getByText('The settings are saved.')).toBeVisible();
 
   await page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name: 'Storage' }).click();
-  await expect(page.locator('h1')).toHaveText('1 of 2 topics is copied to the object store');
+  await expect(page.locator('h1')).toHaveText('1 of 2 topics is copied to object storage');
   await page.getByRole('button', { name: 'Back up' }).click();
-  await expect(main).toContainText('The backup is in the store.');
+  await expect(main).toContainText('The backup is in object storage.');
   await expect(main).toContainText('No backup has the records of clicks');
   await expect(page.getByRole('row', { name: 'orders 3 1 0 up to date' })).toBeVisible();
   await expect(page.getByRole('row', { name: /^orders .*B [\d.]+ KiB 0 B/ })).toBeVisible();
@@ -43,7 +43,7 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' });
   for (const name of names.filter((name) => name.endsWith('.parquet'))) rmSync(`${folder}/${name}`);
   await page.getByRole('button', { name: 'Check names and sizes' }).click();
-  await expect(page.locator('h1')).toHaveText('The object store is not whole');
+  await expect(page.locator('h1')).toHaveText('Object storage has missing or damaged objects');
   await page.getByRole('button', { name: 'Repair from the disks' }).click();
   await expect(page.getByRole('row', { name: /^orders File of the table/ }).first()).toContainText(
     'not repaired',
@@ -53,7 +53,7 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   renameSync(folder, `${folder}.away`);
   writeFileSync(folder, '');
   await page.goto('/');
-  await expect(page.locator('h1')).toContainText('The object store is unavailable');
+  await expect(page.locator('h1')).toContainText('Object storage is unavailable');
   await page.getByRole('link', { name: 'See why' }).click();
   await expect(page.getByRole('alert').first()).toContainText(folder);
 });

@@ -89,7 +89,7 @@ async function fixProcessor(page: Page, user: MouseUser) {
   await user.type(page.getByLabel('Config'), '{"at_least":2,"accept_text":true}');
   await user.press(page.getByRole('button', { name: 'Dry run' }));
   await expect(page.getByText('1 row would differ')).toBeVisible();
-  await user.press(page.getByRole('button', { name: 'Replace document' }));
+  await user.press(page.getByRole('button', { name: 'Replace definition' }));
   await expect(page.getByText('version 2', { exact: true })).toBeVisible();
 }
 

@@ -1,4 +1,4 @@
-// The page Viewers, and the costs that Explain shows.
+// The Subscribers page, and the costs that Explain shows.
 import { expect, expectAccessible, test } from './harness';
 
 const OWN_ROWS = 'SELECT * FROM orders WHERE shop = ? EMIT CHANGES';
@@ -24,7 +24,7 @@ test('the page shows who watches what, and how a costly query becomes cheap', as
     const query = new URLSearchParams({ sql: text, params: `[${shop}]` });
     responses.push(await fetch(`${broker.url}/v1/sql?${query}`, { signal: leave.signal }));
   }
-  await expect(page.getByRole('heading', { level: 1 })).toHaveText(`${responses.length} viewers`);
+  await expect(page.getByRole('heading', { level: 1 })).toHaveText(`${responses.length} subscribers`);
   const cells = page.getByRole('row').filter({ hasText: OWN_ROWS }).getByRole('cell');
   await expect(cells).toContainText(['orders', 'anonymous', /routed\s*shared\s*indexed/, '3', '2']);
   await expect(page.getByRole('row').filter({ hasText: OWN_COUNT })).toContainText(

@@ -98,7 +98,7 @@ test('viewers', async ({ page, broker }) => {
     }
   }
   await page.goto('/ui/viewers');
-  await capture(page, 'viewers', `${responses.length} viewers`);
+  await capture(page, 'viewers', `${responses.length} subscribers`);
   leave.abort();
 });
 
@@ -185,7 +185,7 @@ test.describe(() => {
   test('a broker with a login', async ({ page, broker }) => {
     await prepareAccess(broker);
     await page.goto('/');
-    await capture(page, 'login', 'needs a login');
+    await capture(page, 'login', 'requires authentication');
     await logIn(page, broker.readOperatorToken(), 'operator');
     for (const [name, text] of [
       ['tokens', 'expires in'],

@@ -30,7 +30,7 @@
 </PageTitle>
 
 {#if allowed}
-  <Loaded {resource} what="the audit">
+  <Loaded {resource} what="the audit log">
     {#snippet children({ topic })}
       {#if topic}
         <EntryList />
@@ -38,7 +38,7 @@
         <State
           kind="empty"
           title="No entries yet"
-          text="The broker creates the topic {AUDIT_TOPIC} with its first entry. It makes entries only while clients have to log in."
+          text="The broker creates the topic {AUDIT_TOPIC} with its first entry. It writes entries only while authentication is enabled."
         />
         <FirstPrincipal />
       {/if}
@@ -47,7 +47,7 @@
 {:else}
   <State
     kind="empty"
-    title="You may not see the audit"
+    title="You may not see the audit log"
     text="It needs the permission to alter the cluster."
   />
 {/if}

@@ -60,9 +60,9 @@
       </ul>
       <PageButtons bind:page={errorPage} size={ERRORS_PER_PAGE} total={errors.length} what="errors" />
       <section>
-        <Scroller label="Letters with this error">
+        <Scroller label="Dead letters with this error">
           <table>
-            <thead><tr><th>Letter</th><th class="opt">Time</th><th>Key</th><th>State</th></tr></thead>
+            <thead><tr><th>Dead letter</th><th class="opt">Time</th><th>Key</th><th>State</th></tr></thead>
             <tbody>
               {#each similar.slice(page * LETTERS_PER_PAGE, (page + 1) * LETTERS_PER_PAGE) as letter (positionOf(letter.record))}
                 <tr aria-current={letter === selected || undefined}>

@@ -120,7 +120,7 @@
       <Problem error={run.error} />
     {:else}
       <Field label="Records per second"><input type="number" min="1" required bind:value={rate} /></Field>
-      <Field label="Most redrives of one record" hint="A record that was sent back this often is skipped.">
+      <Field label="Maximum redrives per record" hint="A record that was sent back this often is skipped.">
         <input type="number" min="1" bind:value={maxRedrives} />
       </Field>
       <Field label="Target topic">
@@ -132,12 +132,13 @@
             type="checkbox"
             checked={toQueue ?? true}
             onchange={({ currentTarget }) => (toQueue = currentTarget.checked)}
-          /> Return the letters of a queue to that queue alone
+          /> Return a queue's dead letters only to that queue
         </label>
       {/if}
       {#if includeOld || preview.error?.at('/from')}
         <label class="check">
-          <input type="checkbox" bind:checked={includeOld} /> Also send old letters, which may have been sent before
+          <input type="checkbox" bind:checked={includeOld} /> Also send old dead letters, which may have been sent
+          before
         </label>
       {/if}
       {#if preview.error}

@@ -39,7 +39,7 @@
     {#snippet children(letters)}<LetterList {topic} {letters} />{/snippet}
   </Loaded>
   <p class="dim">
-    This page counts the newest letters of each partition, at most {formatCount(LETTERS_MAX)} together. A redrive
+    This page counts the newest dead letters of each partition, at most {formatCount(LETTERS_MAX)} together. A redrive
     sends older ones too.
   </p>
 </div>

@@ -62,7 +62,7 @@
   {/if}
   <Field label="Sender">
     <select bind:value={preset}>
-      <option value="">Any program</option>
+      <option value="">Any client</option>
       {#each Object.entries(PRESETS) as [value, { sender }] (value)}<option {value}>{sender}</option>{/each}
     </select>
   </Field>

@@ -49,7 +49,7 @@
     {const { document, owner, old_secret_until } = $derived(resource.value)}
     <div class="facts">
       <span>stores in <a class="link" href={href('topics', document.topic)}>{document.topic}</a></span>
-      <span>login by <b>{loginOf(resource.value)}</b></span>
+      <span>authenticated by <b>{loginOf(resource.value)}</b></span>
       {#if document.decoder}
         {const { module } = $derived(document.decoder)}
         <span>decoder <a class="link" href={href('modules', module.split('@')[0])}>{module}</a></span>

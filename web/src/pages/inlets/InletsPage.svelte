@@ -25,7 +25,10 @@
 </script>
 
 <PageTitle title={inlets.length ? plural(inlets.length, 'inlet') : 'Inlets'}>
-  <p>An inlet is an address for another service. It checks each signature, and stores each delivery once.</p>
+  <p>
+    An inlet is an HTTP ingest endpoint for another service. It verifies each signature, and stores each
+    delivery once.
+  </p>
   {#snippet actions()}<a class="btn go" href={router.withQuery({ new: 1 })}>Create an inlet</a>{/snippet}
 </PageTitle>
 
@@ -46,7 +49,7 @@
           <thead>
             <tr>
               <th>Inlet</th><th>Topic</th><th>Last delivery</th><th class="opt">Last success</th>
-              <th class="opt">Login</th><th class="opt">Address</th>
+              <th class="opt">Authentication</th><th class="opt">Address</th>
             </tr>
           </thead>
           <tbody>

@@ -44,9 +44,7 @@
       await put();
     } catch (error) {
       findings = ApiError.from(error).problem?.findings ?? [];
-      throw findings.length > 0
-        ? new ApiError('Nothing was saved. Mend each problem, and try again.')
-        : error;
+      throw findings.length > 0 ? new ApiError('Nothing was saved. Fix each problem, and try again.') : error;
     } finally {
       checking = false;
     }

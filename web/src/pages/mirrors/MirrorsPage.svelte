@@ -22,8 +22,8 @@
 
 <PageTitle title={mirrors.length ? plural(mirrors.length, 'mirror') : 'Mirrors'}>
   <p>
-    A mirror keeps the tables of a PostgreSQL database live in the broker. A query sees them all at one
-    commit.
+    A mirror is change data capture (CDC) from PostgreSQL. Queries see a consistent snapshot of all its
+    tables.
   </p>
   {#snippet actions()}<a class="btn go" href={router.withQuery({ new: 1 })}>Create a mirror</a>{/snippet}
 </PageTitle>

@@ -10,7 +10,7 @@
   <Plot title="Records out" unit="/s" values={samples.rates(({ broker }) => broker.records_out)} />
   <Plot title="Rejected" unit="/s" values={samples.rates(({ broker }) => broker.records_rejected)} />
   <Plot title="On disk" format={formatBytes} values={samples.series(({ broker }) => broker.log_bytes)} />
-  <Plot title="Write time, p99" unit="ms" values={samples.series(({ broker }) => broker.write_p99_ms)} />
+  <Plot title="Write latency, p99" unit="ms" values={samples.series(({ broker }) => broker.write_p99_ms)} />
   <Plot title="Module CPU" unit="ms/s" values={samples.rates(({ broker }) => broker.module_cpu_ms)} />
 </div>
 

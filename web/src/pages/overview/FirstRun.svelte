@@ -9,7 +9,7 @@
 
   const steps = $derived([
     ['Browse the records', 'Live, or from any point in time', href('topics', topic.name)],
-    ['Ask in SQL', 'Filter, count and join, with live results', href('sql')],
+    ['Query with SQL', 'Filter, count and join, with live results', href('sql')],
     ['Run your own code', 'Test a Wasm module on these records first', href('modules')],
     processor
       ? ['Count by network and time', 'See the windows of a processor fill', href('processors', processor)]

@@ -63,13 +63,13 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
   const fault = store && faultOf(store);
   const isWaiting = store && isStopped(store);
   if (fault) {
-    const reason = isWaiting ? 'Uploads, backups and tables wait.' : (store.error ?? '');
+    const reason = isWaiting ? 'Uploads, backups and Iceberg tables are on hold.' : (store.error ?? '');
     yield { title: fault, reason, href: href('storage') };
   }
   for (const { name, table } of isWaiting ? [] : topics) {
     if (table?.error)
       yield {
-        title: `The table of ${name} has stopped`,
+        title: `The Iceberg table of ${name} has stopped`,
         reason: table.error,
         href: href('topics', name, { tab: 'storage' }),
       };

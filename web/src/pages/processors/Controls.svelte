@@ -113,7 +113,8 @@
     onclose={() => (dialog = undefined)}
   >
     <p>
-      Its document{keepState ? '' : `, its positions and its state with ${values}`} will be lost. The records in
+      Its definition{keepState ? '' : `, its positions and its state with ${values}`} will be lost. The records
+      in
       {output} stay.{others}
     </p>
     <label class="check">

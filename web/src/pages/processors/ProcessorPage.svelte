@@ -92,7 +92,7 @@
             {:else if failure.waits_for === 'rules'}
               Write a new value or a tombstone for the rule. The processor needs no resume.
             {:else}
-              Fix the module or the {processor.query ? 'query' : 'document'}, then resume.
+              Fix the module or the {processor.query ? 'query' : 'definition'}, then resume.
             {/if}
           </p>
           {#if failure.topic}<RecordAt

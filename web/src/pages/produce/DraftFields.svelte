@@ -18,7 +18,7 @@
   function describeSchema({ decoded }: Part): string | undefined {
     return (
       decoded &&
-      `Unchanged, it keeps its stored bytes. A changed text is encoded with schema ${decoded.schemaId}.`
+      `Unchanged, it keeps its stored bytes. If you change it, it is encoded with schema ${decoded.schemaId}.`
     );
   }
 </script>

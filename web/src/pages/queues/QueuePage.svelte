@@ -73,7 +73,7 @@
           ['Locked', formatCount(queue.locked), 'by workers'],
           ['Delayed', formatCount(queue.delayed), 'until their time'],
           ['Dead letters', formatCount(queue.dead_letters), 'stored'],
-          ['Discarded', formatCount(queue.discarded), 'without a letter'],
+          ['Discarded', formatCount(queue.discarded), 'without a dead letter'],
           ['Lost', formatCount(queue.lost), 'removed too early'],
         ]}
       />

@@ -142,7 +142,7 @@
       </Field>
     {/if}
     <Field
-      label="Most bytes"
+      label="Maximum size"
       hint={editing ? 'An empty field removes the limit' : 'Such as 50 GiB'}
       error={limit === undefined ? 'Expected a size in B, KiB, MiB, GiB or TiB' : undefined}
     >

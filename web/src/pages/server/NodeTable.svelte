@@ -65,7 +65,7 @@
           <td class={{ fail: !node.alive }}>
             <Status {...statusOf(node)} />
             <small class="role">
-              {id === cluster.controller ? 'controller' : voter ? 'voter' : 'no voter'}{level}
+              {id === cluster.controller ? 'controller' : voter ? 'voter' : 'learner'}{level}
             </small>
             {#if node.clock_skew}<small class="role wait">clock {formatSkew(node.clock_skew)}</small>{/if}
           </td>
@@ -125,7 +125,7 @@
   >
     <p>
       Its leaders and replicas move to other nodes, and it gets no new ones. No record is lost, and clients
-      continue. Afterwards, <code>levada cluster remove {id}</code> removes the node for ever.
+      continue. Afterwards, <code>levada cluster remove {id}</code> removes the node permanently.
     </p>
   </FormDialog>
 {/if}

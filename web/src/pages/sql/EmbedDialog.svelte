@@ -55,7 +55,9 @@
       Serve the page over HTTP, not as a file. The broker must allow the origin of the page, for example with
       <code class="nb">--allowed-origins http://127.0.0.1:5500</code>.
     </p>
-    <p class="wait">This broker has no login, so a page of an allowed origin may also write and delete.</p>
+    <p class="wait">
+      Authentication is off on this broker, so a page of an allowed origin may also write and delete.
+    </p>
   {/if}
   <div class="actions"><button class="btn" onclick={onclose}>Close</button></div>
 </Dialog>

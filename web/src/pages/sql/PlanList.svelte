@@ -43,7 +43,7 @@
       {#if document}
         <Topology processor={{ name, text, document, tasks: [], query: { stages } }} />
         <details>
-          <summary class="mid">Document of {name}</summary>
+          <summary class="mid">Definition of {name}</summary>
           <div class="sheet"><ValueView payload={text} /></div>
         </details>
       {/if}

@@ -37,7 +37,7 @@
 <section>
   <div class="head">
     <h2>Backups</h2>
-    <span class="dim">They have no token and no key.</span>
+    <span class="dim">Backups contain no tokens or keys.</span>
   </div>
   <Loaded {resource} what="the backups">
     {#snippet children({ backups })}
@@ -45,7 +45,7 @@
         <State
           kind="empty"
           title="No backup yet"
-          text="A backup has the records of topics with a tier, and all settings, modules, processors with their state, grants and offsets."
+          text="A backup contains the records of topics with tiered storage, and all settings, modules, processors with their state, grants and offsets."
         />
       {:else}
         <Scroller label="Backups">
@@ -71,7 +71,7 @@
             <p class="wait">
               No backup has the records of {formatSome(untiered)}, because {untiered.length === 1
                 ? 'it has'
-                : 'they have'} no tier.
+                : 'they have'} no tiered storage.
             </p>
           {/if}
           <div class="actions">

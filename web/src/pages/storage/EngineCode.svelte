@@ -28,6 +28,6 @@
 </CodeSheet>
 <p class="dim">
   The engine reads the files itself, so it needs {catalog.isDirectory
-    ? "the store's directory at the same path"
+    ? 'the object storage directory at the same path'
     : 'its own keys for the bucket'}.
 </p>

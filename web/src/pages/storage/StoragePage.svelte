@@ -56,11 +56,11 @@
 
   function title(): string {
     const stopped = topics.value?.tables.find(({ table }) => table?.error);
-    if (stopped) return `The table of ${stopped.name} has stopped`;
+    if (stopped) return `The Iceberg table of ${stopped.name} has stopped`;
     if (count === 0) return 'Storage';
     if (tiered === 0) return 'All records are on the disks';
-    if (tiered === count) return 'Every topic is copied to the object store';
-    return `${tiered} of ${plural(count, 'topic')} ${tiered === 1 ? 'is' : 'are'} copied to the object store`;
+    if (tiered === count) return 'Every topic is copied to object storage';
+    return `${tiered} of ${plural(count, 'topic')} ${tiered === 1 ? 'is' : 'are'} copied to object storage`;
   }
 
   async function backUp() {
@@ -75,14 +75,14 @@
     <div class="facts"><code class="url">{store.url}{store.id && `/${store.id}`}</code></div>
   {:else}
     <p>
-      An object store takes old records off the disks, and has backups and Iceberg tables.
+      Object storage holds tiered records, backups and Iceberg tables.
       {#if !maySeeStore}Its state and its backups need the permission to alter the cluster.{/if}
     </p>
   {/if}
   {#snippet actions()}
     {#if isUsed}
       <span class="done mid" role="status">
-        {made?.bad_objects.length === 0 ? 'The backup is in the store.' : ''}
+        {made?.bad_objects.length === 0 ? 'The backup is in object storage.' : ''}
       </span>
       <button class="btn go" disabled={backup.busy} onclick={() => backup.run(backUp)}>
         {backup.busy ? 'Backing up…' : 'Back up'}
@@ -95,7 +95,7 @@
 <div class="stack results">
   <Problem error={backup.error ?? resource.error} />
   {#if made?.bad_objects.length}
-    <Notice title="The backup is not whole">
+    <Notice title="The backup is damaged">
       It needs {plural(made.bad_objects.length, 'missing or damaged object')}. A repair makes a new backup.
     </Notice>
   {/if}
@@ -132,8 +132,8 @@
       <section class="stack start">
         <CodeSheet title="Use a bucket" text="levada serve --store-url s3://BUCKET/PREFIX" />
         <p class="mid">
-          New topics then get a tier, and the broker makes backups by itself. A single node needs no bucket:
-          open a topic, turn its tier on, and the store is <code>{store.url}</code>.
+          New topics then use tiered storage, and the broker makes backups automatically. A single node needs
+          no bucket: open a topic, enable tiered storage, and its objects go to <code>{store.url}</code>.
         </p>
       </section>
     {/if}

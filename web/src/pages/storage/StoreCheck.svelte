@@ -1,4 +1,4 @@
-<!-- @component Whether the store is whole: its bad objects and failed uploads, and the buttons that check and repair it. -->
+<!-- @component Whether object storage is intact: its bad objects and failed uploads, and the buttons that check and repair it. -->
 <script lang="ts">
   import { api, unwrap, type Schemas } from '../../api/client';
   import type { Store } from '../../api/store';
@@ -60,7 +60,7 @@
 
   function describeResult({ objects, bytes, bad_objects: bad, repaired }: Schemas['StoreCheck']): string {
     const checked = `Checked ${plural(objects, 'object')} (${formatBytes(bytes)})`;
-    const found = bad.length > 0 ? `${formatCount(bad.length)} bad` : 'the store is whole';
+    const found = bad.length > 0 ? `${formatCount(bad.length)} bad` : 'all are intact';
     return `${checked}${repaired.length > 0 ? `, and repaired ${formatCount(repaired.length)}` : ''}: ${found}.`;
   }
 
@@ -79,11 +79,11 @@
     <h2>Check</h2>
     <span class="dim">
       {#if store.checked_at}Checked <Time ms={store.checked_at} ago />.{:else}Not checked yet.{/if}
-      {#if store.swept_at}Swept <Time ms={store.swept_at} ago />.{/if}
+      {#if store.swept_at}Garbage collection ran <Time ms={store.swept_at} ago />.{/if}
     </span>
   </div>
   {#if faults.length > 0}
-    <Scroller label="Faults of the store">
+    <Scroller label="Problems in object storage">
       <table>
         <thead>
           <tr>
@@ -105,10 +105,10 @@
         </tbody>
       </table>
     </Scroller>
-    <PageButtons bind:page size={PAGE_SIZE} total={faults.length} what="faults" />
+    <PageButtons bind:page size={PAGE_SIZE} total={faults.length} what="problems" />
   {/if}
   <div class="stack below">
-    {#if store.sweep_error}<p class="wait">The last sweep failed: {store.sweep_error}</p>{/if}
+    {#if store.sweep_error}<p class="wait">The last garbage collection failed: {store.sweep_error}</p>{/if}
     <div class="actions">
       {#if store.bad_objects.length > 0}
         <button class="btn go" disabled={action.busy} onclick={() => verify({ repair: true })}>

@@ -18,31 +18,34 @@
   <p class="error" role="alert">{store.error}</p>
   {#if isStopped(store)}
     <p class="mid">
-      Writes and reads of the records on disk continue. Uploads, reads of older records, backups and tables
-      wait, and the disks fill meanwhile.
+      Writes and reads of the records on disk continue. Uploads, reads of older records, backups and Iceberg
+      tables wait, and the disks fill meanwhile.
       {#if store.state === 'unavailable'}
-        Check the bucket or directory, its keys and the network; the broker retries by itself. If the store is
-        lost for ever, <code class="nb">levada store forget --accept-loss</code> continues without its records.
+        Check the bucket or directory, its keys and the network; the broker retries by itself. If the object
+        storage is permanently lost, <code class="nb">levada store forget --accept-loss</code> continues without
+        its records.
       {/if}
     </p>
   {/if}
   {#if store.state === 'taken-over'}
     <div class="actions">
-      <button class="btn danger" onclick={() => (confirming = true)}>Take the store back</button>
+      <button class="btn danger" onclick={() => (confirming = true)}>Take back object storage</button>
     </div>
   {/if}
 </div>
 
 {#if confirming}
   <Confirm
-    title="Take the store back"
+    title="Take back object storage"
     name="take over"
     action="Stop the uploads of the other cluster"
     onconfirm={takeOver}
     onclose={() => (confirming = false)}
   >
     <p>
-      Only one cluster can write to a store. <b>The other cluster will lose what it has only in the store.</b>
+      Only one cluster can write to this object storage. <b>
+        The other cluster will lose the records that it has only there.
+      </b>
       Stop it first.
     </p>
   </Confirm>

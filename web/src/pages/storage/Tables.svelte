@@ -64,8 +64,8 @@
     <div class="stack selected">
       {#if selected.bad_rows}
         <p class="mid">
-          In {plural(selected.bad_rows, 'row')} of {selected.topic.name}, the value cannot be decoded or is no
-          JSON object, or a member does not fit its column. <code>record_error</code> says why, and
+          In {plural(selected.bad_rows, 'row')} of {selected.topic.name}, the value cannot be decoded or is
+          not a JSON object, or a field does not fit its column. <code>record_error</code> says why, and
           <code>record_value</code> has the value.
         </p>
       {/if}

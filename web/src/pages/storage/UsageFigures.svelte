@@ -10,7 +10,7 @@
 <Figures
   figures={[
     ['On disk', formatBytes(usage.local_bytes), 'without replicas'],
-    ['In the store', formatBytes(usage.store_bytes)],
+    ['In object storage', formatBytes(usage.store_bytes)],
     ['Not uploaded yet', formatBytes(usage.pending_bytes)],
     ...more,
   ]}

@@ -34,7 +34,7 @@ those on disk, and those in the store.
           <span class="narrow">Records</span>
         </th>
         <th class="num"><i class="local"></i>On disk</th>
-        <th class="num"><i class="stored"></i>In the store</th>
+        <th class="num"><i class="stored"></i>In object storage</th>
         <th class="num opt"><i class="pending"></i>Not uploaded</th>
         <th class="opt">{noteTitle}</th>
       </tr>
@@ -54,7 +54,9 @@ those on disk, and those in the store.
             </div>
           </td>
           <td class="num">{formatBytes(usage.local_bytes)}</td>
-          <td class={['num', { dim: !hasTier }]}>{hasTier ? formatBytes(usage.store_bytes) : 'no tier'}</td>
+          <td class={['num', { dim: !hasTier }]}>
+            {hasTier ? formatBytes(usage.store_bytes) : 'not tiered'}
+          </td>
           <td class={['num opt', usage.pending_bytes ? 'wait' : 'dim']}>
             {hasTier ? formatBytes(usage.pending_bytes) : '–'}
           </td>

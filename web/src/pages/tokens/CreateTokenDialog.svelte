@@ -38,7 +38,7 @@
   {#if session.mayManage}
     <Field
       label="Principal"
-      hint="Small letters, digits, dots, underscores and hyphens. A new name creates the principal."
+      hint="Lowercase letters, digits, dots, underscores and hyphens. A new name creates the principal."
     >
       <input required autocomplete="off" autocapitalize="off" spellcheck="false" bind:value={principal} />
     </Field>

@@ -16,7 +16,7 @@
 <Dialog title="Export {plural(records.length, 'record')}" {onclose}>
   <p class="mid">
     The file has the rows of the table, oldest first, with complete keys, values and headers. In the CSV file,
-    a text that begins like a formula (= + - @) gets an apostrophe before it. Import its columns as text:
+    a string that begins like a formula (= + - @) gets an apostrophe before it. Import its columns as text:
     otherwise a spreadsheet rounds long numbers.
   </p>
   <div class="actions">

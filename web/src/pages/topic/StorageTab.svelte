@@ -52,7 +52,7 @@
       usage={usageOf(topic.partitions)}
       more={[['Stays on disk', describeLocalRetention(topic)]]}
     />
-    <div><UsageTable noun="Partition" noteTitle="Only in the store" {rows} /></div>
+    <div><UsageTable noun="Partition" noteTitle="Only in object storage" {rows} /></div>
     <p class="dim">
       Readers get all records, wherever they are. The
       <a class="link" href={href('topics', topic.name, { tab: 'settings' })}>settings</a>
@@ -63,10 +63,10 @@
   <State
     kind="empty"
     title="All records are on the disks"
-    text="A tier copies them to the object store. Backups then have them, and old ones can leave the disks."
+    text="Tiered storage copies them to object storage. Backups then include them, and old ones can leave the disks."
   >
     <button class="btn go" disabled={request.busy} onclick={() => request.run(turnOn)}>
-      Turn the tier on
+      Enable tiered storage
     </button>
   </State>
   <Problem error={request.error} />

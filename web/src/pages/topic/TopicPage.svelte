@@ -49,7 +49,7 @@
       {@render fact(plural(countOffsets(partitions), compacted ? 'offset' : 'record'))}
       {#if hasTier(resource.value)}
         {@render fact(`${formatBytes(countBytes(partitions))} on disk`)}
-        {@render fact(`${formatBytes(usageOf(partitions).store_bytes)} in the store`)}
+        {@render fact(`${formatBytes(usageOf(partitions).store_bytes)} in object storage`)}
       {:else}
         {@render fact(formatBytes(countBytes(partitions)))}
       {/if}
@@ -62,7 +62,7 @@
           </b>
         </span>
       {/if}
-      {#if session.seesCluster}<span>
+      {#if samples.latest}<span>
           <b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s
         </span>{/if}
       {#if readers.value}{@render fact(plural(readers.value.length, 'reader'))}{/if}

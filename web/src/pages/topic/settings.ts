@@ -64,7 +64,7 @@ export function describeLoss(name: string, before: string, after: string): strin
     return `Rows of the table that are older than ${formatDuration(limit)} will be lost.`;
   const turnedOff = before.toLowerCase() === 'true' && after.toLowerCase() !== 'true';
   if (name === 'remote.storage.enable' && turnedOff)
-    return 'The records that only the object store has will be lost.';
+    return 'The records that exist only in object storage will be lost.';
   if (name === 'iceberg.enable' && turnedOff) return 'The Iceberg table will be lost.';
   if (name === 'iceberg.schema') return describeDroppedColumns(before, after);
   if (name !== 'cleanup.policy') return undefined;

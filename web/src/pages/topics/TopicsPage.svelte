@@ -49,7 +49,7 @@
     <p>
       {plural(own.offsets, 'record')} in {plural(own.partitions, 'partition')}, {formatBytes(own.local_bytes)} on
       disk{#if own.store_bytes}, <a class="link" href={href('storage')}>
-          {formatBytes(own.store_bytes)} in the store
+          {formatBytes(own.store_bytes)} in object storage
         </a>{/if}.
     </p>
   {/if}

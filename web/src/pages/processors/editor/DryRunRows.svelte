@@ -56,8 +56,8 @@
       <table>
         <thead>
           <tr>
-            {#if run.differences}<th>{triesRules ? "Today's rules" : 'Active document'}</th>{/if}
-            <th>{triesRules ? 'Changed rules' : 'This document'}</th>
+            {#if run.differences}<th>{triesRules ? "Today's rules" : 'Active definition'}</th>{/if}
+            <th>{triesRules ? 'Changed rules' : 'This definition'}</th>
           </tr>
         </thead>
         <tbody>

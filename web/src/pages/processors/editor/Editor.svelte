@@ -124,7 +124,7 @@
 <PageTitle title={existing ? `Edit ${name}` : 'New processor'}>
   <p>
     {existing
-      ? 'A dry run shows which rows would differ. The new document takes over at the next commit.'
+      ? 'A dry run shows which rows would differ. The new definition takes over at the next commit.'
       : 'Fill in the form or edit the JSON. A dry run shows the rows for real records, and stores none of them.'}
   </p>
 </PageTitle>
@@ -135,7 +135,7 @@
     <DocumentForm {draft} topics={topics.value ?? []} />
   </div>
   <div class="stack">
-    <CodeEditor label="Document" rows={16} error={draft.syntaxError} bind:value={draft.text} />
+    <CodeEditor label="Definition" rows={16} error={draft.syntaxError} bind:value={draft.text} />
     {#if hasDeadlines}
       <Field
         label="Dry run until"
@@ -161,7 +161,7 @@
         Dry run
       </button>
       <button class="btn go" disabled={Boolean(draft.syntaxError)}>
-        {existing ? 'Replace document' : 'Create processor'}
+        {existing ? 'Replace definition' : 'Create processor'}
       </button>
       {#if draft.error?.problem?.code === 'processor-state-conflict'}<button
           class="btn danger"

@@ -12,5 +12,5 @@
   label="Rules topic"
   list="topics"
   placeholder="None"
-  hint="A compacted topic. The module gets its keys and values as the member rules of its config."
+  hint="A compacted topic. The module gets its keys and values in the field rules of its config."
 />
