@@ -53,6 +53,7 @@ pub use values::case_folding::{check_case_folding, folded_chars};
 pub use values::connect::{ConnectPlaces, ConnectType};
 pub use values::json_test::JsonTest;
 pub use values::scalar::{IntegerError, Number, parse_base64, parse_boolean, parse_integer};
+pub use values::suggestion::closest;
 pub use values::text::{BYTE_ORDER_MARK, Unmarked, is_blank};
 pub use values::time::{
     Counting, ExactTime, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date, parse_date_ns, span_text,

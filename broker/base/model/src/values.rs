@@ -7,5 +7,6 @@ pub mod decimal;
 pub mod json;
 pub(crate) mod json_test;
 pub(crate) mod scalar;
+pub(crate) mod suggestion;
 pub(crate) mod text;
 pub(crate) mod time;

@@ -186,7 +186,7 @@ impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { principal, operation, kind, resource, cause } = self;
         let remedy = match cause {
-            DenialCause::NoLogin => return f.write_str("this needs a login; send a token"),
+            DenialCause::NoLogin => return f.write_str("this requires authentication; send a token"),
             DenialCause::Expired => return write!(f, "the credential of {principal} has expired; get a new one"),
             DenialCause::Revoked => {
                 return write!(f, "the credential of {principal} was revoked, or the principal is disabled");

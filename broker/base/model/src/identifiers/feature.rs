@@ -105,7 +105,7 @@ features! {
     PageTickets = 15, "tickets with a subject, queries or writes";
     QueryReports = 15, "reports of running queries";
     ReusedOffsets = 15, "the epoch from which an unclean election uses offsets again";
-    UnsyncedRolls = 15, "logs that roll without a sync";
+    UnsyncedRolls = 15, "logs that roll without an fsync";
 
     NodeProducers = 16, "appends that a node repeats after a failover";
     TransactionElections = 16, "unclean elections in the state of a transaction";
@@ -116,7 +116,7 @@ features! {
     BacktrackingConfigs = 16, "a pattern with backtracking in the schema of a module's config";
     Scripts = 16, "scripts";
     SqlStandardForms = 16, "`[]` after a type, NOT ENFORCED, or `FLOOR(time TO unit)`";
-    LooseDefinitions = 16, "a member of `$defs` that is no schema";
+    LooseDefinitions = 16, "an entry of `$defs` that is not a schema";
     ConnectSinks = 16, "the property `CONNECT_TYPES`";
     ResultFlaws = 16, "the flaws that a change has left in results";
     ReplyStatuses = 16, "replies with another status than 2xx";

@@ -20,20 +20,20 @@ pub use loss::{LossRule, SettingLoss};
 pub use queue::{OffsetReset, QueueConfig};
 pub use stored::{TableConfig, TierConfig};
 
-use crate::{DecodedSchemas, Feature, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, limits};
+use crate::{DecodedSchemas, Feature, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, closest, limits};
 
 /// Why a configuration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConfigError {
     /// The setting does not exist.
-    #[error("unknown {kind} setting {name:?}; the settings are {known}")]
+    #[error("unknown {kind} setting {name:?}; {remedy}")]
     Unknown {
         /// "topic" or "queue".
         kind: &'static str,
         /// The name that was sent.
         name: String,
-        /// All names.
-        known: String,
+        /// The nearest name, or all names if none is near.
+        remedy: String,
     },
     #[error("invalid value {value} for {name}: expected {rule}")]
     Invalid {
@@ -61,9 +61,21 @@ impl ConfigError {
         }
     }
 
-    fn unknown(kind: &'static str, name: &str, keys: &[ConfigKey]) -> Self {
-        let known = keys.iter().map(|key| key.name).collect::<Vec<_>>().join(", ");
-        Self::Unknown { kind, name: name.to_owned(), known }
+    /// The error for a name that is not [known](ConfigKey::is_known) as a setting of topics.
+    pub fn unknown_topic_setting(name: &str) -> Self {
+        Self::unknown("topic", name, &KEYS, KafkaSetting::all())
+    }
+
+    /// The settings in `without_effect` can be suggested, but are not listed.
+    fn unknown(kind: &'static str, name: &str, keys: &[ConfigKey], without_effect: &[KafkaSetting]) -> Self {
+        let listed: Vec<_> = keys.iter().map(|key| key.name).collect();
+        let mut accepted = listed.clone();
+        accepted.extend(without_effect.iter().map(|setting| setting.name));
+        let remedy = match closest(name, &accepted) {
+            Some(meant) => format!("did you mean {meant}?"),
+            None => format!("the settings are {}", listed.join(", ")),
+        };
+        Self::Unknown { kind, name: name.to_owned(), remedy }
     }
 }
 
@@ -170,7 +182,8 @@ pub struct ConfigKey {
     pub name: &'static str,
     /// The allowed values, in words.
     pub rule: &'static str,
-    /// The effect, in words.
+    /// The effect, as plain text without a leading capital or a final full stop. The reference, the OpenAPI document
+    /// and the dashboard show it.
     pub effect: &'static str,
     /// Which changes of the value lose data. None promises that no change deletes a stored record, row or value.
     pub loss: Option<LossRule>,
@@ -205,7 +218,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "cleanup.policy",
         rule: "one of \"delete\", \"compact\", \"compact,delete\", \"delete,compact\"",
-        effect: "what happens to old records: retention removes whole segments, compaction keeps each key's newest record",
+        effect: "how old records are removed: \"delete\" removes whole segments that exceed the retention limits, and \
+                 \"compact\" keeps the latest record for each key",
         loss: Some(loss::CLEANUP_POLICY),
         default: || json!("delete"),
         check: |v| one_of(v, &["delete", "compact", "compact,delete", "delete,compact"]),
@@ -213,7 +227,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "compression.type",
         rule: "one of \"producer\", \"uncompressed\", \"gzip\", \"snappy\", \"lz4\", \"zstd\"",
-        effect: "how batches that the broker builds from JSON and raw bodies are compressed",
+        effect: "the codec for batches that the broker builds from JSON and raw HTTP bodies. Batches that a client \
+                 has built are stored as they are",
         loss: None,
         default: || json!("producer"),
         check: |v| one_of(v, &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
@@ -229,7 +244,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "durability",
         rule: "\"fsync\" or \"page-cache\"",
-        effect: "when an append is acknowledged: on the disk, or in the kernel's page cache",
+        effect: "when the broker acknowledges a write: after an fsync to disk, or once the write is in the kernel's \
+                 page cache",
         loss: None,
         default: || json!("fsync"),
         check: |v| one_of(v, &["fsync", "page-cache"]),
@@ -237,7 +253,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "iceberg.columns",
         rule: "\"setting\" or \"subject\"",
-        effect: "where the table's columns come from: only iceberg.schema, or also all versions of the subject TOPIC-value",
+        effect: "where the columns of the Iceberg table come from: \"setting\" uses only iceberg.schema, and \
+                 \"subject\" also uses all versions of the schema subject TOPIC-value",
         loss: None,
         default: || json!("setting"),
         check: |v| one_of(v, &["setting", "subject"]),
@@ -245,7 +262,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "iceberg.commit.ms",
         rule: "an integer from 1 to 2^53 - 1",
-        effect: "how long new records wait for a commit to the topic's table",
+        effect: "how long new records wait before they are committed to the Iceberg table",
         loss: None,
         default: || json!(60_000),
         check: |v| integer_in(v, 1, JSON_MAX),
@@ -253,15 +270,16 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "iceberg.enable",
         rule: "true or false",
-        effect: "keeps the topic as an Iceberg table in the object store; turning it off drops the table",
+        effect: "whether the broker keeps a copy of the topic as an Apache Iceberg table in object storage. Turning \
+                 this off drops the table",
         loss: Some(loss::TABLE),
         default: || json!(false),
         check: Value::is_boolean,
     },
     ConfigKey {
         name: "iceberg.retention.ms",
-        rule: "-1 (for ever) or an integer from 0 to 2^53 - 1",
-        effect: "a file leaves the table when its largest timestamp is older than this",
+        rule: "-1 (forever) or an integer from 0 to 2^53 - 1",
+        effect: "how long the Iceberg table keeps a data file, measured from the largest timestamp in the file",
         loss: Some(loss::TABLE_RETENTION),
         default: || json!(-1),
         check: |v| integer_in(v, -1, JSON_MAX),
@@ -269,23 +287,25 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "iceberg.schema",
         rule: "a JSON Schema of at most 65536 bytes",
-        effect: "each of its top-level properties is a column of the table",
+        effect: "the columns of the Iceberg table. Each top-level property of the schema becomes a column",
         loss: Some(loss::TABLE_SCHEMA),
         default: || json!({}),
         check: Value::is_object,
     },
     ConfigKey {
         name: "local.retention.bytes",
-        rule: "-2 (as retention.bytes) or an integer from -1 to 2^53 - 1",
-        effect: "with a tier, uploaded segments leave the disks while a partition has more than this there",
+        rule: "-2 (same as retention.bytes) or an integer from -1 to 2^53 - 1",
+        effect: "with tiered storage, how much of each partition stays on local disk. Above this size, the broker \
+                 deletes local segments that it has uploaded",
         loss: None,
         default: || json!(-2),
         check: |v| integer_in(v, -2, JSON_MAX),
     },
     ConfigKey {
         name: "local.retention.ms",
-        rule: "-2 (as retention.ms) or an integer from -1 to 2^53 - 1",
-        effect: "with a tier, uploaded segments leave the disks when they are older than this",
+        rule: "-2 (same as retention.ms) or an integer from -1 to 2^53 - 1",
+        effect: "with tiered storage, how long segments stay on local disk. The broker deletes an older local segment \
+                 once it has uploaded the segment",
         loss: None,
         default: || json!(-2),
         check: |v| integer_in(v, -2, JSON_MAX),
@@ -293,7 +313,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "max.compaction.lag.ms",
         rule: "an integer from 1 to 2^53 - 1, not below min.compaction.lag.ms",
-        effect: "older records must be compacted; by default their age does not matter",
+        effect: "the age at which a record must be compacted. By default, age alone never triggers a compaction",
         loss: None,
         default: || json!(JSON_MAX),
         check: |v| integer_in(v, 1, JSON_MAX),
@@ -301,7 +321,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "max.idempotency.keys",
         rule: "an integer from 1 to 10000000",
-        effect: "how many of the newest idempotency keys and ids of inlets each partition remembers",
+        effect: "how many recent idempotency keys and inlet delivery ids each partition remembers for deduplication",
         loss: None,
         default: || json!(limits::IDEMPOTENCY_KEYS),
         check: |v| integer_in(v, 1, limits::IDEMPOTENCY_KEYS_MAX as i64),
@@ -309,7 +329,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "max.message.bytes",
         rule: "an integer from 1 to 268435456",
-        effect: "largest record: key, value and headers together",
+        effect: "the maximum size of a record, including its key and headers",
         loss: None,
         default: || json!(limits::MESSAGE_BYTES_MAX),
         check: |v| integer_in(v, 1, limits::MESSAGE_BYTES_CEILING as i64),
@@ -325,7 +345,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "message.timestamp.type",
         rule: "\"CreateTime\" or \"LogAppendTime\"",
-        effect: "whether records have the producer's or the broker's time",
+        effect: "whether a record's timestamp is the time from the producer (CreateTime) or the time at which the \
+                 broker appended it (LogAppendTime)",
         loss: None,
         default: || json!("CreateTime"),
         check: |v| one_of(v, &["CreateTime", "LogAppendTime"]),
@@ -333,7 +354,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "min.cleanable.dirty.ratio",
         rule: "a number from 0 to 1",
-        effect: "compaction waits until more than this part of a partition's log is not compacted",
+        effect: "the fraction of a partition's log that must be uncompacted before a compaction starts",
         loss: None,
         default: || json!(0.5),
         check: |v| v.as_f64().is_some_and(|ratio| (0.0..=1.0).contains(&ratio)),
@@ -341,7 +362,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "min.compaction.lag.ms",
         rule: "an integer from 0 to 2^53 - 1",
-        effect: "younger records are not compacted",
+        effect: "the minimum age of a record before it can be compacted",
         loss: Some(loss::COMPACTION_LAG),
         default: || json!(0),
         check: |v| integer_in(v, 0, JSON_MAX),
@@ -349,7 +370,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "min.insync.replicas",
         rule: "an integer from 1 to 100",
-        effect: "with fewer in-sync replicas, acks=all is rejected; if not set, all but one, and at least 1",
+        effect: "how many replicas must be in sync for the partition to accept writes with acks=all. The default is \
+                 one less than the replication factor, but at least 1",
         loss: None,
         default: || json!(1),
         check: |v| integer_in(v, 1, 100),
@@ -357,7 +379,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "partitioner",
         rule: "\"murmur2\", \"module:NAME\" or \"module:NAME@VERSION\"",
-        effect: "chooses the partition of records without one",
+        effect: "the partitioner that chooses a record's partition if the producer does not specify one",
         loss: None,
         default: || json!("murmur2"),
         check: |v| one_of(v, &["murmur2"]) || module(v),
@@ -365,7 +387,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "partitioner.config",
         rule: "a JSON object of at most 65536 bytes",
-        effect: "the config of the partitioner, if it is a module",
+        effect: "the config that a partitioner module receives",
         loss: None,
         default: || json!({}),
         check: module_config,
@@ -373,7 +395,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "remote.log.copy.disable",
         rule: "true or false",
-        effect: "stops uploads and local retention; the records in the object store stay readable",
+        effect: "whether to stop uploads to tiered storage, and with them local retention. Records that are already \
+                 in object storage stay readable",
         loss: None,
         default: || json!(false),
         check: Value::is_boolean,
@@ -381,7 +404,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "remote.log.delete.on.disable",
         rule: "true or false",
-        effect: "allows turning the tier off, which drops the records that only the object store has",
+        effect: "whether tiered storage can be turned off, which deletes the records that exist only in object \
+                 storage",
         loss: None,
         default: || json!(false),
         check: Value::is_boolean,
@@ -389,7 +413,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "remote.storage.enable",
         rule: "true or false",
-        effect: "the tier: copies the records to the object store; with --store-url, new topics get true",
+        effect: "whether the topic uses tiered storage, which copies its records to object storage. If the broker has \
+                 --store-url, new topics get true",
         loss: Some(loss::TIER),
         default: || json!(false),
         check: Value::is_boolean,
@@ -397,23 +422,25 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "replication.factor",
         rule: "an integer from 1 to the number of nodes",
-        effect: "how many nodes have a copy of each partition; if not set, 3, or all nodes of a smaller cluster",
+        effect: "how many nodes hold a replica of each partition. The default is 3, or the number of nodes in a \
+                 smaller cluster",
         loss: None,
         default: || json!(1),
         check: |v| integer_in(v, 1, limits::NODES_MAX as i64),
     },
     ConfigKey {
         name: "retention.bytes",
-        rule: "-1 (unbounded) or an integer from 0 to 2^53 - 1",
-        effect: "the oldest segments are deleted while a partition is larger than this",
+        rule: "-1 (unlimited) or an integer from 0 to 2^53 - 1",
+        effect: "the size limit of each partition. Above it, the broker deletes the oldest segments",
         loss: Some(loss::RETENTION_BYTES),
         default: || json!(-1),
         check: |v| integer_in(v, -1, JSON_MAX),
     },
     ConfigKey {
         name: "retention.ms",
-        rule: "-1 (for ever) or an integer from 0 to 2^53 - 1",
-        effect: "a segment is deleted when its last append is older than this, and its largest timestamp is also older, or in the future",
+        rule: "-1 (forever) or an integer from 0 to 2^53 - 1",
+        effect: "how long records are kept. The broker deletes a segment when both its last append and its largest \
+                 timestamp are older than this. If that timestamp is in the future, only the last append counts",
         loss: Some(loss::RETENTION_MS),
         default: || json!(TopicConfig::RETENTION_MS_DEFAULT),
         check: |v| integer_in(v, -1, JSON_MAX),
@@ -421,7 +448,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "schema.decode",
         rule: "one of \"subject\", \"any\", \"none\"",
-        effect: "the schemas with which readers get records as JSON: those of TOPIC-key and TOPIC-value, all known ones, or none",
+        effect: "which schemas the broker uses to decode records to JSON for readers: those of the subjects TOPIC-key \
+                 and TOPIC-value, any known schema, or none",
         loss: None,
         default: || json!("subject"),
         check: |v| one_of(v, DecodedSchemas::NAMES),
@@ -429,7 +457,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "schema.required",
         rule: "one of \"none\", \"key\", \"value\", \"both\"",
-        effect: "these parts of each record must fit a schema that the topic decodes; JSON is encoded with the latest version",
+        effect: "which parts of each record must match one of the schemas that schema.decode selects. The broker \
+                 encodes JSON input with the latest version",
         loss: None,
         default: || json!("none"),
         check: |v| one_of(v, RequiredSchemas::NAMES),
@@ -437,7 +466,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "segment.bytes",
         rule: "an integer from 1024 to 1073741824",
-        effect: "largest size of a segment",
+        effect: "the maximum size of a segment",
         loss: None,
         default: || json!(limits::SEGMENT_BYTES_MAX),
         check: |v| integer_in(v, limits::SEGMENT_BYTES_MIN as i64, limits::SEGMENT_BYTES_MAX as i64),
@@ -445,7 +474,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "segment.ms",
         rule: "an integer from 1 to 2^53 - 1",
-        effect: "a new segment starts when the first append of the active one is older than this, or than retention.ms",
+        effect: "the age at which the broker rolls a new segment, measured from the first append to the active \
+                 segment. A lower retention.ms takes precedence",
         loss: None,
         default: || json!(WEEK_MS),
         check: |v| integer_in(v, 1, JSON_MAX),
@@ -453,7 +483,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "validator",
         rule: "\"none\", \"module:NAME\" or \"module:NAME@VERSION\"",
-        effect: "the module (a transform) that checks each record before it is stored",
+        effect: "the transform module that validates each record before it is stored",
         loss: None,
         default: || json!("none"),
         check: |v| one_of(v, &["none"]) || module(v),
@@ -461,7 +491,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "validator.config",
         rule: "a JSON object of at most 65536 bytes",
-        effect: "the config of the validator",
+        effect: "the config that the validator receives",
         loss: None,
         default: || json!({}),
         check: module_config,
@@ -469,7 +499,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: WireFormat::SETTING,
         rule: "\"confluent\" or \"legacy\"",
-        effect: "the bytes of REST Proxy's JSON keys and of the Avro schema \"bytes\"; if not set, legacy for a topic from below feature level 15",
+        effect: "whether JSON keys from the REST Proxy API, and data with the Avro schema \"bytes\", are serialised \
+                 as Confluent does it. The default is \"legacy\" for a topic that was created below feature level 15",
         loss: None,
         default: || json!("confluent"),
         check: |v| one_of(v, WireFormat::NAMES),
@@ -560,7 +591,7 @@ impl TopicConfig {
                 setting.check(value)?;
                 continue;
             }
-            let key = ConfigKey::named(name).ok_or_else(|| ConfigError::unknown("topic", name, &KEYS))?;
+            let key = ConfigKey::named(name).ok_or_else(|| ConfigError::unknown_topic_setting(name))?;
             if !(key.check)(value) && !key.is_text(value) {
                 return Err(key.invalid(value));
             }
@@ -698,6 +729,16 @@ mod tests {
             let error = set(name, bad).expect_err(name);
             assert!(matches!(&error, ConfigError::Invalid { name: n, .. } if *n == name), "{error}");
         }
+    }
+
+    #[test]
+    fn an_unknown_name_gets_the_nearest_name_or_else_all_names() {
+        for (name, meant) in [("retension.ms", "retention.ms"), ("flush.mesages", "flush.messages")] {
+            let error = set(name, json!(1)).expect_err(name);
+            assert_eq!(error.to_string(), format!("unknown topic setting {name:?}; did you mean {meant}?"));
+        }
+        let error = set("x", json!(1)).expect_err("it is unknown").to_string();
+        assert!(error.contains("the settings are cleanup.policy, compression.type, "), "{error}");
     }
 
     #[test]

@@ -53,7 +53,9 @@ impl KafkaSetting {
             (Some(only), Some(text)) if text.eq_ignore_ascii_case(only) => return Ok(()),
             (None, Some(text)) if text.len() <= KAFKA_SETTING_BYTES_MAX => return Ok(()),
             (Some(only), _) => format!("{only:?}, because this broker has no other behaviour"),
-            (None, _) => format!("a text of at most {KAFKA_SETTING_BYTES_MAX} bytes (this setting has no effect here)"),
+            (None, _) => {
+                format!("a string of at most {KAFKA_SETTING_BYTES_MAX} bytes (this setting has no effect here)")
+            }
         };
         Err(ConfigError::Invalid { name: self.name, rule, value: value.to_string() })
     }

@@ -34,7 +34,7 @@ pub enum SettingLoss {
 }
 
 pub(super) const CLEANUP_POLICY: LossRule = LossRule {
-    condition: "it adds `compact`, or it adds `delete` to a topic with a limit of retention",
+    condition: "you add `compact`, or you add `delete` to a topic that has a retention limit",
     find: |old, new| {
         let TopicConfig { retention_ms, retention_bytes, .. } = *new;
         if new.cleanup.compact && !old.cleanup.compact {
@@ -48,7 +48,7 @@ pub(super) const CLEANUP_POLICY: LossRule = LossRule {
 };
 
 pub(super) const RETENTION_MS: LossRule = LossRule {
-    condition: "it is lower, and the cleanup policy has `delete`",
+    condition: "you lower it while the cleanup policy includes `delete`",
     find: |old, new| {
         let loss = SettingLoss::OldRecords { retention_ms: new.retention_ms, retention_bytes: None };
         (both_delete(old, new) && is_lower(new.retention_ms, old.retention_ms)).then_some(loss)
@@ -64,7 +64,7 @@ pub(super) const RETENTION_BYTES: LossRule = LossRule {
 };
 
 pub(super) const COMPACTION_LAG: LossRule = LossRule {
-    condition: "it is lower, and the cleanup policy has `compact`",
+    condition: "you lower it while the cleanup policy includes `compact`",
     find: |old, new| {
         (both_compact(old, new) && new.min_compaction_lag_ms < old.min_compaction_lag_ms)
             .then_some(SettingLoss::ReplacedRecords)
@@ -79,17 +79,17 @@ pub(super) const TOMBSTONE_RETENTION: LossRule = LossRule {
 };
 
 pub(super) const TIER: LossRule = LossRule {
-    condition: "it turns tiered storage off",
+    condition: "you turn tiered storage off",
     find: |old, new| (old.tier.is_some() && new.tier.is_none()).then_some(SettingLoss::ColdRecords),
 };
 
 pub(super) const TABLE: LossRule = LossRule {
-    condition: "it turns the Iceberg table off",
+    condition: "you turn the Iceberg table off",
     find: |old, new| (old.table.is_some() && new.table.is_none()).then_some(SettingLoss::Table),
 };
 
 pub(super) const TABLE_RETENTION: LossRule = LossRule {
-    condition: "it is lower, and the topic has an Iceberg table",
+    condition: "you lower it while the topic has an Iceberg table",
     find: |old, new| {
         let (old, new) = old.table.as_ref().zip(new.table.as_ref())?;
         is_lower(new.retention_ms, old.retention_ms).then_some(SettingLoss::OldTableRows)
@@ -97,7 +97,7 @@ pub(super) const TABLE_RETENTION: LossRule = LossRule {
 };
 
 pub(super) const TABLE_SCHEMA: LossRule = LossRule {
-    condition: "it removes a column from the Iceberg table",
+    condition: "you remove a column from the Iceberg table",
     find: |old, new| {
         let (old, new) = old.table.as_ref().zip(new.table.as_ref())?;
         // No column leaves a table that follows its subject.

@@ -63,7 +63,8 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "delay.header",
         rule: "the name of a header, of at most 249 bytes and without spaces around it, or \"\"",
-        effect: "a record with this header is not delivered before the time in the header",
+        effect: "the header that schedules a record. A record with this header is not delivered before the time in \
+                 the header",
         loss: None,
         default: || json!(""),
         check: |v| v.as_str().is_some_and(|name| name.len() <= limits::NAME_BYTES_MAX && name == name.trim()),
@@ -71,7 +72,8 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: QueueConfig::DEAD_LETTER_TOPIC,
         rule: "the name of a topic, or \"\"",
-        effect: "the topic for dead letters; without a topic, dead records are counted and discarded",
+        effect: "the dead-letter topic. Without one, the queue counts and discards the records that it would \
+                 dead-letter",
         loss: None,
         default: || json!(""),
         check: |v| v.as_str().is_some_and(|name| name.is_empty() || TopicName::new(name).is_ok()),
@@ -79,7 +81,8 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "order",
         rule: "\"none\" or \"key\"",
-        effect: "with \"key\", a record waits until the earlier records of its key and partition are finished",
+        effect: "the delivery order. With \"key\", a record is not delivered until the earlier records with the same \
+                 key in its partition are finished",
         loss: None,
         default: || json!("none"),
         check: |v| one_of(v, &["none", "key"]),
@@ -87,7 +90,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "retry.backoff.max.ms",
         rule: "an integer from 0 to 604800000 (7 days)",
-        effect: "the longest delay of a release that names no delay",
+        effect: "the upper limit of the delay that grows from retry.backoff.ms",
         loss: None,
         default: || json!(3_600_000),
         check: |v| is_in(v, 0..=limits::QUEUE_DELAY_MS_MAX),
@@ -95,7 +98,8 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: BACKOFF,
         rule: "an integer from 0 to 604800000 (7 days)",
-        effect: "the delay of a release that names no delay; it doubles with each delivery",
+        effect: "the delay before a released record is redelivered, unless the worker specifies a delay. It doubles \
+                 with each delivery",
         loss: None,
         default: || json!(0),
         check: |v| is_in(v, 0..=limits::QUEUE_DELAY_MS_MAX),
@@ -103,7 +107,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.assignment.interval.ms",
         rule: "an integer from 0 to 3600000",
-        effect: "only stored, because each Kafka client gets all partitions",
+        effect: "no effect, because each Kafka client is assigned all partitions. The broker only stores the value",
         loss: None,
         default: || json!(1_000),
         check: |v| is_in(v, 0..=3_600_000),
@@ -111,7 +115,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.assignor.offload.enable",
         rule: "true or false",
-        effect: "only stored, because each Kafka client gets all partitions",
+        effect: "no effect, because each Kafka client is assigned all partitions. The broker only stores the value",
         loss: None,
         default: || json!(true),
         check: Value::is_boolean,
@@ -119,7 +123,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.auto.offset.reset",
         rule: "\"latest\", \"earliest\", or \"by_duration:\" and an ISO 8601 duration such as P1DT12H",
-        effect: "where the queue starts in a new topic that a Kafka client subscribes to",
+        effect: "where the queue starts reading a topic when a Kafka client first subscribes to it",
         loss: None,
         default: || json!("latest"),
         check: |v| v.as_str().and_then(OffsetReset::parse).is_some(),
@@ -127,7 +131,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: DELIVERIES,
         rule: "an integer from 1 to 1000",
-        effect: "a record is dead when so many deliveries have failed",
+        effect: "the number of failed deliveries after which a record is dead-lettered",
         loss: None,
         default: || json!(5),
         check: |v| is_in(v, 1..=limits::QUEUE_DELIVERIES_MAX),
@@ -135,7 +139,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.heartbeat.interval.ms",
         rule: "an integer from 100 to 1800000",
-        effect: "the time between two heartbeats of a Kafka client; at most a third of its session time-out is used",
+        effect: "the heartbeat interval of Kafka clients. It is capped at a third of share.session.timeout.ms",
         loss: None,
         default: || json!(5_000),
         check: |v| is_in(v, limits::SESSION_TIMEOUT_MS),
@@ -143,7 +147,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: ISOLATION,
         rule: "\"read_uncommitted\" or \"read_committed\"",
-        effect: "whether records of open and aborted transactions are delivered",
+        effect: "whether the queue delivers records from open and aborted transactions",
         loss: None,
         default: || json!("read_uncommitted"),
         check: |v| one_of(v, &["read_uncommitted", "read_committed"]),
@@ -151,7 +155,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.partition.max.record.locks",
         rule: "an integer from 1 to 100000",
-        effect: "most records of one partition that are locked at the same time",
+        effect: "the maximum number of records per partition that can be locked at the same time",
         loss: None,
         default: || json!(2_000),
         check: |v| is_in(v, 1..=limits::QUEUE_OPEN_RECORDS_MAX),
@@ -159,7 +163,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.record.lock.duration.ms",
         rule: "an integer from 100 to 43200000 (12 hours)",
-        effect: "how long a worker has for a record, unless its request names a time",
+        effect: "how long a received record stays locked for its worker, unless the request specifies a duration",
         loss: None,
         default: || json!(30_000),
         check: |v| is_in(v, limits::QUEUE_LOCK_MS),
@@ -175,7 +179,7 @@ static KEYS: [ConfigKey; 15] = [
     ConfigKey {
         name: "share.session.timeout.ms",
         rule: "an integer from 100 to 1800000",
-        effect: "a Kafka client that sends no heartbeat for so long is no longer a member",
+        effect: "how long a Kafka client can go without a heartbeat before it is removed from the share group",
         loss: None,
         default: || json!(45_000),
         check: |v| is_in(v, limits::SESSION_TIMEOUT_MS),
@@ -307,7 +311,7 @@ impl OffsetReset {
 }
 
 fn key_named(name: &str) -> Result<&'static ConfigKey, ConfigError> {
-    KEYS.iter().find(|key| key.name == name).ok_or_else(|| ConfigError::unknown("queue", name, &KEYS))
+    KEYS.iter().find(|key| key.name == name).ok_or_else(|| ConfigError::unknown("queue", name, &KEYS, &[]))
 }
 
 fn effective(set: &BTreeMap<String, Value>) -> BTreeMap<String, Value> {
@@ -358,6 +362,7 @@ mod tests {
         let expected = "invalid value \"0\" for share.delivery.count.limit: expected an integer from 1 to 1000";
         assert_eq!(changed(DELIVERIES, "0"), Err(expected.to_owned()));
         assert!(changed("retention.ms", "1").is_err_and(|error| error.starts_with("unknown queue setting")));
+        assert!(changed("odrer", "key").is_err_and(|error| error.ends_with("did you mean order?")));
         for duration in ["", "-PT1H", "1 hour", "P1M"] {
             assert!(changed("share.auto.offset.reset", &format!("by_duration:{duration}")).is_err(), "{duration}");
         }

@@ -184,7 +184,7 @@ fn check_local_retention(
             return Err(invalid(
                 new,
                 local,
-                &format!("at most {limit}, because {whole} also removes records from the store"),
+                &format!("at most {limit}, because {whole} also removes records from object storage"),
             ));
         }
     }
@@ -195,14 +195,14 @@ fn check_tier_change(old: &BTreeMap<String, Value>, new: &BTreeMap<String, Value
     match (TierConfig::is_on(old), TierConfig::is_on(new)) {
         (true, false) if value_of(new, DELETE_ON_DISABLE) != true => {
             let rule = format!(
-                "true; turning the tier off drops the records that only the object store has, so it needs \
+                "true; turning tiered storage off deletes the records that exist only in object storage, so it needs \
                  {DELETE_ON_DISABLE}=true, while remote.log.copy.disable=true only stops the uploads"
             );
             Err(invalid(new, TierConfig::ENABLE, &rule))
         }
         (true, true) if CleanupPolicy::of(old).compact != CleanupPolicy::of(new).compact => {
             let rule = format!(
-                "{} while the topic has a tier; to add or remove compact, first set {}=false and {DELETE_ON_DISABLE}=true",
+                "{} while the topic uses tiered storage; to add or remove compact, first set {}=false and {DELETE_ON_DISABLE}=true",
                 value_of(old, "cleanup.policy"),
                 TierConfig::ENABLE
             );

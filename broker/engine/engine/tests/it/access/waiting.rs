@@ -76,11 +76,11 @@ fn exactly_the_reads_that_need_a_lost_permission_end_within_a_second() {
 
 #[test]
 fn all_reads_end_when_the_token_is_revoked_or_expires_or_a_login_becomes_necessary() {
-    for error in ["was revoked", "has expired", "needs a login"] {
+    for error in ["was revoked", "has expired", "requires authentication"] {
         simulate(1, async {
             let (node, bench) = open(&["t", "u"]).await;
             let mut who = Principal::anonymous();
-            if error != "needs a login" {
+            if error != "requires authentication" {
                 grant(&node, "a", ALL).await;
                 who = log_in(&node, &token(&node, "a", Some(500)).await.1).expect("a login");
             }
