@@ -1,8 +1,6 @@
 //! The page of limits. A program cannot list the constants of a module, or read their comments, so this file reads the
 //! source.
 
-use std::collections::BTreeMap;
-
 use levada_model::limits;
 
 use super::{Page, code, escape};
@@ -25,9 +23,11 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Inlets", &["INLETS_MAX"]),
     ("Mirrors", &["MIRRORS_MAX"]),
     ("Transactions", &["TRANSACTION_STATE_PARTITIONS"]),
+    ("Schemas", &["SCHEMA_BYTES_MAX"]),
     ("Modules", &["MODULE_BYTES_MAX", "MODULE_QUEUE_JOBS_MAX", "MODULE_LOG_LINES_MAX"]),
     ("Processors", &["PROCESSOR_NAME_CHARS_MAX"]),
     ("SQL", &["SQL_TEXT_BYTES_MAX"]),
+    ("Projects", &["PROJECTS_PER_DEFINITION_MAX"]),
     ("Dry runs", &["DRY_RUN_RECORDS_MAX", "MODULE_DRY_RUN_CALL_INSTRUCTIONS"]),
     ("Kafka clients", &["KAFKA_PRODUCE_BYTES_MAX"]),
     ("WebSockets", &["WS_SUBSCRIPTIONS_MAX"]),
@@ -37,9 +37,56 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Object storage", &["TIER_OBJECT_BYTES_MAX"]),
 ];
 
+/// The limits that a user is likely to meet. The page lists them first, in this order, and not in their sections.
+const COMMON: &[&str] = &[
+    "NAME_BYTES_MAX",
+    "GROUP_NAME_CHARS_MAX",
+    "MESSAGE_BYTES_MAX",
+    "MESSAGE_BYTES_CEILING",
+    "BODY_BYTES_MAX",
+    "REQUEST_RECORDS_MAX",
+    "RECORD_HEADERS_MAX",
+    "JSON_DEPTH_MAX",
+    "READ_RECORDS_MAX",
+    "READ_BYTES_MAX",
+    "READ_WAIT_MS_MAX",
+    "IDEMPOTENCY_KEYS",
+    "IDEMPOTENCY_KEY_BYTES_MAX",
+    "PARTITIONS_MAX",
+    "GROUP_MEMBERS_MAX",
+    "OFFSETS_RETENTION_MS",
+    "QUEUE_LOCK_MS",
+    "QUEUE_DELAY_MS_MAX",
+    "WEBHOOK_TIMEOUT_MS_MAX",
+    "MIRROR_ROW_BYTES_MAX",
+    "TRANSACTION_TIMEOUT_MS",
+    "SCHEMA_BYTES_MAX",
+    "MODULE_BYTES_MAX",
+    "SCRIPT_BYTES_MAX",
+    "MODULE_MEMORY_BYTES_MAX",
+    "MODULE_RECORD_MS",
+    "MODULE_CONFIG_BYTES_MAX",
+    "MODULE_EMITTED_RECORDS_MAX",
+    "MODULE_ACCUMULATOR_BYTES_MAX",
+    "PROCESSORS_MAX",
+    "SQL_TEXT_BYTES_MAX",
+    "SQL_JOINS_MAX",
+    "SQL_TOP_ROWS_MAX",
+    "SQL_COLLECTED_VALUES_MAX",
+    "SQL_LIVE_ROWS_MAX",
+    "SQL_LIVE_BYTES_MAX",
+    "SQL_VIEWERS_MAX",
+    "KAFKA_PRODUCE_BYTES_MAX",
+    "WS_SUBSCRIPTIONS_MAX",
+    "NODES_MAX",
+    "TICKET_LIFETIME_MS_MAX",
+    "TICKET_BYTES_MAX",
+];
+
 /// A constant of the source.
 struct Limit {
     name: &'static str,
+    section: &'static str,
     comment: String,
     /// A number, or two around `..=`.
     expression: &'static str,
@@ -49,26 +96,33 @@ struct Limit {
 fn the_page_of_limits_is_up_to_date() {
     let mut page = Page::new("Limits", "broker/base/model/src/limits.rs and runtime/sql/src/limits.rs");
     page.paragraph(
-        "The broker rejects a request that exceeds a limit, unless the table says otherwise. The value is a default if a \
-         [flag](flags.md) or a [topic setting](settings.md) changes it. Memory that all clients share is less on a \
-         [small node](../operate/memory.md). The constants are in \
-         [limits.rs](../../base/model/src/limits.rs), and those of SQL in [its own](../../../runtime/sql/src/limits.rs).",
+        "The broker rejects a request that exceeds a limit, unless the limit's description says otherwise. Where a \
+         [flag](flags.md) or a [topic setting](settings.md) can change a limit, this page shows the default. Memory \
+         budgets are lower on a [small node](../operate/memory.md). The constants are defined in the broker's \
+         [limits.rs](../../base/model/src/limits.rs) and in the SQL engine's \
+         [limits.rs](../../../runtime/sql/src/limits.rs).",
     );
     let all = read_limits();
-    let mut rows = BTreeMap::<_, Vec<_>>::new();
-    let mut section = "";
-    for limit in &all {
-        section = SECTIONS.iter().find(|(_, firsts)| firsts.contains(&limit.name)).map_or(section, |(name, _)| name);
-        let ends = limit.expression.split("..=").map(|end| with_unit(limit.name, evaluate(end, &all)));
-        let comment = escape(&limit.comment.replace("[`", "`").replace("`]", "`"));
-        rows.entry(section).or_default().push([comment, ends.collect::<Vec<_>>().join(" to "), code(limit.name)]);
-    }
+    let common = COMMON.iter().map(|name| {
+        let limit = all.iter().find(|limit| limit.name == *name).unwrap_or_else(|| panic!("{name} must exist"));
+        let [comment, value, constant] = row(limit, &all);
+        [limit.section.to_owned(), comment, value, constant]
+    });
+    page.heading("Common limits");
+    page.paragraph("You are most likely to meet these limits. The sections after this one list all the others.");
+    page.table(["area", "limit", "value", "constant"], common);
+
+    assert!(!all[0].section.is_empty(), "the first constant of the source must begin a section");
     for (section, firsts) in SECTIONS {
         assert!(firsts.iter().all(|first| all.iter().any(|limit| limit.name == *first)), "{firsts:?} must exist");
+        let (common, others): (Vec<&Limit>, Vec<&Limit>) =
+            all.iter().filter(|limit| limit.section == *section).partition(|limit| COMMON.contains(&limit.name));
         page.heading(section);
-        page.table(["limit", "value", "constant"], rows.remove(section).expect("it has its first one"));
+        if !common.is_empty() {
+            page.paragraph("See also the rows for this area under [Common limits](#common-limits).");
+        }
+        page.table(["limit", "value", "constant"], others.into_iter().map(|limit| row(limit, &all)));
     }
-    assert!(rows.is_empty(), "the first constant of the source must begin a section");
     page.assert_committed("limits.md");
 }
 
@@ -98,8 +152,15 @@ pub(super) fn duration(ms: u64) -> String {
     in_units(ms, &units[usize::from(ms == DAY_MS)..])
 }
 
+/// The description, the value and the name of a limit.
+fn row(limit: &Limit, all: &[Limit]) -> [String; 3] {
+    let ends: Vec<_> = limit.expression.split("..=").map(|end| with_unit(limit.name, evaluate(end, all))).collect();
+    [escape(&limit.comment.replace("[`", "`").replace("`]", "`")), ends.join(" to "), code(limit.name)]
+}
+
 fn read_limits() -> Vec<Limit> {
     let mut all = Vec::new();
+    let mut section = "";
     let mut comment = Vec::new();
     for line in SOURCE.lines() {
         if let Some(text) = line.strip_prefix("/// ") {
@@ -109,7 +170,10 @@ fn read_limits() -> Vec<Limit> {
                 .strip_suffix(';')
                 .and_then(|constant| Some((constant.split_once(':')?.0, constant.split_once(" = ")?.1)));
             let (name, expression) = parts.unwrap_or_else(|| panic!("expected a constant on one line: {line}"));
-            all.push(Limit { name, comment: std::mem::take(&mut comment).join(" "), expression });
+            if let Some(&(heading, _)) = SECTIONS.iter().find(|(_, firsts)| firsts.contains(&name)) {
+                section = heading;
+            }
+            all.push(Limit { name, section, comment: std::mem::take(&mut comment).join(" "), expression });
         }
     }
     all
