@@ -1,8 +1,9 @@
 //! The settings of `levada serve`: from a flag, an environment variable, the file, or the default, in this order. A
 //! setting has the same name everywhere: `--max-body-bytes`, `LEVADA_MAX_BODY_BYTES`, `max-body-bytes`. Not here: the
-//! flags (`flags.rs`), what a setting does (the server's options), and the start (`serve.rs`).
+//! flags (`flags.rs`), units (`numbers.rs`), what a setting does (the server's options), and the start (`serve.rs`).
 
 mod flags;
+mod numbers;
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -10,12 +11,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::ValueEnum;
+use clap::{Args as _, ValueEnum};
 use levada_access::UserClaims;
-use levada_model::MemoryBudget;
+use levada_model::{MemoryBudget, closest};
 use levada_node::NodeOptions;
 use serde::{Deserialize, Serialize};
 use toml::Table;
+use toml::de::DeTable;
 
 use crate::failure::Usage;
 use crate::host::Limits;
@@ -27,7 +29,7 @@ pub(crate) use flags::ServeFlags;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Tls {
-    /// For trying it out: the broker signs its own certificate. Clients have to trust tls/ca.pem of the data directory.
+    /// For testing: the broker signs its own certificate. Clients must trust tls/ca.pem in the data directory.
     SelfSigned,
 }
 
@@ -35,23 +37,23 @@ pub(crate) enum Tls {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogFormat {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One JSON object per line.
     Json,
 }
 
-/// Whether clients must log in.
+/// Whether clients must authenticate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Auth {
-    /// Only if a listener is beyond loopback, a principal is stored, or a company login is set up.
+    /// Only if the broker listens on a non-loopback address, has a stored principal, or is configured for SSO or JWTs.
     #[default]
     Auto,
-    /// Always, also on loopback, such as behind a proxy.
+    /// Always, even on loopback. Use this behind a proxy.
     On,
-    /// Never: everyone who can connect may read, write and delete all data. It is rejected once a principal is stored.
+    /// Never. Anyone who can connect may read, write and delete all data. Not allowed once a principal is stored.
     Off,
 }
 
@@ -66,46 +68,75 @@ pub(crate) struct ServeConfig {
     pub(crate) auth: Auth,
     pub(crate) public_url: Option<String>,
     pub(crate) demo: bool,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) demo_pace_ms: u64,
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) allowed_origins: Vec<String>,
     pub(crate) webhook_allow: Vec<String>,
     pub(crate) webhook_reply_allow: Vec<String>,
     pub(crate) mirror_allow: Vec<String>,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) max_body_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) max_module_bytes: usize,
     pub(crate) modules: bool,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) module_memory_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) modules_memory_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) module_record_ms_max: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) module_start_ms_max: u64,
     pub(crate) max_connections: usize,
     pub(crate) max_headers: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) max_header_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) header_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) body_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) idle_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) write_timeout_ms: u64,
     /// None until the listen address is known, which decides the default.
     pub(crate) auto_create_topics: Option<bool>,
     pub(crate) num_partitions: u32,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) retention_ms: i64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) transaction_max_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) producer_id_expiration_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) maintenance_interval_ms: u64,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) memory_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) compaction_memory_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) streams_memory_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) sql_memory_bytes: usize,
     pub(crate) max_processors: usize,
+    #[serde(deserialize_with = "numbers::read_optional_size")]
     pub(crate) disk_warn_free_bytes: Option<u64>,
+    #[serde(deserialize_with = "numbers::read_optional_size")]
     pub(crate) disk_min_free_bytes: Option<u64>,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) linger_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) group_initial_rebalance_delay_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) offsets_retention_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) shutdown_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) sse_heartbeat_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) ws_ping_interval_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) ws_slow_reader_timeout_ms: u64,
     pub(crate) log_format: LogFormat,
     pub(crate) log_level: String,
@@ -115,6 +146,7 @@ pub(crate) struct ServeConfig {
     pub(crate) jwt_algorithms: Vec<String>,
     pub(crate) jwt_subject_claim: String,
     pub(crate) jwt_groups_claim: String,
+    #[serde(deserialize_with = "numbers::read_optional_duration")]
     pub(crate) owner_groups_ms: Option<u64>,
     pub(crate) oidc_issuer: Option<String>,
     pub(crate) oidc_client_id: Option<String>,
@@ -133,18 +165,25 @@ pub(crate) struct ServeConfig {
     pub(crate) admin_group: Option<String>,
     pub(crate) rack: Option<String>,
     pub(crate) voters: usize,
+    #[serde(deserialize_with = "numbers::read_optional_size")]
     pub(crate) catch_up_bytes_per_second: Option<u64>,
     pub(crate) auto_rebalance: bool,
     pub(crate) hold_upgrade: bool,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) node_timeout_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) replica_lag_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) replace_dead_node_ms: u64,
     pub(crate) store_url: Option<String>,
     pub(crate) store_endpoint: Option<String>,
     pub(crate) store_region: Option<String>,
     pub(crate) store_credentials: Option<String>,
+    #[serde(deserialize_with = "numbers::read_size")]
     pub(crate) store_cache_bytes: usize,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) backup_interval_ms: u64,
+    #[serde(deserialize_with = "numbers::read_duration")]
     pub(crate) backup_keep_ms: u64,
 }
 
@@ -287,16 +326,35 @@ fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).expect("defaults are short")
 }
 
-/// Reads the settings of a file. They are checked before they are combined with the flags, so that an error has the
-/// line.
+/// Reads the settings of a file, with durations and sizes as plain numbers. They are checked before they are combined
+/// with the flags, so that an error has the line.
 fn read(path: &Path) -> anyhow::Result<Table> {
     let file = File::open(path).context("cannot read the configuration")?;
     let text = levada_input_formats::read_document(file).context("cannot read the configuration")?;
-    if let Err(error) = toml::from_str::<ServeConfig>(&text) {
-        let (byte, cause) = toml_mistake(&text, error);
+    let config = toml::from_str::<ServeConfig>(&text).map_err(|error| {
+        let (byte, cause) = find_unknown_key(&text).unwrap_or_else(|| toml_mistake(&text, error));
         let line = text[..byte].split('\n').count();
         let column = text[..byte].chars().rev().take_while(|character| *character != '\n').count() + 1;
-        anyhow::bail!("line {line}, column {column}: {cause}");
-    }
-    Ok(toml::from_str(&text)?)
+        anyhow::anyhow!("line {line}, column {column}: {cause}")
+    })?;
+    let written: Table = toml::from_str(&text)?;
+    Ok(Table::try_from(config)?.into_iter().filter(|(key, _)| written.contains_key(key.as_str())).collect())
+}
+
+/// The byte at which a file has its first unknown key, and the message for that key. Serde's message would list all
+/// keys.
+fn find_unknown_key(text: &str) -> Option<(usize, String)> {
+    let command = ServeFlags::augment_args(clap::Command::new("serve"));
+    let known: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
+    let table = DeTable::parse(text).ok()?.into_inner();
+    let (byte, key) = table
+        .keys()
+        .map(|key| (key.span().start, key.get_ref().to_string()))
+        .filter(|(_, key)| !known.contains(&key.as_str()))
+        .min()?;
+    let remedy = match closest(&key, &known) {
+        Some(meant) => format!("did you mean `{meant}`?"),
+        None => "`levada serve --help` lists the options".to_owned(),
+    };
+    Some((byte, format!("unknown field `{key}`; {remedy}")))
 }

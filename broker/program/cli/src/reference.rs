@@ -53,25 +53,28 @@ impl Page {
 fn the_page_of_topic_settings_is_up_to_date() {
     let mut page = Page::new("Settings of topics and queues", "broker/base/model/src/settings/config.rs");
     page.paragraph(
-        "Each topic has these settings. Give them as `--config NAME=VALUE` to `levada topic create`, or in the field `config` \
-         over HTTP. The names are Kafka's where Kafka has the setting. The defaults are those of a single node.",
+        "Set these with `--config NAME=VALUE` on `levada topic create` or `levada topic alter`, or in the `config` \
+         field over HTTP. On the command line, durations and sizes can have a unit, as in `retention.ms=7d` or \
+         `segment.bytes=64MiB`. Settings that also exist in Kafka have the same names. The defaults shown are those \
+         of a single node.",
     );
     page.table(["setting", "default", "values", "effect"], ConfigKey::all().iter().map(setting_row));
 
     page.heading("Changes that lose data");
     page.paragraph(
-        "After these changes, the broker deletes records, rows or values. So `levada apply` makes them only with `--accept-loss`. \
-         No other change of a setting deletes any.",
+        "The following changes make the broker delete records, rows or values, so `levada apply` makes them only with \
+         `--accept-loss`. No other change to a setting deletes data.",
     );
     page.table(
-        ["setting", "a change loses data if"],
+        ["setting", "data is lost if"],
         ConfigKey::all().iter().filter_map(|key| Some([code(key.name), key.loss?.condition.to_owned()])),
     );
 
     page.heading("Settings that only Kafka has");
     page.paragraph(
-        "Tools copy these from topic to topic, so the broker stores and returns them as texts. They have no effect. A setting \
-         that promises a behaviour accepts only the value that describes Levada:",
+        "Kafka tools copy these settings from topic to topic, so the broker stores them and returns them as strings. \
+         They have no effect. The following settings promise a particular behaviour, so each accepts only the value \
+         that matches what Levada does:",
     );
     let (promises, others): (Vec<_>, Vec<_>) =
         KafkaSetting::all().iter().partition(|setting| setting.only_value.is_some());
@@ -80,15 +83,16 @@ fn the_page_of_topic_settings_is_up_to_date() {
         promises.iter().filter_map(|setting| Some([code(setting.name), code(setting.only_value?)])),
     );
     let others: Vec<_> = others.iter().map(|setting| code(setting.name)).collect();
-    page.paragraph(&format!("These accept any value: {}.", others.join(", ")));
+    page.paragraph(&format!("The remaining Kafka settings accept any value: {}.", others.join(", ")));
 
     page.heading("Queue settings");
     let topic = TopicName::new("TOPIC").expect("a name");
     let own = QueueConfig::for_topic(&topic, Default::default()).expect("the defaults are valid");
     let own: Vec<_> = own.set().iter().map(|(name, value)| code(&format!("{name}={}", plain(value)))).collect();
     page.paragraph(&format!(
-        "Each [queue](../use/queues.md) has these settings. The table has the defaults of a queue that a Kafka client creates. A queue \
-         from `levada queue create` or from HTTP begins with {}.",
+        "Each [queue](../use/queues.md) has the following settings. The table shows the defaults for a queue that a \
+         Kafka client creates as a share group. A queue that you create with `levada queue create` or over HTTP \
+         starts with different values for some settings: {}.",
         own.join(", ")
     ));
     page.table(["setting", "default", "values", "effect"], QueueConfig::keys().iter().map(setting_row));
@@ -98,24 +102,25 @@ fn the_page_of_topic_settings_is_up_to_date() {
 #[test]
 fn the_page_of_errors_is_up_to_date() {
     let mut page = Page::new("Errors", "broker/base/api/src/error.rs");
-    page.paragraph("Each HTTP response with status 400 or above is a problem (RFC 9457):");
+    page.paragraph("Every HTTP response with status 400 or above has a body in the problem details format (RFC 9457):");
     let example =
         Problem::new(ErrorCode::OffsetMismatch, "the next offset is 7").with(|members| members.next_offset = Some(7));
     page.0 += &format!("\n```json\n{}\n```\n", serde_json::to_string_pretty(&example).expect("plain data"));
     page.paragraph(
-        "Programs decide by `code`; `detail` is for people. `retryable` says whether the same request may succeed later. \
-         `effect` says whether the failed request changed anything: `none`, `possible` or `partial`. Read both from the \
-         response: one error can differ from what is usual for its code. The schema `Problem` in the \
-         [OpenAPI document](../../../openapi/v1.json) has the further members, such as `next_offset`.",
+        "In your code, branch on `code`, because `detail` is meant for people. `retryable` says whether the same \
+         request may succeed later. `effect` says whether the failed request changed anything: `none`, `possible` or \
+         `partial`. Always read these two fields from the response, because a particular error can differ from the \
+         usual values in the tables below. The `Problem` schema in the [OpenAPI document](../../../openapi/v1.json) \
+         describes the other fields, such as `next_offset`.",
     );
-    for (heading, statuses) in [("Errors of the request", 400..500), ("Errors of the broker", 500..600)] {
+    for (heading, statuses) in [("Client errors", 400..500), ("Server errors", 500..600)] {
         page.heading(heading);
         let rows = ErrorCode::ALL.iter().filter(|error| statuses.contains(&error.status())).map(|error| {
             let retryable = if error.retryable() { "yes" } else { "no" };
             let effect = match Problem::new(*error, "").effect {
                 Effect::None => "",
                 Effect::Possible => " The request may have been executed.",
-                Effect::Partial => " A part of the request was executed.",
+                Effect::Partial => " Part of the request was executed.",
             };
             [error.status().to_string(), code(error.as_str()), retryable.to_owned(), escape(error.title()) + effect]
         });
@@ -128,19 +133,20 @@ fn the_page_of_errors_is_up_to_date() {
 fn the_page_of_warnings_is_up_to_date() {
     let mut page = Page::new("Warnings", "broker/base/model/src/records/warning/codes.rs");
     page.paragraph(
-        "Each warning has a stable `code` beside its text. Programs decide by the code, because the text can change. The column \
-         *rows* says what the warning means for the result. Each warning that is more than advice makes CSV over HTTP fail, and \
-         reaches the bearer of a ticket as `incomplete`. [A result that lacks records](sql-warnings.md#incomplete-results) says where warnings appear.",
+        "Each warning has a message and a stable `code`. In your code, branch on `code`, because the message can \
+         change. The *rows* column says what the warning means for the rows of the result. Any warning that is more \
+         than advice makes a CSV response over HTTP fail, and is reported to the bearer of a ticket as `incomplete`. \
+         [Incomplete results](sql-warnings.md#incomplete-results) explains where warnings appear.",
     );
     let kinds = [
         (
             WarningKind::RecordError,
             "Errors in records",
-            "`ACCEPT WARNINGS` ends these warnings. A rebuild that adds such errors needs `ACCEPT ERRORS`.",
+            "`ACCEPT WARNINGS` clears these warnings. A rebuild that adds such errors needs `ACCEPT ERRORS`.",
         ),
-        (WarningKind::PastEvent, "Other past events", "`ACCEPT WARNINGS` ends these warnings too."),
-        (WarningKind::Definition, "The text of a query", "Only a change of the query ends these warnings."),
-        (WarningKind::Condition, "Present conditions", "These warnings end with their cause."),
+        (WarningKind::PastEvent, "Other past events", "`ACCEPT WARNINGS` also clears these warnings."),
+        (WarningKind::Definition, "Problems in the query", "These warnings remain until you change the query."),
+        (WarningKind::Condition, "Ongoing conditions", "These warnings disappear when their cause does."),
     ];
     for (kind, heading, end) in kinds {
         page.heading(heading);
@@ -168,7 +174,9 @@ fn setting_row(key: &ConfigKey) -> [String; 4] {
         _ if value == "" => "empty".to_owned(),
         _ => code(&plain(&value)),
     };
-    [code(key.name), default, key.rule.replace("\"\"", "empty").replace('"', "`"), escape(key.effect)]
+    let (first, rest) = key.effect.split_at(1);
+    let effect = format!("{}{}.", first.to_uppercase(), rest.replace('"', "`"));
+    [code(key.name), default, key.rule.replace("\"\"", "empty").replace('"', "`"), escape(&effect)]
 }
 
 /// `path` begins at the root of the repository.

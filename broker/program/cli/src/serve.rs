@@ -44,16 +44,20 @@ const DEMO_KAFKA_ADDRESS: &str = "127.0.0.1:9092";
   levada serve --data-dir second --listen 127.0.0.1:9001 --join 127.0.0.1:9000
   levada serve --store-url s3://logs/levada --store-region eu-central-1
 
-You can set each option in three places. The first that has it counts: the flag, the environment variable, the file of --config. \
-The file is TOML and uses the names of the flags, e.g. max-body-bytes = 1048576.
+You can set each option as a flag, as an environment variable, or in the TOML file of --config, in that order of \
+precedence. The keys in the file are the names of the flags, e.g. max-body-bytes = 1048576.
 
-SIGTERM, SIGINT (Ctrl-C) and SIGHUP shut the broker down: it gives its leaderships to other nodes and responds to running requests first. A \
-second signal stops it at once. In both cases no acknowledged record is lost.")]
+A duration (MS) is a number of milliseconds, or has a unit: 500ms, 30s, 10m, 12h, 7d. A size (BYTES) is a number of \
+bytes, or has a unit: 10GB, 64MiB. In the file, quote a value that has a unit, e.g. retention-ms = \"7d\".
+
+SIGTERM, SIGINT (Ctrl-C) and SIGHUP shut the broker down gracefully: it first hands its partition leaderships to \
+other nodes and responds to the requests in progress. A second signal stops it immediately. In both cases, no \
+acknowledged record is lost.")]
 pub(crate) struct ServeCommand {
     /// Read options from this TOML file.
     #[arg(long, env = "LEVADA_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print all options with their values as a file for --config, and exit.
+    /// Print the effective options in the format of a --config file, and exit.
     #[arg(long)]
     print_config: bool,
     #[command(flatten)]
@@ -118,7 +122,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     // Not by the optimisation level of this crate, which says little about that of the others.
     if cfg!(debug_assertions) {
         info!(
-            "this program is not built for speed; for that, use `cargo run --release -p levada-cli` or `cargo install`"
+            "this binary is not built for speed; for that, use `cargo run --release -p levada-cli` or `cargo install`"
         );
     }
     ready::announce(&server, scheme, &config, printer);

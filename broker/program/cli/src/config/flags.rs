@@ -7,15 +7,15 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::{Auth, LogFormat, Tls};
+use super::{Auth, LogFormat, Tls, numbers};
 use crate::failure::Usage;
 
 /// The heading of the options for clusters.
 const CLUSTER: &str = "Cluster";
-/// The heading of the options for the logins of an identity provider.
-const COMPANY: &str = "Company logins";
-/// The heading of the options for the object store.
-const STORE: &str = "Object store";
+/// The heading of the options for authentication through an identity provider.
+const SSO: &str = "Single sign-on (SSO) and JWTs";
+/// The heading of the options for object storage.
+const STORE: &str = "Object storage";
 /// The heading of the options for TLS.
 const TLS: &str = "TLS";
 
@@ -27,211 +27,210 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_DATA_DIR", value_name = "DIR")]
     #[serde(skip_serializing_if = "Option::is_none")]
     data_dir: Option<PathBuf>,
-    /// Address and port to listen on. With port 0 the system chooses a free port. [default: 127.0.0.1:8080]
+    /// Address and port for HTTP. With port 0, the system chooses a free port. [default: 127.0.0.1:8080]
     #[arg(long, env = "LEVADA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     listen: Option<SocketAddr>,
-    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. Further listeners follow after commas, each with a
-    /// name: `0.0.0.0:9092,inside=0.0.0.0:19092`. Off by default; --demo uses 127.0.0.1:9092.
+    /// Address and port for Kafka clients, e.g. 127.0.0.1:9092. To add more listeners, separate them with commas and
+    /// give each a name: `0.0.0.0:9092,inside=0.0.0.0:19092`. Off by default; --demo uses 127.0.0.1:9092.
     #[arg(long, env = "LEVADA_KAFKA_LISTEN", value_name = "ADDRESS:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_listen: Option<String>,
-    /// The address that Kafka clients get for this broker, e.g. behind a port mapping; for several listeners, with
-    /// their names: `127.0.0.1:9092,inside=node-1:19092`. Without it they get the address on which their connection
-    /// arrived.
+    /// Address that the broker advertises to Kafka clients, e.g. behind a port mapping (Kafka's
+    /// `advertised.listeners`). For several listeners, use their names: `127.0.0.1:9092,inside=node-1:19092`. By
+    /// default, a client gets the address on which its connection arrived.
     #[arg(long, env = "LEVADA_KAFKA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_advertise: Option<String>,
-    /// Whether clients must log in. [default: auto]
+    /// Whether clients must authenticate. [default: auto]
     #[arg(long, env = "LEVADA_AUTH", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     auth: Option<Auth>,
-    /// The address at which browsers reach this broker behind a proxy, e.g. `https://levada.example`. With https, they
-    /// send the cookie of the dashboard only over TLS.
+    /// URL at which browsers reach this broker behind a proxy, e.g. `https://levada.example`. If it is an https URL,
+    /// browsers send the dashboard's cookie only over TLS.
     #[arg(long, env = "LEVADA_PUBLIC_URL", value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     public_url: Option<String>,
-    /// Write live data for a first try: a week of real earthquake reports, repeated in the topic `earthquakes`.
+    /// Write live demo data: a week of real earthquake reports, replayed in a loop into the topic `earthquakes`.
     #[arg(long, env = "LEVADA_DEMO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     demo: Option<bool>,
-    /// Milliseconds between two records of the demo. 0 writes as fast as possible. [default: 400]
-    #[arg(long, env = "LEVADA_DEMO_PACE_MS", value_name = "MS")]
+    /// Interval between demo records. 0 writes as fast as possible. [default: 400ms]
+    #[arg(long, env = "LEVADA_DEMO_PACE_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     demo_pace_ms: Option<u64>,
-    /// Names by which clients may address this broker (the `Host` header), separated by commas. Loopback names and the
+    /// Host names that clients may use for this broker (the `Host` header), separated by commas. Loopback names and the
     /// listen address are always allowed.
     #[arg(long, env = "LEVADA_ALLOWED_HOSTS", value_name = "HOST", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_hosts: Option<Vec<String>>,
-    /// Origins of web pages that may read and write, e.g. `https://app.example`, separated by commas.
+    /// Origins of the web pages that may read and write (CORS), e.g. `https://app.example`, separated by commas.
     #[arg(long, env = "LEVADA_ALLOWED_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_origins: Option<Vec<String>>,
-    /// What webhooks may call, separated by commas: host names, addresses or networks, each with an optional port, e.g.
-    /// `hooks.example:443,10.1.0.0/16`. `public` allows HTTPS to all global addresses. Without it, the broker calls no
-    /// address.
+    /// Destinations that webhooks may call, separated by commas: host names, addresses or networks, each with an
+    /// optional port, e.g. `hooks.example:443,10.1.0.0/16`. The entry `public` allows HTTPS to all public addresses. By
+    /// default, no destination is allowed.
     #[arg(long, env = "LEVADA_WEBHOOK_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_allow: Option<Vec<String>>,
-    /// What webhooks with a `reply_topic` may call, in the form of `webhook-allow`. Their owners can read the responses
-    /// of these servers.
+    /// Destinations that webhooks with a `reply_topic` may call, in the same format as --webhook-allow. A webhook's
+    /// owner can read the responses from these servers.
     #[arg(long, env = "LEVADA_WEBHOOK_REPLY_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_reply_allow: Option<Vec<String>>,
-    /// The databases to which mirrors may connect, in the form of `webhook-allow`, e.g. `db.example:5432`. `public`
-    /// allows all global addresses for a URL that requires TLS. Without it, no mirror connects.
+    /// Databases that mirrors (CDC) may connect to, in the same format as --webhook-allow, e.g. `db.example:5432`. The
+    /// entry `public` allows all public addresses if the database URL requires TLS. By default, no database is allowed.
     #[arg(long, env = "LEVADA_MIRROR_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     mirror_allow: Option<Vec<String>>,
-    /// Largest request body in bytes, after decompression. [default: 16777216]
-    #[arg(long, env = "LEVADA_MAX_BODY_BYTES", value_name = "BYTES")]
+    /// Maximum size of a request body, after decompression. [default: 16MiB]
+    #[arg(long, env = "LEVADA_MAX_BODY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_body_bytes: Option<usize>,
-    /// Largest WebAssembly module in bytes. [default: 33554432]
-    #[arg(long, env = "LEVADA_MAX_MODULE_BYTES", value_name = "BYTES")]
+    /// Maximum size of a WebAssembly module. [default: 32MiB]
+    #[arg(long, env = "LEVADA_MAX_MODULE_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_module_bytes: Option<usize>,
-    /// Whether to run WebAssembly modules. With `false` they stay stored, and requests that need one fail or use the
-    /// built-in behaviour. [default: true]
+    /// Whether to run WebAssembly modules. With `false`, uploaded modules stay stored, but a request that needs a
+    /// module fails or falls back to the built-in behaviour. [default: true]
     #[arg(long, env = "LEVADA_MODULES", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules: Option<bool>,
-    /// Most memory for one instance of a module, in bytes. [default: 134217728]
-    #[arg(long, env = "LEVADA_MODULE_MEMORY_BYTES", value_name = "BYTES")]
+    /// Maximum memory per module instance. [default: 128MiB]
+    #[arg(long, env = "LEVADA_MODULE_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_memory_bytes: Option<usize>,
-    /// Most memory for all instances of all modules together, in bytes. [default: an eighth of the node's memory, at
-    /// most 1 GiB]
-    #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
+    /// Memory budget for all module instances combined. [default: an eighth of the node's memory, at most 1 GiB]
+    #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
-    /// Most CPU time for a record that the owner of a module can give it, in milliseconds. [default: 5000]
-    #[arg(long, env = "LEVADA_MODULE_RECORD_MS_MAX", value_name = "MS")]
+    /// Largest CPU time limit per record (`record_ms`) that a module's owner can set. [default: 5s]
+    #[arg(long, env = "LEVADA_MODULE_RECORD_MS_MAX", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_record_ms_max: Option<u64>,
-    /// Most CPU time for a start that the owner of a module can give it, in milliseconds. [default: 10000]
-    #[arg(long, env = "LEVADA_MODULE_START_MS_MAX", value_name = "MS")]
+    /// Largest CPU time limit for starting an instance (`start_ms`) that a module's owner can set. [default: 10s]
+    #[arg(long, env = "LEVADA_MODULE_START_MS_MAX", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     module_start_ms_max: Option<u64>,
-    /// Most open connections, for HTTP and for Kafka each. Streams leave a tenth of them to other requests. [default:
-    /// as many as memory and open files allow]
+    /// Maximum number of open connections, counted separately for HTTP and for Kafka. A tenth of them is reserved for
+    /// requests that do not stream. [default: as many as memory and open files allow]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_connections: Option<usize>,
-    /// Most headers in a request. [default: 96]
+    /// Maximum number of headers per HTTP request. [default: 96]
     #[arg(long, env = "LEVADA_MAX_HEADERS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_headers: Option<usize>,
-    /// Most bytes in the path and headers of a request, without its cursor. [default: 32768]
-    #[arg(long, env = "LEVADA_MAX_HEADER_BYTES", value_name = "BYTES")]
+    /// Maximum total size of a request's path and headers, excluding its cursor. [default: 32KiB]
+    #[arg(long, env = "LEVADA_MAX_HEADER_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_header_bytes: Option<usize>,
-    /// Milliseconds to wait for the headers of a request. [default: 10000]
-    #[arg(long, env = "LEVADA_HEADER_TIMEOUT_MS", value_name = "MS")]
+    /// How long to wait for a request's headers. [default: 10s]
+    #[arg(long, env = "LEVADA_HEADER_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     header_timeout_ms: Option<u64>,
-    /// Milliseconds to wait for more of a request's body. [default: 30000]
-    #[arg(long, env = "LEVADA_BODY_TIMEOUT_MS", value_name = "MS")]
+    /// How long to wait for the next part of a request's body. [default: 30s]
+    #[arg(long, env = "LEVADA_BODY_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     body_timeout_ms: Option<u64>,
-    /// Milliseconds until a connection without requests is closed. [default: 75000]
-    #[arg(long, env = "LEVADA_IDLE_TIMEOUT_MS", value_name = "MS")]
+    /// How long an HTTP connection can be idle before the broker closes it. [default: 75s]
+    #[arg(long, env = "LEVADA_IDLE_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     idle_timeout_ms: Option<u64>,
-    /// Milliseconds until the connection of a client that does not read its response is closed. [default: 30000]
-    #[arg(long, env = "LEVADA_WRITE_TIMEOUT_MS", value_name = "MS")]
+    /// How long a client can stop reading its response before the broker closes the connection. [default: 30s]
+    #[arg(long, env = "LEVADA_WRITE_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     write_timeout_ms: Option<u64>,
     /// Whether producing to a missing topic creates it. [default: true on loopback, else false]
     #[arg(long, env = "LEVADA_AUTO_CREATE_TOPICS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_create_topics: Option<bool>,
-    /// Partitions of a topic that is created by producing to it, or by a Kafka client that names no number
-    /// (`num.partitions`). [default: 1]
+    /// Number of partitions for an auto-created topic, or for a topic that a Kafka client creates without a count
+    /// (Kafka's `num.partitions`). [default: 1]
     #[arg(long, env = "LEVADA_NUM_PARTITIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     num_partitions: Option<u32>,
-    /// The `retention.ms` of new topics that name none; -1 is for ever (`log.retention.ms`). [default: 1209600000]
-    #[arg(long, env = "LEVADA_RETENTION_MS", value_name = "MS", allow_negative_numbers = true)]
+    /// Default `retention.ms` for new topics; -1 keeps records forever (Kafka's `log.retention.ms`). [default: 14d]
+    #[arg(long, env = "LEVADA_RETENTION_MS", value_name = "MS", allow_negative_numbers = true, value_parser = numbers::duration::<i64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     retention_ms: Option<i64>,
-    /// Longest time-out that a producer may choose for its transactions, in milliseconds; at most a day
-    /// (`transaction.max.timeout.ms`). [default: 900000]
-    #[arg(long, env = "LEVADA_TRANSACTION_MAX_TIMEOUT_MS", value_name = "MS")]
+    /// Longest transaction timeout that a producer can request, up to one day (Kafka's `transaction.max.timeout.ms`).
+    /// [default: 15m]
+    #[arg(long, env = "LEVADA_TRANSACTION_MAX_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     transaction_max_timeout_ms: Option<u64>,
-    /// Milliseconds after its last write until a partition forgets an idempotent producer
-    /// (`producer.id.expiration.ms`). [default: 86400000]
-    #[arg(long, env = "LEVADA_PRODUCER_ID_EXPIRATION_MS", value_name = "MS")]
+    /// How long a partition remembers an idempotent producer after its last write (Kafka's
+    /// `producer.id.expiration.ms`). [default: 24h]
+    #[arg(long, env = "LEVADA_PRODUCER_ID_EXPIRATION_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     producer_id_expiration_ms: Option<u64>,
-    /// Milliseconds between two runs of maintenance: retention, compaction, new segments by age. [default: 30000]
-    #[arg(long, env = "LEVADA_MAINTENANCE_INTERVAL_MS", value_name = "MS")]
+    /// Interval between maintenance runs, which apply retention, compact logs and roll segments by age. [default: 30s]
+    #[arg(long, env = "LEVADA_MAINTENANCE_INTERVAL_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     maintenance_interval_ms: Option<u64>,
-    /// The node's memory, in bytes. All budgets follow it. [default: the memory of the machine, or the limit of the
-    /// container]
-    #[arg(long, env = "LEVADA_MEMORY_BYTES", value_name = "BYTES")]
+    /// The node's memory, from which it calculates all its memory budgets. [default: the memory of the machine, or the
+    /// limit of the container]
+    #[arg(long, env = "LEVADA_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_bytes: Option<usize>,
-    /// Most memory for the keys of a compaction, in bytes. More keys need more passes. [default: 1/64 of the node's
+    /// Memory for keys during a compaction. A log with more keys takes several passes. [default: 1/64 of the node's
     /// memory, at most 64 MiB]
-    #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES")]
+    #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
-    /// Most memory for the state of all processors, in bytes. Near it, the state moves to disk. [default: a quarter of
-    /// the node's memory]
-    #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES")]
+    /// Memory budget for the state of all processors. Near this limit, state spills to disk. [default: a quarter of the
+    /// node's memory]
+    #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     streams_memory_bytes: Option<usize>,
-    /// Most memory for running SQL queries and the key indexes of look-ups, in bytes. One query gets a quarter of it.
-    /// [default: an eighth of the node's memory]
-    #[arg(long, env = "LEVADA_SQL_MEMORY_BYTES", value_name = "BYTES")]
+    /// Memory budget for running SQL queries and for key indexes. One query can use a quarter of it. [default: an
+    /// eighth of the node's memory]
+    #[arg(long, env = "LEVADA_SQL_MEMORY_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     sql_memory_bytes: Option<usize>,
-    /// Most processors of the cluster, with the stages of persistent queries. Give all nodes the same value. [default:
-    /// 200]
+    /// Maximum number of processors in the cluster, including the stages of persistent queries. Use the same value on
+    /// all nodes. [default: 200]
     #[arg(long, env = "LEVADA_MAX_PROCESSORS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_processors: Option<usize>,
-    /// Warn when the disk has fewer free bytes; 0: never. [default: the smaller of 10 GiB and a tenth of the disk; at
-    /// least twice the minimum]
-    #[arg(long, env = "LEVADA_DISK_WARN_FREE_BYTES", value_name = "BYTES")]
+    /// Warn when free disk space falls below this size. 0 disables the warning. [default: the smaller of 10 GiB and a
+    /// tenth of the disk, but at least twice --disk-min-free-bytes]
+    #[arg(long, env = "LEVADA_DISK_WARN_FREE_BYTES", value_name = "BYTES", value_parser = numbers::size::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_warn_free_bytes: Option<u64>,
-    /// Reject the producers of partitions with a replica on this node when its disk has fewer free bytes; 0: never.
-    /// [default: the smaller of 1 GiB and a twentieth of the disk]
-    #[arg(long, env = "LEVADA_DISK_MIN_FREE_BYTES", value_name = "BYTES")]
+    /// When free disk space falls below this size, reject producers for the partitions that have a replica on this
+    /// node. 0 disables the check. [default: the smaller of 1 GiB and a twentieth of the disk]
+    #[arg(long, env = "LEVADA_DISK_MIN_FREE_BYTES", value_name = "BYTES", value_parser = numbers::size::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_min_free_bytes: Option<u64>,
-    /// Milliseconds that a write waits for others, so that one fsync serves all. [default: 0]
-    #[arg(long, env = "LEVADA_LINGER_MS", value_name = "MS")]
+    /// How long a write waits for further writes, so that they can share one fsync. [default: 0]
+    #[arg(long, env = "LEVADA_LINGER_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     linger_ms: Option<u64>,
-    /// Milliseconds that a new consumer group waits for more members before it assigns partitions. [default: 500]
-    #[arg(long, env = "LEVADA_GROUP_INITIAL_REBALANCE_DELAY_MS", value_name = "MS")]
+    /// How long a new consumer group waits for more members before it assigns partitions. [default: 500ms]
+    #[arg(long, env = "LEVADA_GROUP_INITIAL_REBALANCE_DELAY_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     group_initial_rebalance_delay_ms: Option<u64>,
-    /// Milliseconds until the committed offsets of a consumer group without members are deleted. [default: 604800000]
-    #[arg(long, env = "LEVADA_OFFSETS_RETENTION_MS", value_name = "MS")]
+    /// How long the committed offsets of a consumer group are kept once it has no members. [default: 7d]
+    #[arg(long, env = "LEVADA_OFFSETS_RETENTION_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     offsets_retention_ms: Option<u64>,
-    /// Milliseconds that a shutdown waits for open requests. After 500 at most, they can no longer store or read
-    /// records. Verified deliveries of inlets get up to half of this time. [default: 30000]
-    #[arg(long, env = "LEVADA_SHUTDOWN_TIMEOUT_MS", value_name = "MS")]
+    /// How long a shutdown waits for requests in progress. Requests have at most the first 500 ms to store or read
+    /// records. Verified inlet deliveries have up to half of the timeout. [default: 30s]
+    #[arg(long, env = "LEVADA_SHUTDOWN_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     shutdown_timeout_ms: Option<u64>,
-    /// Milliseconds between two heartbeats of an event stream (SSE) without records. [default: 15000]
-    #[arg(long, env = "LEVADA_SSE_HEARTBEAT_MS", value_name = "MS")]
+    /// Interval between heartbeats on an idle event stream (SSE). [default: 15s]
+    #[arg(long, env = "LEVADA_SSE_HEARTBEAT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     sse_heartbeat_ms: Option<u64>,
-    /// Milliseconds between two pings on a WebSocket. It is closed after two pings without a response. [default: 20000]
-    #[arg(long, env = "LEVADA_WS_PING_INTERVAL_MS", value_name = "MS")]
+    /// Interval between pings on a WebSocket. The broker closes the socket after two unanswered pings. [default: 20s]
+    #[arg(long, env = "LEVADA_WS_PING_INTERVAL_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     ws_ping_interval_ms: Option<u64>,
-    /// Milliseconds until a WebSocket whose client does not read is closed. [default: 30000]
-    #[arg(long, env = "LEVADA_WS_SLOW_READER_TIMEOUT_MS", value_name = "MS")]
+    /// How long a WebSocket client can stop reading before the broker closes the socket. [default: 30s]
+    #[arg(long, env = "LEVADA_WS_SLOW_READER_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     ws_slow_reader_timeout_ms: Option<u64>,
     /// Format of log lines. [default: text]
@@ -243,169 +242,174 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_LOG_LEVEL", value_name = "FILTER")]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_level: Option<String>,
-    /// Accept JWTs that a public key in this file or at this URL (JWKS) has signed. The broker follows changes of the
-    /// keys.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_KEYS", value_name = "FILE|URL")]
+    /// Accept JWTs that are signed by one of the keys in this JWKS file or at this JWKS URL. The broker picks up
+    /// changes to the keys.
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_KEYS", value_name = "FILE|URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_keys: Option<PathBuf>,
-    /// The value that a JWT must have in `iss`.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ISSUER", value_name = "URL")]
+    /// Required value of a JWT's `iss` claim.
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_ISSUER", value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_issuer: Option<String>,
-    /// The value that a JWT must have in `aud`.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_AUDIENCE", value_name = "NAME")]
+    /// Required value of a JWT's `aud` claim.
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_AUDIENCE", value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_audience: Option<String>,
-    /// The algorithms that a JWT may have, separated by commas; also RS384, RS512, PS256, PS384, PS512 and ES384.
-    /// [default: RS256,ES256,EdDSA]
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_ALGORITHMS", value_name = "NAME", value_delimiter = ',')]
+    /// Accepted JWT signature algorithms, separated by commas. RS384, RS512, PS256, PS384, PS512 and ES384 are also
+    /// supported. [default: RS256,ES256,EdDSA]
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_ALGORITHMS", value_name = "NAME", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_algorithms: Option<Vec<String>>,
-    /// The claim that names the principal of a JWT, such as `oid` for Entra ID. Users must not be able to change it.
+    /// JWT claim that identifies the principal, such as `oid` for Entra ID. Choose a claim that users cannot change.
     /// [default: sub]
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_SUBJECT_CLAIM", value_name = "CLAIM")]
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_SUBJECT_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_subject_claim: Option<String>,
-    /// The claim with the groups of a user, also in the company login of the dashboard. It can be a path, such as
-    /// `realm_access.roles`. [default: groups]
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
+    /// Claim that lists a user's groups, both in JWTs and for single sign-on to the dashboard. It can be a path, such
+    /// as `realm_access.roles`. [default: groups]
+    #[arg(long, help_heading = SSO, env = "LEVADA_JWT_GROUPS_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     jwt_groups_claim: Option<String>,
-    /// Milliseconds after a company login for which its groups count for the queries, processors, queues, webhooks and
-    /// inlets that the person owns. Give all nodes the same value. Without it, an owner needs grants of their own.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OWNER_GROUPS_MS", value_name = "MS")]
+    /// How long after a user signs in through the identity provider their groups still apply to the queries,
+    /// processors, queues, webhooks and inlets that they own. Use the same value on all nodes. Without this option, an
+    /// owner needs grants of their own.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OWNER_GROUPS_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     owner_groups_ms: Option<u64>,
-    /// Let people log in to the dashboard at this provider of OpenID Connect.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_ISSUER", value_name = "URL")]
+    /// Enable single sign-on (SSO) to the dashboard through the OpenID Connect provider with this issuer URL.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OIDC_ISSUER", value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_issuer: Option<String>,
-    /// The broker's id at that provider.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_ID", value_name = "ID")]
+    /// The broker's client id at the OpenID Connect provider.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OIDC_CLIENT_ID", value_name = "ID")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_client_id: Option<String>,
-    /// A file with the broker's secret at that provider. A public client has none.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
+    /// File that contains the broker's client secret for the OpenID Connect provider. Omit it for a public client.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OIDC_CLIENT_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// The scopes to ask that provider for besides `openid`, separated by commas, such as `profile`. Without it, the
-    /// broker asks for `groups` if the provider lists that scope.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_SCOPES", value_name = "SCOPE", value_delimiter = ',')]
+    /// OpenID Connect scopes to request in addition to `openid`, such as `profile`, separated by commas. By default,
+    /// the broker requests `groups` if the provider lists that scope.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OIDC_SCOPES", value_name = "SCOPE", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_scopes: Option<Vec<String>>,
-    /// The claim that names the principal in that provider's ID tokens, if it is not that of --jwt-subject-claim.
-    #[arg(long, help_heading = COMPANY, env = "LEVADA_OIDC_SUBJECT_CLAIM", value_name = "CLAIM")]
+    /// ID token claim that identifies the principal, if it differs from --jwt-subject-claim.
+    #[arg(long, help_heading = SSO, env = "LEVADA_OIDC_SUBJECT_CLAIM", value_name = "CLAIM")]
     #[serde(skip_serializing_if = "Option::is_none")]
     oidc_subject_claim: Option<String>,
-    /// Use TLS for HTTP and Kafka clients without certificate files.
+    /// Enable TLS for HTTP and Kafka clients without providing certificate files.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS", value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<Tls>,
-    /// Use TLS for HTTP and Kafka clients, with the certificate and its chain in this file (PEM). The files of TLS are
-    /// read again every 10 seconds.
+    /// Enable TLS for HTTP and Kafka clients, using the certificate and chain in this PEM file. The broker reloads all
+    /// TLS files every 10 seconds.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CERT", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_cert: Option<PathBuf>,
-    /// The private key of --tls-cert (PEM).
+    /// PEM file with the private key for --tls-cert.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_KEY", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_key: Option<PathBuf>,
-    /// Clients can log in with a certificate that an authority in this file (PEM) has signed.
+    /// Let clients authenticate with a certificate (mutual TLS) that is signed by a certificate authority in this PEM
+    /// file.
     #[arg(long, help_heading = TLS, env = "LEVADA_TLS_CLIENT_CA", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_client_ca: Option<PathBuf>,
-    /// Nodes of the cluster to join, separated by commas. If all of them are empty and have the same list, they found a
-    /// cluster together. Without it, an empty data directory founds a new cluster.
+    /// Nodes of the cluster to join, separated by commas. If all of these nodes are empty and have the same list, they
+    /// form a new cluster together. Without this option, a node with an empty data directory starts a new cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN", value_name = "HOST:PORT", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     join: Option<Vec<String>>,
-    /// The address at which the other nodes reach this one, if it is not the listen address.
+    /// Address at which the other nodes reach this node, if it differs from the listen address.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADVERTISE", value_name = "HOST:PORT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     advertise: Option<String>,
-    /// The file of `levada cluster invite`, or a file with a secret that all nodes share. Without it, only nodes on
-    /// this machine are accepted, and only without a login.
+    /// Invitation file from `levada cluster invite`, or a file with a secret that all nodes share. Without this option,
+    /// only nodes on this machine can join, and only while authentication is off.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_CLUSTER_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret_file: Option<PathBuf>,
-    /// A file with secrets, one on each line. Nodes that have one in common found or join a cluster with TLS between
-    /// them, without an invitation. The file is read again every 10 seconds.
+    /// File with join secrets, one per line. Nodes that share a secret can form or join a cluster without an
+    /// invitation, and use TLS between them. The broker reloads the file every 10 seconds.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_JOIN_SECRET_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     join_secret_file: Option<PathBuf>,
-    /// A new cluster gets the administrator `admin` with the token in this file. An existing cluster does not change.
+    /// When a new cluster is formed, create the administrator `admin` with the token in this file. This has no effect
+    /// on an existing cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADMIN_TOKEN_FILE", value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     admin_token_file: Option<PathBuf>,
-    /// A new cluster grants `admin` to this group of the company login. An existing cluster does not change.
+    /// When a new cluster is formed, grant `admin` to this group from the identity provider. This has no effect on an
+    /// existing cluster.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_ADMIN_GROUP", value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     admin_group: Option<String>,
-    /// The rack or zone of this node. The replicas of a partition are placed in different racks.
+    /// Rack or availability zone of this node. A partition's replicas are placed in different racks.
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_RACK", value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     rack: Option<String>,
-    /// Number of nodes that vote on the metadata, if there are so many: 3 or 5. Give all nodes the same value.
-    /// [default: 3]
+    /// Number of nodes that vote on metadata changes (Raft), if the cluster has that many: 3 or 5. Use the same value
+    /// on all nodes. [default: 3]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_VOTERS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<usize>,
-    /// Most bytes per second that this node copies for replicas that are not in sync. Without it there is no limit.
-    #[arg(long, help_heading = CLUSTER, env = "LEVADA_CATCH_UP_BYTES_PER_SECOND", value_name = "BYTES")]
+    /// Limit on how much this node copies per second for replicas that are not in sync. Unlimited by default.
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_CATCH_UP_BYTES_PER_SECOND", value_name = "BYTES", value_parser = numbers::size::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     catch_up_bytes_per_second: Option<u64>,
-    /// Begin a rebalance 30 seconds after a node has joined. Give all nodes the same value. [default: false]
+    /// Start a cluster rebalance 30 seconds after a node joins. Use the same value on all nodes. [default: false]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_AUTO_REBALANCE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_rebalance: Option<bool>,
-    /// Keep the feature level until `levada cluster finalize`, so that an upgrade can be undone. [default: false]
+    /// Keep the current feature level until you run `levada cluster finalize`, so that you can roll an upgrade back.
+    /// [default: false]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_HOLD_UPGRADE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[serde(skip_serializing_if = "Option::is_none")]
     hold_upgrade: Option<bool>,
-    /// Milliseconds without a heartbeat until a node is dead. A killed process is found earlier. [default: 6000]
-    #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS")]
+    /// How long a node can go without a heartbeat before it is declared dead. A killed process is detected sooner.
+    /// [default: 6s]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     node_timeout_ms: Option<u64>,
-    /// Milliseconds until a follower that lacks records leaves the in-sync set (`replica.lag.time.max.ms`). [default:
-    /// 10000]
-    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLICA_LAG_MS", value_name = "MS")]
+    /// How long a follower can lag before it is removed from the in-sync replicas (Kafka's `replica.lag.time.max.ms`).
+    /// [default: 10s]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLICA_LAG_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     replica_lag_ms: Option<u64>,
-    /// Milliseconds until the replicas and the vote of a dead node go to other nodes. [default: 600000]
-    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLACE_DEAD_NODE_MS", value_name = "MS")]
+    /// How long a node can be dead before other nodes take over its replicas and its role as a voter. [default: 10m]
+    #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLACE_DEAD_NODE_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     replace_dead_node_ms: Option<u64>,
-    /// The store for tiers, backups and tables, the same on all nodes: `s3://BUCKET/PREFIX` or `file:///PATH`. With it,
-    /// backups run and new topics get a tier. Without it, a single node uses the folder `store` of its data directory
-    /// once a topic needs it.
+    /// Object storage for tiered storage, backups and Iceberg tables: `s3://BUCKET/PREFIX` or `file:///PATH`. Use the
+    /// same value on all nodes. This option enables backups, and tiered storage for new topics. Without it, a single
+    /// node uses the folder `store` in its data directory once a topic needs object storage.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_URL", hide_env_values = true, value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_url: Option<String>,
-    /// The address of the S3 server if it is not AWS, e.g. `http://127.0.0.1:9000`.
+    /// URL of the S3 server, if it is not AWS, e.g. `http://127.0.0.1:9000`.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_ENDPOINT", hide_env_values = true, value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_endpoint: Option<String>,
-    /// The region of the bucket. Without it, `AWS_REGION` counts.
+    /// Region of the bucket. By default, the broker uses `AWS_REGION`.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_REGION", hide_env_values = true, value_name = "NAME")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_region: Option<String>,
-    /// The source of the keys for S3. `env`, the default: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and
-    /// `AWS_SESSION_TOKEN`. `platform`: a web identity, or the role of the container or instance.
+    /// Source of the S3 credentials. The default, `env`, uses `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and
+    /// `AWS_SESSION_TOKEN`. `platform` uses a web identity, or the role of the container or instance.
     #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CREDENTIALS", hide_env_values = true, value_name = "SOURCE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_credentials: Option<String>,
-    /// Most memory for records that are read from the store, in bytes. [default: 1/32 of the node's memory, at most 256
+    /// Memory budget for records that are read from object storage. [default: 1/32 of the node's memory, at most 256
     /// MiB]
-    #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CACHE_BYTES", value_name = "BYTES")]
+    #[arg(long, help_heading = STORE, env = "LEVADA_STORE_CACHE_BYTES", value_name = "BYTES", value_parser = numbers::size::<usize>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_cache_bytes: Option<usize>,
-    /// Milliseconds between two backups. [default: 600000]
-    #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_INTERVAL_MS", value_name = "MS")]
+    /// Interval between backups. [default: 10m]
+    #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_INTERVAL_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_interval_ms: Option<u64>,
-    /// Milliseconds that a backup is kept. Deleted records stay in the store a little longer than this. [default:
-    /// 86400000]
-    #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_KEEP_MS", value_name = "MS")]
+    /// How long a backup is kept. Deleted records stay in object storage somewhat longer than this. [default: 24h]
+    #[arg(long, help_heading = STORE, env = "LEVADA_BACKUP_KEEP_MS", value_name = "MS", value_parser = numbers::duration::<u64>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_keep_ms: Option<u64>,
 }

@@ -20,8 +20,11 @@ fn the_page_of_flags_is_up_to_date() {
     let serve = cli.find_subcommand("serve").expect("it exists");
     page.heading("levada serve");
     page.paragraph(
-        "Each option has three names: a flag, an environment variable, and a key in the TOML file of `--config`. The first of \
-         these that is set counts. [levada.toml](../../program/deploy/levada.toml) is such a file, with all keys.",
+        "You can set each option as a flag, as an environment variable, or as a key in the TOML file of `--config`, \
+         in that order of precedence. [levada.toml](../../program/deploy/levada.toml) is such a file, and lists all \
+         keys. A duration (`MS`) is a number of milliseconds, or has a unit: `500ms`, `30s`, `10m`, `12h`, `7d`. A \
+         size (`BYTES`) is a number of bytes, or has a unit: `10GB`, `64MiB`. In the file, quote a value that has a \
+         unit.",
     );
     let own: Vec<_> = arguments(serve).filter(|arg| !arg.is_global_set()).collect();
     for section in own.chunk_by(|one, next| one.get_help_heading() == next.get_help_heading()) {
@@ -52,8 +55,9 @@ fn the_commented_configuration_is_up_to_date() {
     let defaults = Table::try_from(ServeConfig::default()).expect("it is TOML");
     let mut text = wrap(
         "# ",
-        "The options of `levada serve`. A flag or an environment variable overrides them. After a change, restart the broker. \
-         The value of an option that is commented out is its default; a word in capitals is a placeholder.",
+        "The options of `levada serve`. Flags and environment variables override this file. Restart the broker after \
+         a change. A commented-out option shows its default, or a placeholder in capitals. Durations are in \
+         milliseconds and sizes in bytes, unless you write a quoted value with a unit, such as \"7d\" or \"64MiB\".",
     );
     let cli = command_line();
     for arg in arguments(cli.find_subcommand("serve").expect("it exists")).filter(|arg| is_setting(arg)) {

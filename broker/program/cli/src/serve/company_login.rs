@@ -39,7 +39,7 @@ pub(super) fn oidc(config: &ServeConfig) -> Result<Option<OidcOptions>, Usage> {
             };
             Ok(Some(OidcOptions { issuer, client_id, client_secret: secret.map(Secret::new), scopes, claims }))
         }
-        _ => Err(Usage("the company login needs both --oidc-issuer and --oidc-client-id".to_owned())),
+        _ => Err(Usage("single sign-on (SSO) needs both --oidc-issuer and --oidc-client-id".to_owned())),
     }
 }
 

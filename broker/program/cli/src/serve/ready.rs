@@ -35,7 +35,9 @@ pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer:
     let engine = node.engine().filter(|engine| engine.needs_login());
     if !config.options().is_local() {
         if engine.is_none() {
-            note("warning: without a login (--auth=off), everyone who can connect may read, write and delete all data");
+            note(
+                "warning: without authentication (--auth=off), everyone who can connect may read, write and delete all data",
+            );
         } else if scheme == "http" {
             note(
                 "warning: without TLS, others on the network can read tokens and records; add --tls-cert or --tls=self-signed",

@@ -122,6 +122,49 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
     }
 }
 
+/// The value with a unit that a test gives to a duration or a size, and its number.
+fn with_unit(name: &str) -> Option<(&'static str, i64)> {
+    name.split('-').find_map(|word| match word {
+        "ms" => Some(("1h30m", 5_400_000)),
+        "bytes" => Some(("1.5GiB", 3 << 29)),
+        _ => None,
+    })
+}
+
+#[test]
+fn every_duration_and_size_takes_a_unit_as_flag_variable_and_in_the_file() {
+    let help = levada(&["serve", "--help"]).ok();
+    let names: BTreeSet<_> = help.lines().filter_map(|line| line.trim().strip_prefix("--")?.split_once(" <")).collect();
+    let cases: Vec<_> = names.into_iter().filter_map(|(name, _)| Some((name, with_unit(name)?))).collect();
+    assert!(cases.iter().any(|(name, _)| *name == "owner-groups-ms"), "options without a default count: {cases:?}");
+
+    let dir = TempDir::new().expect("a temporary directory");
+    let file = dir.path().join("levada.toml");
+    let mut in_file = Table::new();
+    let mut doors = [serve(), serve(), serve()];
+    for (name, (text, _)) in &cases {
+        doors[0].arg(format!("--{name}={text}"));
+        doors[1].env(format!("LEVADA_{}", name.to_ascii_uppercase().replace('-', "_")), text);
+        in_file.insert((*name).to_owned(), Value::from(*text));
+    }
+    write_file(&file, in_file.to_string());
+    doors[2].arg("--config").arg(&file);
+    for door in &mut doors {
+        let config = printed(door);
+        for (name, (_, number)) in &cases {
+            assert_eq!(config[*name].as_integer(), Some(*number), "{name} in {door:?}");
+        }
+    }
+}
+
+#[test]
+fn the_budgets_follow_a_memory_with_a_unit_in_the_file() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let file = dir.path().join("levada.toml");
+    write_file(&file, "memory-bytes = \"512MiB\"\n");
+    assert_eq!(printed(serve().arg("--config").arg(&file))["streams-memory-bytes"].as_integer(), Some(128 << 20));
+}
+
 #[test]
 fn the_budgets_follow_the_memory_unless_they_are_set() {
     let config = printed(serve().args(["--memory-bytes=536870912", "--sql-memory-bytes=1048576"]));
@@ -165,7 +208,9 @@ fn what_is_printed_can_be_read_back() {
 fn the_help_has_the_right_defaults() {
     let help = levada(&["serve", "--help"]).ok();
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
-    for (name, value) in printed(&mut serve()) {
+    let defaults = printed(&mut serve());
+    let mut with_units = serve();
+    for (name, value) in defaults.clone() {
         let expected = match value {
             Value::Array(_) => continue,
             Value::Boolean(_) if name == "demo" => continue,
@@ -189,10 +234,17 @@ fn the_help_has_the_right_defaults() {
             Value::String(text) => text,
             other => other.to_string(),
         };
-        let entry = help.split(&format!("--{name} ")).nth(1).unwrap_or_else(|| panic!("--{name} is in the help"));
+        // Other entries may mention the flag, but without a placeholder for its value.
+        let entry = ["<", "[<"].into_iter().find_map(|bracket| help.split_once(&format!("--{name} {bracket}")));
+        let (_, entry) = entry.unwrap_or_else(|| panic!("--{name} is in the help"));
         let default = entry.split("[default: ").nth(1).and_then(|rest| rest.split(']').next());
-        assert_eq!(default, Some(expected.as_str()), "--{name}");
+        if with_unit(&name).is_some() && !expected.contains(' ') {
+            with_units.arg(format!("--{name}={}", default.expect("it has a default")));
+        } else {
+            assert_eq!(default, Some(expected.as_str()), "--{name}");
+        }
     }
+    assert_eq!(printed(&mut with_units), defaults, "the help writes durations and sizes with units");
 }
 
 #[test]
@@ -212,8 +264,14 @@ fn an_error_in_a_file_has_its_name_and_line() {
     let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("levada.toml");
     for (text, hint) in [
-        ("linger-ms = 1\nmax-body-byte = 5\n", "unknown field `max-body-byte`"),
-        ("\nlinger-ms = \"5\"\n", "line 2"),
+        (
+            "linger-ms = 1\nmax-body-byte = 5\n",
+            "line 2, column 1: unknown field `max-body-byte`; did you mean `max-body-bytes`?",
+        ),
+        ("colour = 5\n", "unknown field `colour`; `levada serve --help` lists the options"),
+        ("\nlinger-ms = \"5MiB\"\n", "line 2"),
+        ("linger-ms = -5\n", "expected a number of milliseconds"),
+        ("max-body-bytes = 1.5\n", "expected a whole number of bytes"),
         ("listen = \"nowhere\"\n", "expected an IP address and a port"),
         ("log-format = \"xml\"\n", "unknown value `xml`"),
         ("linger-ms = \n", "line 1"),
@@ -275,7 +333,7 @@ const FREE_TEXTS: [&str; 3] = ["data-dir", "jwt-groups-claim", "rack"];
 fn a_mistyped_value_of_each_setting_is_rejected_in_words_as_flag_variable_and_in_the_file() {
     let dir = TempDir::new().expect("a temporary directory");
     let file = dir.path().join("levada.toml");
-    let wrong = "1 MB";
+    let wrong = "1 XB";
     let defaults = printed(&mut serve());
     let without_default = ["kafka-listen", "kafka-advertise", "public-url", "tls", "advertise", "store-credentials"];
     for name in defaults.keys().map(String::as_str).chain(without_default).filter(|name| !FREE_TEXTS.contains(name)) {
