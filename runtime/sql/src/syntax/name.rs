@@ -3,6 +3,7 @@
 use std::fmt;
 
 use levada_api::echo;
+pub use levada_model::closest;
 pub use levada_model::json::differs_only_by_case;
 
 use super::lexer::is_word;
@@ -42,8 +43,6 @@ const RESERVED: [&str; 29] = [
 ];
 /// Most names that an error lists.
 const LISTED_NAMES_MAX: usize = 12;
-/// Longest name that is compared for a suggestion.
-const SUGGESTED_BYTES_MAX: usize = 64;
 
 /// The name of a source, a column, a field or a function. It is printed as SQL.
 #[derive(Clone, Debug)]
@@ -139,34 +138,4 @@ pub(super) fn is_reserved(word: &str) -> bool {
 
 fn needs_quotes(text: &str) -> bool {
     !is_word(text) || is_reserved(text)
-}
-
-/// The name that the text is most likely a slip for: at most a third of its characters are wrong.
-pub fn closest<'a>(text: &str, names: &[&'a str]) -> Option<&'a str> {
-    if text.len() > SUGGESTED_BYTES_MAX {
-        return None;
-    }
-    let text: Vec<char> = text.to_lowercase().chars().collect();
-    let distances = names.iter().filter(|name| name.len() <= SUGGESTED_BYTES_MAX).map(|name| {
-        let lower: Vec<char> = name.to_lowercase().chars().collect();
-        (distance(&text, &lower), text.len().max(lower.len()), *name)
-    });
-    distances.filter(|(distance, length, _)| distance * 3 <= *length).min_by_key(|found| found.0).map(|found| found.2)
-}
-
-/// How many characters must be added, removed, replaced or swapped with their neighbour (optimal string alignment).
-fn distance(a: &[char], b: &[char]) -> usize {
-    let mut rows = [vec![0; b.len() + 1], vec![0; b.len() + 1], (0..=b.len()).collect()];
-    for i in 0..a.len() {
-        rows.rotate_left(1);
-        let [second_last, last, row] = &mut rows;
-        row[0] = i + 1;
-        for j in 0..b.len() {
-            row[j + 1] = (last[j] + usize::from(a[i] != b[j])).min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && a[i] == b[j - 1] && a[i - 1] == b[j] {
-                row[j + 1] = row[j + 1].min(second_last[j - 1] + 1);
-            }
-        }
-    }
-    rows[2][b.len()]
 }
