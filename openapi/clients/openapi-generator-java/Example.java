@@ -2,18 +2,25 @@
 //
 //     java -cp 'classes:lib/*' Example http://127.0.0.1:8080
 
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import levada.ApiClient;
+import levada.api.ClusterApi;
 import levada.api.ConsumerGroupsApi;
 import levada.api.ConsumerGroupsApi.APIReadGroupRequest;
+import levada.api.ModulesApi;
 import levada.api.ProduceApi;
 import levada.api.ProduceApi.APIProduceRecordsRequest;
 import levada.api.ReadApi;
 import levada.api.ReadApi.APIReadTopicRequest;
+import levada.api.SchemasApi;
+import levada.api.SqlApi;
+import levada.api.SqlApi.APIRunSqlRequest;
 import levada.api.TopicsApi;
 import levada.model.AlterTopic;
 import levada.model.CommitGroup;
@@ -23,6 +30,9 @@ import levada.model.JoinGroup;
 import levada.model.ProduceBody;
 import levada.model.ProduceRecord;
 import levada.model.ReadRecord;
+import levada.model.SchemaBody;
+import levada.model.SqlRequest;
+import levada.model.SqlResult;
 import levada.model.TopicSettings;
 
 public class Example {
@@ -68,6 +78,20 @@ public class Example {
     Long committed =
         groups.commitGroup("billing", member, new CommitGroup().cursor(cursor)).getCommitted().get(0).getOffset();
     check(3L, committed);
+
+    SqlRequest select = new SqlRequest().sql("SELECT n FROM `" + name + "` WHERE n = ?").params(List.of(1));
+    SqlResult result = new SqlApi(client).runSql(APIRunSqlRequest.newBuilder().sqlRequest(select).build());
+    check(true, result.getLines().stream().anyMatch(line -> Map.of("n", 1).equals(line.getRow())));
+
+    String script = "import { partitioner } from 'levada'; export default partitioner({ partition: () => 0 });";
+    Path file = Files.writeString(Files.createTempFile("partitioner", ".js"), script);
+    new ModulesApi(client).putModule(name, file.toFile(), null, Map.of("Content-Type", "text/javascript"));
+    Files.delete(file);
+
+    SchemasApi schemas = new SchemasApi(client);
+    int id = schemas.addSchema(name + "-copy", new SchemaBody().schema("\"long\""), null).getId();
+    check("\"long\"", schemas.readSchema(id, null));
+    check(true, new ClusterApi(client).readMetrics().contains("levada_"));
     System.out.println("ok");
   }
 

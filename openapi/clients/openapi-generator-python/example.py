@@ -3,6 +3,7 @@
     python example.py http://127.0.0.1:8080
 """
 
+import json
 import sys
 import uuid
 
@@ -52,4 +53,37 @@ while seen < 5:
     seen, cursor = seen + len(page.records), page.cursor
 committed = groups.commit_group("billing", member, levada.CommitGroup(cursor=cursor))
 assert committed.committed[0].offset == 5, committed
+
+
+def rows(result):
+    """The rows of a SQL result. A query that fails after it has started ends with a `problem` line instead of `end`."""
+    assert result.lines[-1].type == "end", result
+    return [line.row for line in result.lines if line.type == "row"]
+
+
+sql = levada.SQLApi(client)
+stream = f"rides_{uuid.uuid4().hex}"
+create = f"CREATE STREAM {stream} (city STRING, fare INT); INSERT INTO {stream} VALUES ('Lisbon', 12), ('Porto', 7)"
+created = sql.run_sql(levada.SqlRequest(sql=create))
+assert [line.type for line in created.lines] == ["done", "done"], created
+select = f"SELECT fare FROM {stream} WHERE city = ?"
+assert rows(sql.run_sql(levada.SqlRequest(sql=select, params=["Lisbon"]))) == [{"fare": 12}]
+
+# A query by name: the ticket contains the SQL, and its bearer supplies the parameter.
+queries = {"fares": levada.CreateTicketQuery(sql=select, params=[None], page_params=[1])}
+ticket = levada.AccessApi(client).create_ticket(levada.CreateTicket(queries=queries)).ticket
+bearer = levada.ApiClient(levada.Configuration(host=sys.argv[1], access_token=ticket))
+assert rows(levada.SQLApi(bearer).run_query(name="fares", params=json.dumps(["Porto"]))) == [{"fare": 7}]
+
+script = b"""import { partitioner } from 'levada';
+export default partitioner({ partition: () => 0 });
+"""
+modules = levada.ModulesApi(client)
+module = modules.put_module(name, script, _content_type="text/javascript")
+assert modules.download_module(name, module.version) == script
+
+schemas = levada.SchemasApi(client)
+schema = {"type": "array", "items": "long"}
+added = schemas.add_schema(f"{stream}-copy", levada.SchemaBody.from_dict({"schema": json.dumps(schema)}))
+assert json.loads(schemas.read_schema(added.id)) == schema
 print("ok")

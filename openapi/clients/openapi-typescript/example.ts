@@ -6,7 +6,10 @@ import { randomUUID } from 'node:crypto';
 import createClient from 'openapi-fetch';
 import type { components, paths } from './levada.js';
 
-const client = createClient<paths>({ baseUrl: process.argv[2] });
+const baseUrl = process.argv[2];
+// Without this header, SQL results are NDJSON, which openapi-fetch cannot parse.
+const headers = { Accept: 'application/json, text/plain' };
+const client = createClient<paths>({ baseUrl, headers });
 const topic = `orders-${randomUUID()}`;
 const params = { path: { topic } };
 
@@ -78,4 +81,41 @@ const reader = events?.pipeThrough(new TextDecoderStream()).getReader();
 let text = '';
 while (!text.includes('plain words')) text += (await reader?.read())?.value ?? assert.fail('the stream has ended');
 await reader?.cancel();
+
+/** The rows of a SQL result. A query that fails after it has started ends with a `problem` line instead of `end`. */
+function rows({ lines }: components['schemas']['SqlResult']): unknown[] {
+  assert.equal(lines.at(-1)?.type, 'end', JSON.stringify(lines));
+  return lines.filter((line) => line.type === 'row').map((line) => line.row);
+}
+
+const stream = `rides_${randomUUID().replaceAll('-', '')}`;
+const create = `CREATE STREAM ${stream} (city STRING, fare INT); INSERT INTO ${stream} VALUES ('Lisbon', 12), ('Porto', 7)`;
+const created = await data(client.POST('/v1/sql', { body: { sql: create } }));
+assert.deepEqual(created.lines.map((line) => line.type), ['done', 'done']);
+const sql = `SELECT fare FROM ${stream} WHERE city = ?`;
+assert.deepEqual(rows(await data(client.POST('/v1/sql', { body: { sql, params: ['Lisbon'] } }))), [{ fare: 12 }]);
+
+// A query by name: the ticket contains the SQL, and its bearer supplies the parameter.
+const queries = { fares: { sql, params: [null], page_params: [1] } };
+const { ticket } = await data(client.POST('/v1/tickets', { body: { queries } }));
+const bearer = createClient<paths>({ baseUrl, headers: { ...headers, Authorization: `Bearer ${ticket}` } });
+const named = bearer.GET('/v1/sql', { params: { query: { name: 'fares', params: JSON.stringify(['Porto']) } } });
+assert.deepEqual(rows(await data(named)), [{ fare: 7 }]);
+
+const script = `import { partitioner } from 'levada';
+export default partitioner({ partition: () => 0 });
+`;
+const { name: module, version } = await data(
+  client.PUT('/v1/modules/{module}', {
+    params: { path: { module: topic } },
+    headers: { 'Content-Type': 'text/javascript' },
+    body: script,
+    bodySerializer: (body) => body,
+  }),
+);
+const download = client.GET('/v1/modules/{module}/versions/{version}/wasm', {
+  params: { path: { module, version } },
+  parseAs: 'text',
+});
+assert.equal(await data(download), script);
 console.log('ok');
