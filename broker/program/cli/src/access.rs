@@ -10,7 +10,6 @@ mod token;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use jiff::{Span, SpanRelativeTo};
 use levada_api::Whoami;
 use levada_client::Client;
 use levada_model::Principal;
@@ -25,26 +24,26 @@ use crate::serve::ready::login_link;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Create, list, rotate and revoke the tokens with which clients log in.
+    /// Create, list, rotate and revoke API tokens.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Give a permission to a principal, or list the grants.
+    /// Grant permissions to a principal (ACLs), or list the grants.
     Grant(grant::GrantCommand),
-    /// Take a permission back. It takes the same arguments as `grant`.
+    /// Revoke permissions. The arguments are the same as for `grant`.
     Revoke(grant::GrantArgs),
-    /// List, change and delete principals, the names under which clients log in.
+    /// List, change and delete principals (users and service accounts).
     #[command(subcommand)]
     Principal(principal::PrincipalCommand),
-    /// Limit the traffic of principals and the size of topics.
+    /// Limit the throughput of principals and the size of topics.
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Show as which principal commands log in, and what it may do.
+    /// Show which principal you authenticate as, and its permissions.
     Whoami,
-    /// Print a link that logs a browser in to the dashboard, once.
+    /// Print a single-use link that signs a browser in to the dashboard.
     LoginLink,
-    /// Create a ticket, with which a web page reads topics, runs queries or writes values for a short time.
+    /// Create a ticket: a scoped, short-lived token for a web page.
     Ticket(token::TicketCommand),
-    /// Show who has changed what, and who was rejected.
+    /// Show the audit log: who changed what, and who was denied.
     Audit(audit::AuditCommand),
 }
 
@@ -77,9 +76,9 @@ async fn manage(command: AccessCommand, client: &Client, printer: &mut Printer) 
     // The command is done, also if this request fails.
     match client.login_info().await.map(|info| (needed_login, info.required)) {
         Ok((false, true)) => note(
-            "this has turned the login on: every client needs a token, and `levada login-link` opens the dashboard",
+            "this has enabled authentication: every client needs a token, and `levada login-link` opens the dashboard",
         ),
-        Ok((true, false)) => note("warning: nothing is stored about any principal, so clients need no login any more"),
+        Ok((true, false)) => note("warning: nothing is stored about any principal, so authentication is disabled"),
         _ => {}
     }
     Ok(())
@@ -89,7 +88,8 @@ fn whoami(own: &Whoami, printer: &mut Printer) -> std::io::Result<()> {
     let mut text = own.principal.clone();
     let principal = Principal::named(&own.principal);
     if principal.is_anonymous() {
-        text += "\nthis broker needs no login: every client may do everything, except manage principals";
+        text +=
+            "\nthis broker does not require authentication: every client may do everything, except manage principals";
     } else if principal.has_all_permissions() {
         text += "\nmay do everything";
     } else {
@@ -138,11 +138,4 @@ fn subject(name: &str) -> Result<&str, Usage> {
     } else {
         Ok(name)
     }
-}
-
-/// Parses a duration such as `90d` or `1h30m` as milliseconds.
-pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
-    let duration = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let ms = duration.ok().and_then(|duration| u64::try_from(duration.as_millis()).ok());
-    ms.ok_or_else(|| "expected a number with the unit s, m, h, d or w, such as 90d".to_owned())
 }

@@ -20,8 +20,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Connection;
-use crate::output::Printer;
+use crate::output::{Printer, counted};
 use crate::produce::BatchArgs;
+use crate::units::{self, within};
 use report::{Meter, watch};
 
 /// Most records of one connection that wait to be counted.
@@ -29,9 +30,9 @@ const DELIVERIES_WAITING_MAX: usize = 100_000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {
-    /// Measure how fast records are stored.
+    /// Measure write throughput and latency.
     Produce(BenchProduce),
-    /// Measure how fast records are read.
+    /// Measure read throughput and latency.
     Consume(BenchConsume),
 }
 
@@ -44,27 +45,27 @@ The latency of a record includes the time that it waits in the producer. The pro
 idempotency key, and is retried for 30 seconds.")]
 pub(crate) struct BenchProduce {
     /// The topic to write to.
-    #[arg(long, default_value = "bench")]
+    #[arg(long, short, default_value = "bench")]
     topic: String,
     /// Create the topic if it does not exist, with --partitions and --durability.
     #[arg(long)]
     create: bool,
-    /// Number of partitions of the created topic.
-    #[arg(long, default_value_t = 1, requires = "create")]
+    /// Number of partitions of the new topic.
+    #[arg(long, short, default_value_t = 1, requires = "create")]
     partitions: u32,
-    /// When the created topic acknowledges records.
+    /// When the new topic acknowledges a write.
     #[arg(long, value_enum, default_value_t, requires = "create")]
     durability: DurabilityArg,
     /// Stop after this many records. [default: 100000, without --seconds]
-    #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, short = 'n', conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Stop after this many seconds.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Stop after this many seconds, or after a duration such as `2m`.
+    #[arg(long, value_parser = within(units::seconds, 1..=u64::from(u32::MAX)))]
     seconds: Option<u64>,
-    /// Size of each record's value.
-    #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(2..=268_435_456))]
+    /// Size of each record's value, such as `100` or `4KiB`.
+    #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = within(units::size_bytes, 2..=268_435_456))]
     record_size: u64,
-    /// Number of connections. Each has its own producer and one request at a time.
+    /// Number of connections. Each connection has its own producer, with one request in flight.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
     #[command(flatten)]
@@ -74,32 +75,32 @@ pub(crate) struct BenchProduce {
 /// The topic setting `durability`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum DurabilityArg {
-    /// When they are on the disk.
+    /// After the records have been written to disk with fsync.
     #[default]
     Fsync,
-    /// When they are in the page cache of the operating system.
+    /// When the records are in the operating system's page cache.
     PageCache,
 }
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Each connection reads its partitions from the first offset on; with --seconds again and again. Latency is that \
-                        of a request. Bytes are those of keys and values."
+    after_help = "Each connection reads its partitions from the first offset, repeatedly if you pass --seconds. \
+                  Latency is measured per request. The byte counts include keys and values."
 )]
 pub(crate) struct BenchConsume {
     /// The topic to read.
-    #[arg(long, default_value = "bench")]
+    #[arg(long, short, default_value = "bench")]
     topic: String,
     /// Stop after this many records. [default: all records, without --seconds]
-    #[arg(long, conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, short = 'n', conflicts_with = "seconds", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Stop after this many seconds.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Stop after this many seconds, or after a duration such as `2m`.
+    #[arg(long, value_parser = within(units::seconds, 1..=u64::from(u32::MAX)))]
     seconds: Option<u64>,
-    /// Most records in one request.
+    /// Maximum number of records in one request.
     #[arg(long, value_name = "RECORDS", default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     batch: u64,
-    /// Number of connections. If there are more than partitions, several read the same partition.
+    /// Number of connections. With more connections than partitions, several connections read the same partition.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
 }
@@ -150,8 +151,9 @@ async fn create_topic(command: &BenchProduce, client: &Client) -> anyhow::Result
             let partitions = topic.partition_count;
             anyhow::ensure!(
                 found == durability && partitions == command.partitions,
-                "topic {} exists with durability {found} and {partitions} partitions; choose another one with --topic",
-                command.topic
+                "topic {} exists with durability {found} and {}; choose another one with --topic",
+                command.topic,
+                counted(partitions.into(), "partition")
             );
             Ok(())
         }

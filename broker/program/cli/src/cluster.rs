@@ -23,8 +23,10 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::local::LOCAL_DATA_DIR;
 use crate::Connection;
+use crate::confirmation::Confirmation;
 use crate::failure::Usage;
-use crate::output::{Printer, node_list, note, table};
+use crate::output::{Printer, counted, node_list, note, table};
+use crate::units::{seconds, within};
 
 /// The time between two requests of a command that waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,73 +35,82 @@ const ROWS_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Run a cluster of three nodes on this machine, to try things out.
+    /// Run a three-node cluster on this machine, for experiments.
     Local(local::LocalCommand),
     /// Show the nodes, the feature level, and the partitions that are not in sync.
     Describe {
-        /// First wait until voters are alive, replicas are in sync, draining nodes are empty, and no rebalance runs.
-        /// Fail after so many seconds, or at once if that needs an operator.
-        #[arg(long, value_name = "SECONDS")]
-        wait: Option<u32>,
+        /// First wait until all voters are alive, all replicas are in sync, draining nodes are empty, and no rebalance
+        /// is running. The command fails after this many seconds, or after a duration such as `10m`. It fails
+        /// immediately if the cluster needs an operator.
+        #[arg(long, value_name = "SECONDS", value_parser = within(seconds, 0..=u64::from(u32::MAX)))]
+        wait: Option<u64>,
     },
-    /// Write an invitation, with which one node can join within an hour. This turns on TLS between the nodes.
+    /// Write an invitation that lets one node join within an hour. This enables TLS between the nodes.
     Invite {
-        /// The new file. Copy it to the new node, and give it to `serve --cluster-secret-file`.
+        /// The file to create. Copy it to the new node, and pass it to `serve --cluster-secret-file`.
         file: PathBuf,
     },
-    /// Turn on TLS between the nodes of a running cluster, and end its shared secret for ever.
+    /// Enable TLS between the nodes of a running cluster, and permanently invalidate its shared secret.
     Secure,
-    /// End an upgrade with `serve --hold-upgrade`: use the new features. No node can return to the older version
-    /// afterwards.
+    /// Finalize an upgrade that `serve --hold-upgrade` has held, which enables the new features. Afterwards, no node
+    /// can be rolled back.
     Finalize,
-    /// Move the leaders and replicas of a node to other nodes.
+    /// Move all leaderships and replicas of a node to other nodes.
     Drain {
         /// The id of the node.
         node: u32,
-        /// Stop draining, so that the node can get replicas again.
+        /// Stop draining, so that the node can receive replicas again.
         #[arg(long)]
         cancel: bool,
     },
-    /// Remove a drained or dead node for ever. Its data directory cannot be used again.
+    /// Permanently remove a drained or dead node. Its data directory cannot be used again.
     Remove {
         /// The id of the node.
         node: u32,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
-    /// Move a partition to other nodes. Old replicas are deleted when the new ones are in sync.
+    /// Move a partition to other nodes. The old replicas are deleted once the new replicas are in sync.
     Reassign {
         /// Name of the topic.
         topic: String,
-        /// The partition.
-        #[arg(long)]
+        /// The partition to move.
+        #[arg(long, short)]
         partition: u32,
-        /// Ids of the nodes, separated by commas. The first is the preferred leader.
+        /// Ids of the nodes, separated by commas. The first node is the preferred leader.
         #[arg(long, required = true, value_name = "NODE", value_delimiter = ',')]
         replicas: Vec<u32>,
     },
-    /// Spread the replicas and leaders of each topic over all nodes, and wait for that. It copies as little as it can.
+    /// Spread each topic's replicas and leaders over all nodes, and wait until that is done. The rebalance copies as
+    /// little data as possible.
     Rebalance(rebalance::RebalanceCommand),
-    /// Give partitions their preferred leaders now, where these are in sync.
+    /// Elect the preferred leader of each partition, if that replica is in sync.
     Elect {
-        /// Only partitions of this topic.
+        /// Elect leaders only for this topic.
         topic: Option<String>,
-        /// Only this partition.
-        #[arg(long, requires = "topic")]
+        /// Elect a leader only for this partition.
+        #[arg(long, short, requires = "topic")]
         partition: Option<u32>,
-        /// Instead, give each partition without a leader any live replica. Acknowledged records that it lacks are lost.
+        /// Run an unclean election instead: any live replica can lead a partition that has no leader. Acknowledged
+        /// records that the replica lacks are lost.
         #[arg(long)]
         unclean: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
-    /// Found a new cluster from one stopped node, after most voters are lost for ever.
+    /// Create a new cluster from one stopped node, after a majority of the voters is permanently lost.
     Recover {
-        /// The data directory of that node.
+        /// The data directory of the stopped node.
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// Confirm that everything that this node does not have is lost.
+        /// Accept the loss of everything that this node does not have.
         #[arg(long, required_unless_present = "dry_run")]
         accept_loss: bool,
         /// Only list what would be lost. The node stays a member of its cluster.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -119,14 +130,16 @@ pub(crate) async fn run(
         }
         ClusterCommand::Finalize => {
             connection.client().await?.finalize_upgrade().await?;
-            let text = "the cluster has the feature level of its programs; no node can return to a lower level";
+            let text = "the cluster has the feature level of its binaries; no node can return to a lower level";
             printer.result(&json!({ "finalized": true }), text)?;
         }
         ClusterCommand::Drain { node, cancel } => drain(&connection.client().await?, node, cancel, printer).await?,
         ClusterCommand::Rebalance(command) => {
             return rebalance::run(&command, &connection.client().await?, printer).await;
         }
-        ClusterCommand::Remove { node } => {
+        ClusterCommand::Remove { node, confirmation } => {
+            let text = format!("Remove node {node} permanently? Its data directory cannot be used again.");
+            confirmation.ask_text(text).await?;
             connection.client().await?.remove_node(node).await?;
             printer.result(&json!({ "removed": node }), format!("removed node {node}"))?;
         }
@@ -135,11 +148,23 @@ pub(crate) async fn run(
                 connection.client().await?.reassign(&ReassignPartition { topic, partition, replicas }).await?;
             printer.result(&changed, partition_table(&changed.partitions, "nothing has changed"))?;
         }
-        ClusterCommand::Elect { topic, partition, unclean } => {
+        ClusterCommand::Elect { topic, partition, unclean, confirmation } => {
+            if unclean {
+                confirmation
+                    .ask_text("Elect leaders that may lack acknowledged records, and lose those records?")
+                    .await?;
+            }
             let changed = connection.client().await?.elect(&ElectLeaders { topic, partition, unclean }).await?;
             printer.result(&changed, partition_table(&changed.partitions, "no leader has changed"))?;
         }
-        ClusterCommand::Recover { data_dir, dry_run, .. } => recover::run(&data_dir, dry_run, printer)?,
+        ClusterCommand::Recover { data_dir, dry_run, confirmation, .. } => {
+            if !dry_run {
+                let text =
+                    "Start a new cluster from this node, and lose all that it lacks? --dry-run lists the losses.";
+                confirmation.ask_text(text).await?;
+            }
+            recover::run(&data_dir, dry_run, printer)?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -175,8 +200,8 @@ async fn drain(client: &Client, node: u32, cancel: bool, mut printer: Printer) -
     Ok(())
 }
 
-async fn describe(client: &Client, wait_s: Option<u32>, mut printer: Printer) -> anyhow::Result<ExitCode> {
-    let deadline = Instant::now() + Duration::from_secs(wait_s.unwrap_or(0).into());
+async fn describe(client: &Client, wait_s: Option<u64>, mut printer: Printer) -> anyhow::Result<ExitCode> {
+    let deadline = Instant::now() + Duration::from_secs(wait_s.unwrap_or(0));
     let mut noted = Vec::new();
     let cluster = loop {
         match client.cluster().await {
@@ -254,10 +279,11 @@ fn cluster_text(cluster: &Cluster) -> String {
     let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS", "LEVEL", "FREE DISK"], rows);
     let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
     let partitions = partition_table(&cluster.out_of_sync, in_sync);
+    let partition_count = counted(total, "partition");
     format!(
         "cluster {cluster_id}, as node {node} (version {version}{commit}) knows it{secured}{level}{warning}{problems}{rebalance}\n\n\
          {nodes}\n\n\
-         {total} partitions: {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, \
+         {partition_count}: {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, \
          {catching_up} catching up\n{partitions}"
     )
 }

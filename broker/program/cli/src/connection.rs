@@ -25,20 +25,20 @@ pub(crate) const PACKAGE_DATA_DIR: &str = "/var/lib/levada";
 /// How to connect to a broker.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Connection {
-    /// Address of the broker, or of any node of a cluster, with http:// or https://.
+    /// URL of the broker, or of any node of a cluster, with http:// or https://.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_URL", hide_env_values = true, default_value = "http://127.0.0.1:8080")]
     url: String,
-    /// Log in with the token or JWT in this file. Without it, the variable `LEVADA_TOKEN` can have the token. Without
-    /// both, a broker on this machine gets the operator token from its data directory.
+    /// Authenticate with the token or JWT in this file. Without this flag, the command uses the token in
+    /// `LEVADA_TOKEN`. Without either, it reads the operator token from the data directory of a broker on this machine.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// For https: trust the certificate authorities in this file (PEM) instead of those of the system.
+    /// For https: trust the certificate authorities in this PEM file instead of the system's.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// For https: log in with the client certificate in this file (PEM).
+    /// For https: authenticate with the client certificate in this PEM file.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_CLIENT_CERT", value_name = "FILE")]
     client_cert: Option<PathBuf>,
-    /// The private key of --client-cert (PEM), if it is in another file.
+    /// The PEM file with the private key of --client-cert, if the key is in a separate file.
     #[arg(long, global = true, help_heading = GLOBAL, env = "LEVADA_CLIENT_KEY", value_name = "FILE")]
     client_key: Option<PathBuf>,
 }

@@ -30,7 +30,7 @@ const WAIT_MS: u64 = 30_000;
 /// Most records of one request.
 const PAGE_RECORDS: u64 = 10_000;
 
-/// Read records.
+/// Read records from a topic, alone or in a consumer group.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada consume earthquakes | head
@@ -40,47 +40,51 @@ const PAGE_RECORDS: u64 = 10_000;
   levada consume earthquakes --filter json-filter --filter-config '{\"field\":\"/place\",\"contains\":\"Alaska\"}'
   levada consume orders payments --group billing --follow
 
-Text output is the value of each record in a line; a value with a schema is JSON. Without --follow the command stops at the end of the topic. If --max stops it \
-earlier, it prints the --from to continue with.
+Text output has the value of one record per line. A value with a schema is printed as JSON. Without --follow, the \
+command stops at the end of the topic. If --max stops it earlier, it prints the --from value with which to continue.
 
-With --group, several commands share the partitions of the topics as members of a consumer group. Each continues at the committed \
-offsets of the group; --from only matters for a new group. SIGINT (Ctrl-C) and SIGTERM stop a member gracefully: it commits the \
-records that it has printed, and the other members get its partitions at once (with --instance-id they wait for its restart). \
-Changes of the group are printed to standard error.")]
+With --group, several commands share the topics' partitions as members of a consumer group. Each member resumes at \
+the group's committed offsets, so --from matters only for a new group. SIGINT (Ctrl-C) and SIGTERM stop a member \
+gracefully: it commits the records that it has printed, and the other members immediately take over its partitions. \
+With --instance-id, they wait for the member to restart instead. Changes of the group are printed to standard error.")]
 pub(crate) struct ConsumeCommand {
-    /// The topic to read. With --group there can be several.
+    /// The topic to read. With --group, you can name several topics.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     /// Where to start: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS` (milliseconds since 1970) or
-    /// `time:-2h` (two hours ago). Without --group also `tail:N` (the last N records of each partition) or a cursor,
-    /// and with --partition an offset. [default: earliest; with --follow and without --group latest]
-    #[arg(long, value_parser = position)]
+    /// `time:-2h` (two hours ago). Without --group, you can also give a cursor, or `tail:N` or `-N` for the last N
+    /// records of each partition. With --partition, you can give an offset. [default: earliest; latest with --follow
+    /// and without --group]
+    #[arg(long, short = 'o', alias = "offset", allow_negative_numbers = true, value_parser = start_position)]
     from: Option<String>,
-    /// Stop in each partition before its first record with this time or a later one: a time as in --from, or with
-    /// --partition an offset. The partitions are read one after the other.
+    /// The same as `--from earliest`.
+    #[arg(long, conflicts_with = "from")]
+    from_beginning: bool,
+    /// Stop in each partition before the first record at or after this time, which has the same form as in --from. With
+    /// --partition, you can give an offset. The partitions are read one after the other.
     #[arg(long, value_parser = until, conflicts_with_all = ["follow", "group"])]
     until: Option<Until>,
     /// Read only this partition.
-    #[arg(long, conflicts_with = "group")]
+    #[arg(long, short, conflicts_with = "group")]
     partition: Option<u32>,
     /// Wait for new records instead of stopping at the end.
-    #[arg(long)]
+    #[arg(long, short)]
     follow: bool,
-    /// Print only what this module passes, as `NAME` or `NAME@VERSION`. It runs in the broker. For a condition, use
-    /// `levada sql`.
+    /// Print only the records that pass this filter module, given as `NAME` or `NAME@VERSION`. The module runs in the
+    /// broker. To filter by a condition, use `levada sql`.
     #[arg(long, value_name = "MODULE", conflicts_with = "group")]
     filter: Option<String>,
-    /// The config of that module, as JSON or `@FILE`.
+    /// The config of the filter module, as JSON or `@FILE`.
     #[arg(long, value_name = "JSON", requires = "filter", value_parser = json_argument::<Box<RawValue>>)]
     filter_config: Option<Box<RawValue>>,
     /// Stop after this many records.
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, short = 'n', short_alias = 'c', aliases = ["num", "count", "max-messages"], value_name = "RECORDS")]
     max: Option<u64>,
-    /// Print the key and this text before each value. `\t` is a tab. Only for text output.
-    #[arg(long, value_name = "TEXT", value_parser = separator)]
+    /// Print the key and this separator before each value. `\t` is a tab. Applies only to text output.
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Bytes>,
-    /// Print this line for each record, with %k (key), %v (value), %t (topic), %p (partition), %o (offset), %T
-    /// (milliseconds since 1970), %d (date), %h (headers), %%, `\t` and `\n`. Only for text output.
+    /// Format each record with this template, which can contain %k (key), %v (value), %t (topic), %p (partition), %o
+    /// (offset), %T (milliseconds since 1970), %d (date), %h (headers), %%, `\t` and `\n`. Applies only to text output.
     #[arg(long, value_name = "TEXT", conflicts_with = "key_separator")]
     template: Option<Template>,
     #[command(flatten)]
@@ -123,6 +127,7 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
     let ConsumeCommand {
         topics,
         from,
+        from_beginning,
         until,
         partition,
         follow,
@@ -133,12 +138,16 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
         template,
         group,
     } = command;
+    // No topic name has this character. In `kcat` and `rpk`, a format follows `-f`.
+    if topics.iter().any(|topic| topic.contains('%')) {
+        return Err(Usage("-f is short for --follow; give a format with --template".to_owned()).into());
+    }
     if (key_separator.is_some() || template.is_some()) && printer.format() != Format::Text {
         let flag = if template.is_some() { "--template" } else { "--key-separator" };
         return Err(Usage(format!("{flag} needs --output text; as JSON each record has its key")).into());
     }
     let from = from.unwrap_or_else(|| {
-        let starts_live = follow && group.name().is_none();
+        let starts_live = follow && !from_beginning && group.name().is_none();
         if starts_live { "latest" } else { "earliest" }.to_owned()
     });
     let style = RecordStyle::Value(template.unwrap_or_else(|| Template::of_value(key_separator.as_deref())));
@@ -282,6 +291,16 @@ impl TopicReader<'_> {
         }
         follow.cursor().into_iter().for_each(note_cursor);
         Ok(())
+    }
+}
+
+/// Parses a [`position`], or `-N` for the last N records, as in `kcat` and `rpk`.
+fn start_position(text: &str) -> Result<String, String> {
+    match text.strip_prefix('-').and_then(|count| count.parse::<u64>().ok()) {
+        Some(count) => Ok(format!("tail:{count}")),
+        None if matches!(text, "json" | "ndjson") => Err(format!("-o is short for --from; use --output {text}")),
+        None if text == "stored" => Err("to continue at the committed offsets, use --group".to_owned()),
+        None => position(text),
     }
 }
 

@@ -26,15 +26,16 @@ const PAGE_RECORDS: u64 = 10_000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DlqCommand {
-    /// List the topics with dead letters.
+    /// List the topics that contain dead letters.
     List,
-    /// Show dead letters with their origin and the reason.
+    /// Show dead letters with their origin and their error.
     Show(ShowCommand),
-    /// Follow a topic of dead letters, and print each as a warning.
+    /// Follow a dead-letter topic, and print each dead letter as a warning.
     Consume(ConsumeCommand),
-    /// Send dead letters back to the topics that they come from.
+    /// Send dead letters back to their original topics.
     Redrive(redrive::RedriveCommand),
-    /// Accept that a topic or a stored result has redriven records twice. Its warning ends, and no row changes.
+    /// Accept that a redrive has duplicated records in a topic or a stored result. This clears the warning, and changes
+    /// no row.
     Accept {
         /// The topic that the warning names.
         topic: String,
@@ -48,14 +49,14 @@ pub(crate) enum DlqCommand {
 
 Text output escapes control characters and values that are not UTF-8. --output ndjson and `levada consume` print them unchanged.")]
 pub(crate) struct ShowCommand {
-    /// The topic of dead letters.
+    /// The dead-letter topic.
     topic: String,
     /// Where to start: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `tail:N` (the last N of each
     /// partition) or a cursor.
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, short = 'n', value_name = "RECORDS")]
     max: Option<u64>,
 }
 
@@ -64,17 +65,18 @@ pub(crate) struct ShowCommand {
   levada dlq consume orders.dead-letter
   levada dlq consume orders.dead-letter --group alerts | systemd-cat
 
-Each dead letter is one line: time, WARN, origin, error, group, attempts, position in this topic, key, value. With --group, the \
-members of that group share the dead letters, and each is printed at least once. Without it, every run starts at --from.")]
+Each dead letter is printed as one line: time, WARN, origin, error, group, attempts, position in this topic, key and \
+value. With --group, the group's members share the dead letters, and each dead letter is printed at least once. \
+Without --group, every run starts at --from.")]
 pub(crate) struct ConsumeCommand {
-    /// The topic of dead letters.
+    /// The dead-letter topic.
     topic: String,
-    /// Where to start: `earliest`, `latest`, a date or `time:MS` (milliseconds since 1970). Without --group also
-    /// `tail:N` (the last N of each partition) or a cursor.
+    /// Where to start: `earliest`, `latest`, a date or `time:MS` (milliseconds since 1970). Without --group, you can
+    /// also give `tail:N` (the last N of each partition) or a cursor.
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
     /// Stop after this many dead letters.
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, short = 'n', value_name = "RECORDS")]
     max: Option<u64>,
     #[command(flatten)]
     group: GroupArgs,

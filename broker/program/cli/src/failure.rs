@@ -6,7 +6,7 @@ use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use levada_api::ErrorCode;
+use levada_api::{ErrorCode, Problem};
 use levada_client::ClientError;
 
 use crate::mirror::report::note_findings;
@@ -44,8 +44,17 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
         Some(client_error) => {
             // Its text includes its causes. Its own lines are indented; any other line break is quoted from a user.
             let text = format!("error: {}{client_error}", context(error));
-            for (index, line) in text.split("\n  ").enumerate() {
-                note(format!("{}{line}", if index == 0 { "" } else { "  " }));
+            let mut lines = text.split("\n  ");
+            let summary = lines.next().unwrap_or_default();
+            note(summary);
+            let has_one_field = client_error.problem().is_some_and(|problem| problem.errors.len() == 1);
+            for line in lines {
+                match line.split_once(": ").filter(|(_, reason)| has_one_field && summary.contains(*reason)) {
+                    None => note(format!("  {line}")),
+                    // The summary has the reason, but a field deep in a definition is hard to find without its pointer.
+                    Some((pointer, _)) if pointer.matches('/').count() > 1 => note(format!("  at {pointer}")),
+                    Some(_) => {}
+                }
             }
         }
         None => format!("error: {error:#}").lines().for_each(note),
@@ -54,6 +63,11 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
         note(format!("hint: {hint}"));
     }
     ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })
+}
+
+/// The broker's response, if a rejected request has caused the error.
+pub(crate) fn problem_of(error: &anyhow::Error) -> Option<&Problem> {
+    error.chain().find_map(client_error)?.problem()
 }
 
 /// The error of a request. Several records may share one.
@@ -114,7 +128,7 @@ fn fixed_hint(error: &ClientError) -> Option<&'static str> {
             ErrorCode::QuotaExceeded | ErrorCode::StorageQuota => Some("`levada quota list` lists all quotas"),
             ErrorCode::NodeNotFound => Some("`levada cluster describe` lists all nodes"),
             ErrorCode::StoreUnavailable | ErrorCode::StoreTakenOver => {
-                Some("`levada store describe` shows the state of the store")
+                Some("`levada store describe` shows the state of object storage")
             }
             ErrorCode::GroupNotFound => Some("`levada group list` lists all groups"),
             ErrorCode::GroupNotEmpty => {

@@ -4,22 +4,23 @@
 mod describe;
 mod reset;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use levada_api::{GroupPartition, GroupSummary};
 use levada_client::Client;
+use levada_model::GroupName;
 use serde_json::json;
 
-use crate::input::confirm;
-use crate::output::{Printer, note, table};
+use crate::confirmation::{Confirmation, Question};
+use crate::output::{Printer, counted, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
-    /// List all consumer groups.
+    /// List the consumer groups. Only JSON output includes the internal groups of processors.
     List,
-    /// Show the members, their partitions, the committed offsets and the lag of a group.
+    /// Show a group's members, assigned partitions, committed offsets and lag.
     Describe(Describe),
     /// Change a group's committed offsets.
     Reset(reset::Reset),
@@ -37,9 +38,8 @@ pub(crate) struct Describe {
 pub(crate) struct Delete {
     /// Name of the group.
     group: String,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: GroupCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -50,13 +50,8 @@ pub(crate) async fn run(command: GroupCommand, client: &Client, mut printer: Pri
             printer.result(&group, describe::text(&group))?;
         }
         GroupCommand::Reset(reset) => reset::run(reset, client, &mut printer).await?,
-        GroupCommand::Delete(Delete { group, yes }) => {
-            let question =
-                format!("Delete group {group} and its committed offsets? New members will start at their --from.");
-            if !yes && !confirm(&question)? {
-                note("not deleted");
-                return Ok(ExitCode::FAILURE);
-            }
+        GroupCommand::Delete(Delete { group, confirmation }) => {
+            confirmation.required()?.ask(deletion_question(client, &group)).await?;
             client.delete_group(&group).await?;
             printer.result(&json!({ "deleted": group }), format!("deleted group {group}"))?;
         }
@@ -74,13 +69,31 @@ pub(crate) fn partitions_text(partitions: &[GroupPartition]) -> String {
     topics.collect::<Vec<_>>().join(", ")
 }
 
-fn list(groups: &[GroupSummary], printer: &mut Printer) -> anyhow::Result<()> {
-    if groups.is_empty() {
-        return Ok(printer.list(groups, "no consumer groups")?);
+/// Whether the group holds the positions of a processor.
+pub(crate) fn is_internal(summary: &GroupSummary) -> bool {
+    GroupName::new(&summary.group).is_ok_and(|name| name.is_internal())
+}
+
+async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
+    let group = client.group(name).await?;
+    let topics: BTreeSet<_> = group.offsets.iter().map(|offset| &offset.topic).collect();
+    let mut details: Vec<_> =
+        topics.iter().map(|topic| format!("the group has committed offsets in topic {topic}")).collect();
+    if !group.members.is_empty() {
+        details.push(format!("the group has {}", counted(group.members.len() as u64, "member")));
     }
-    let rows =
-        groups.iter().map(|group| [group.group.clone(), group.state.as_str().to_owned(), group.members.to_string()]);
-    Ok(printer.list(groups, table(["GROUP", "STATE", "MEMBERS"], rows))?)
+    let text = format!("Delete group {name} and its committed offsets? New members will start at their --from.");
+    Ok(Some(Question::new(text, details)))
+}
+
+/// Only JSON has the groups of processors.
+fn list(groups: &[GroupSummary], printer: &mut Printer) -> anyhow::Result<()> {
+    let shown = groups.iter().filter(|group| !is_internal(group));
+    let rows: Vec<_> =
+        shown.map(|group| [group.group.clone(), group.state.as_str().to_owned(), group.members.to_string()]).collect();
+    let text =
+        if rows.is_empty() { "no consumer groups".to_owned() } else { table(["GROUP", "STATE", "MEMBERS"], rows) };
+    Ok(printer.list(groups, text)?)
 }
 
 #[cfg(test)]

@@ -7,30 +7,31 @@ use levada_api::{ErrorCode, Inlet, InletDecoder, InletDelivery, InletHealth, Inl
 use levada_client::Client;
 use serde_json::json;
 
+use crate::confirmation::{Confirmation, Question};
 use crate::connection::secret_argument;
+use crate::dependents;
 use crate::failure::Usage;
-use crate::input::{confirm, json_argument};
+use crate::input::json_argument;
 use crate::output::{Printer, note, plain, table, time_text};
+use crate::units::milliseconds;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum InletCommand {
-    /// Create or change an inlet, and print its address.
+    /// Create or change an inlet (ingest endpoint), and print its URL.
     Set(Box<Set>),
     /// List the inlets with their health.
     List,
-    /// Show an inlet with its last deliveries, and why any have failed.
-    #[command(alias = "describe")]
+    /// Show an inlet with its latest deliveries and their errors.
     Show {
         /// Name of the inlet.
         name: String,
     },
-    /// Delete an inlet with its secret. Its topic stays.
+    /// Delete an inlet and its secret. The inlet's topic is kept.
     Delete {
         /// Name of the inlet.
         name: String,
-        /// Do not ask.
-        #[arg(long, short)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -39,32 +40,33 @@ pub(crate) enum InletCommand {
   levada inlet set stripe --topic payments --preset stripe --secret env:STRIPE_SECRET
   levada inlet set alerts --topic alerts --option values_pointer=/alerts
 
-An existing inlet keeps each setting that you leave out, unless you give --document.")]
+An existing inlet keeps each setting that you omit, unless you pass --document.")]
 pub(crate) struct Set {
-    /// Name of the inlet, which is a part of its address.
+    /// Name of the inlet, which becomes part of its URL.
     name: String,
-    /// The topic that gets the records.
-    #[arg(long)]
+    /// The topic that receives the records.
+    #[arg(long, short)]
     topic: Option<String>,
-    /// The sender: github, segment, shopify, slack, standard-webhooks, stripe, svix or twilio.
+    /// The preset for the sender: github, segment, shopify, slack, standard-webhooks, stripe, svix or twilio.
     #[arg(long)]
     preset: Option<String>,
-    /// The sender's secret, best as `@FILE` or `env:VARIABLE`. Without a secret, the sender needs a token.
+    /// The sender's secret, preferably as `@FILE` or `env:VARIABLE`. Without a secret, the sender needs a token.
     #[arg(long)]
     secret: Option<String>,
-    /// How long the replaced secret stays valid; 0 ends it now. [default: a day]
-    #[arg(long, value_name = "MS")]
+    /// How long the previous secret remains valid, in milliseconds or with a unit such as `1h`. 0 invalidates it
+    /// immediately. [default: a day]
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     old_secret_ms: Option<u64>,
-    /// Where a delivery has its id, such as `header:x-id` or `body:/id`.
+    /// Where to find the id of a delivery, such as `header:x-id` or `body:/id`.
     #[arg(long, value_name = "PLACE")]
     id: Option<String>,
     /// A query parameter of /values, such as `key_pointer=/id`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     option: Vec<String>,
-    /// A transform that makes the records of each request.
+    /// A transform module that turns each request into records.
     #[arg(long, value_name = "MODULE")]
     decoder: Option<String>,
-    /// The whole document, as JSON or `@FILE`. The other flags change it.
+    /// The inlet's complete definition, as JSON or `@FILE`. The other flags override its fields.
     #[arg(long, value_name = "JSON")]
     document: Option<String>,
 }
@@ -83,21 +85,25 @@ pub(crate) async fn run(command: InletCommand, client: &Client, mut printer: Pri
         }
         InletCommand::List => {
             let InletList { inlets, missing_nodes } = client.inlet_list().await?;
-            let columns = ["INLET", "TOPIC", "LOGIN", "ADDRESS", "HEALTH", "LAST SUCCESS"];
+            let columns = ["INLET", "TOPIC", "AUTHENTICATION", "ADDRESS", "HEALTH", "LAST SUCCESS"];
             printer.list(&inlets, table(columns, inlets.iter().map(inlet_row)))?;
             note_missing(&missing_nodes);
         }
         InletCommand::Show { name } => show(&name, client, &mut printer).await?,
-        InletCommand::Delete { name, yes } => {
-            if !yes && !confirm(&format!("Delete inlet {name}, with its secret and its ids?"))? {
-                note("not deleted");
-                return Ok(ExitCode::FAILURE);
-            }
+        InletCommand::Delete { name, confirmation } => {
+            confirmation.required()?.ask(deletion_question(client, &name)).await?;
             client.delete_inlet(&name).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted inlet {name}"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
+    let inlet = client.inlet(name).await?;
+    let mut details = vec![format!("senders post to {}", inlet.url)];
+    details.extend(dependents::of_topic(client, &inlet.document.topic).await);
+    Ok(Some(Question::new(format!("Delete inlet {name}, with its secret and its ids?"), details)))
 }
 
 impl Set {
@@ -176,7 +182,7 @@ fn health(inlet: &Inlet) -> String {
 fn describe(inlet: &Inlet) -> String {
     let document = json!(inlet.document);
     let fields = document.as_object().into_iter().flatten().map(|(field, value)| (field.as_str(), plain(value)));
-    let rows = [("address", inlet.url.clone()), ("owner", inlet.owner.clone()), ("login", login(inlet))];
+    let rows = [("address", inlet.url.clone()), ("owner", inlet.owner.clone()), ("authentication", login(inlet))];
     let waiting = inlet.waiting.clone().map(|reason| ("waiting", reason));
     table(
         ["FIELD", "VALUE"],

@@ -1,11 +1,11 @@
-//! Reads what a user gives to a command: documents, JSON arguments, times and answers. Not here: files of records
+//! Reads what a user gives to a command: documents, JSON arguments and times. Not here: files of records
 //! (`records.rs`), and the rules for encodings and formats (`levada_input_formats`).
 
 mod records;
 
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read};
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
@@ -18,7 +18,6 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use records::{Item, LineRecord, RecordArgs};
 
-use crate::failure::Usage;
 use crate::output::note;
 
 /// The name of standard input where a file is expected.
@@ -48,11 +47,13 @@ pub(crate) fn json_argument<T: DeserializeOwned>(argument: &str) -> Result<T, St
     }
 }
 
-/// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`. The broker checks all
-/// others.
+/// Parses a position in a topic. A date, `time:DATE` and `time:-DURATION` become `time:MS`, and the words of `kcat`
+/// and `rpk` become `earliest` and `latest`. The broker checks all others.
 pub(crate) fn position(text: &str) -> Result<String, String> {
     let ms = match text.strip_prefix("time:") {
         Some(time) => signed_time(time)?,
+        None if matches!(text, "beginning" | "start" | "oldest") => return Ok("earliest".to_owned()),
+        None if matches!(text, "end" | "newest") => return Ok("latest".to_owned()),
         None if text.parse::<i64>().is_ok() => return Ok(text.to_owned()),
         None => match parse_date(text) {
             Ok(time) => time.0,
@@ -76,17 +77,6 @@ pub(crate) fn time(text: &str) -> Result<u64, String> {
 /// Parses a separator. `\t` is a tab.
 pub(crate) fn separator(text: &str) -> Result<Bytes, Infallible> {
     Ok(Bytes::from(text.replace("\\t", "\t")))
-}
-
-/// Asks the user for confirmation.
-pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
-    if !io::stdin().is_terminal() {
-        return Err(Usage("cannot ask for confirmation without a terminal; use --yes".to_owned()).into());
-    }
-    note(format!("{question} [y/N]"));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 fn signed_time(text: &str) -> Result<i64, String> {

@@ -18,7 +18,7 @@ use crate::output::{Printer, note};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
-    /// Print each batch: position, offsets, size, compression, producer, CRC.
+    /// Print the position, offsets, size, compression, producer and CRC of each batch.
     Dump(Dump),
     /// Check a segment, a partition or a whole data directory for damage. The exit code is 1 if there is any.
     #[command(
@@ -32,7 +32,7 @@ pub(crate) enum LogCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
-    /// A segment file (.log), or a directory with segments in it or its subdirectories.
+    /// A segment file (.log), or a directory that is searched recursively for segments.
     path: PathBuf,
     /// Also print the records of each batch.
     #[arg(long)]
@@ -41,7 +41,7 @@ pub(crate) struct Dump {
 
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
-    /// A segment file (.log), or a directory with segments in it or its subdirectories.
+    /// A segment file (.log), or a directory that is searched recursively for segments.
     path: PathBuf,
 }
 

@@ -1,5 +1,5 @@
-//! `levada`, the one program: the broker, and the commands for it. Here are the outline of the command line and the
-//! exit codes (1 failure, 2 wrong usage). Not here: what the commands do.
+//! The `levada` binary: the broker, and the commands for it. Here are the top-level commands and the exit codes
+//! (1 failure, 2 wrong usage). Not here: what the commands do.
 
 mod access;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -7,12 +7,15 @@ mod allocator;
 mod bench;
 mod cluster;
 mod config;
+mod confirmation;
 mod connection;
 mod consume;
 mod demo;
+mod dependents;
 mod dlq;
 mod failure;
 mod group;
+mod habits;
 mod host;
 mod inlet;
 mod input;
@@ -20,6 +23,7 @@ mod log;
 mod mirror;
 mod mistakes;
 mod module;
+mod outline;
 mod output;
 mod processor;
 mod produce;
@@ -30,12 +34,15 @@ mod rebuild;
 mod reference;
 mod schema;
 mod serve;
+mod settings;
 mod signals;
 mod sql;
 mod store;
 mod table;
 mod topic;
 mod transaction;
+mod typos;
+mod units;
 mod version;
 
 use std::io::{self, Write as _};
@@ -45,12 +52,15 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::builder::{EnumValueParser, TypedValueParser as _};
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use connection::{Connection, GLOBAL};
 use output::{Format, Output, Printer};
 
-/// A durable, partitioned log over plain HTTP.
+/// Levada is a streaming platform that you extend with WebAssembly.
+///
+/// Like Apache Kafka, it stores events in a durable, replicated log. Producers write over REST, your uploaded code
+/// processes the events inside the broker, and browser dashboards follow the results over a WebSocket.
 #[derive(Debug, Parser)]
 #[command(name = "levada", version = version::VERSION.as_str(), propagate_version = true, max_term_width = 100)]
 struct Cli {
@@ -68,61 +78,61 @@ struct Cli {
 enum Command {
     /// Run a broker.
     Serve(Box<serve::ServeCommand>),
-    /// Show and change the nodes and replicas of a cluster, or run one on this machine.
+    /// Inspect and change a cluster's nodes and replicas, or run a local cluster.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Show the object store, make backups, and restore one.
+    /// Inspect object storage, and create and restore backups.
     #[command(subcommand)]
     Store(Box<store::StoreCommand>),
     /// Create, list, change and delete topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Send JSON values, the rows of a table or lines of text as records.
+    /// Write JSON values, CSV rows or lines of text to a topic.
     Produce(produce::ProduceCommand),
-    /// Read records.
+    /// Read records from a topic, alone or in a consumer group.
     Consume(consume::ConsumeCommand),
-    /// Register, show, try and import schemas: Avro, Protobuf and JSON Schema.
+    /// Manage the schema registry: Avro, Protobuf and JSON Schema.
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
-    /// Run SQL statements, or open a shell for them.
+    /// Run SQL queries and windowed aggregations, or open a SQL shell.
     Sql(Box<sql::SqlCommand>),
-    /// Make the broker's definitions equal to those in a folder.
+    /// Deploy a directory of topics, queries, modules and other definitions.
     Apply(project::ApplyCommand),
-    /// Write the definitions of a broker to a folder, without records and secrets.
+    /// Export definitions to a directory, without records or secrets.
     Export(project::ExportCommand),
-    /// Keep topics as Iceberg tables.
+    /// Keep topics as Apache Iceberg tables.
     #[command(subcommand)]
     Table(table::TableCommand),
     /// List, describe, reset and delete consumer groups.
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// Create and manage queues and webhooks, or take single records as a worker.
+    /// Manage work queues and outgoing webhooks, or act as a worker.
     #[command(subcommand)]
     Queue(queue::QueueCommand),
-    /// Create and inspect inlets, which receive the webhooks of other services.
+    /// Manage ingest endpoints (inlets), which receive other services' webhooks.
     #[command(subcommand)]
     Inlet(inlet::InletCommand),
-    /// Keep the tables of a PostgreSQL database as tables of the broker.
+    /// Manage change data capture (CDC) from PostgreSQL.
     #[command(subcommand)]
     Mirror(mirror::MirrorCommand),
-    /// List open transactions, and abort them.
+    /// List and abort open transactions.
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
-    /// Create, test, upload and delete WebAssembly modules.
+    /// Create, test and upload WebAssembly modules, such as partitioners.
     #[command(subcommand)]
     Module(module::ModuleCommand),
-    /// Create, list, pause and delete processors, which copy records from topic to topic.
+    /// Manage processors, which transform and aggregate records in the broker.
     #[command(subcommand)]
     Processor(processor::ProcessorCommand),
-    /// Show dead letters, and send them back to their topics.
+    /// Inspect dead letters, and redrive them to their topics.
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
     #[command(flatten)]
     Access(access::AccessCommand),
-    /// Print the log files of a broker, or check them for damage.
+    /// Dump a broker's segment files, or check them for damage.
     #[command(subcommand)]
     Log(log::LogCommand),
-    /// Measure the speed of a broker, as Kafka's performance tools do.
+    /// Measure a broker's throughput and latency.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
     /// Print a completion script for a shell.
@@ -141,9 +151,10 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    let cli = match outline::command_line().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
-        Err(error) => return report_usage(&error),
+        Err(error) => return report_usage(error, &arguments),
     };
     if let Command::CompileModule(command) = &cli.command {
         return command.run();
@@ -152,20 +163,26 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failure::report(&error.into()),
     };
+    let connection = cli.connection.clone();
     let result = runtime.block_on(run(cli));
+    let meant = match &result {
+        Ok(_) => None,
+        Err(error) => runtime.block_on(typos::meant_name(error, &connection, &arguments)),
+    };
     // A thread may still wait for standard input. It has no work that must be finished.
     runtime.shutdown_background();
-    match result {
-        Ok(code) => code,
-        Err(error) => failure::report(&error),
+    let code = result.unwrap_or_else(|error| failure::report(&error));
+    if let Some(name) = meant {
+        output::note(format!("hint: did you mean {name}?"));
     }
+    code
 }
 
 /// Prints a mistake in the command line, or the help or version that it asks for.
-fn report_usage(error: &clap::Error) -> ExitCode {
-    let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+fn report_usage(mut error: clap::Error, arguments: &[String]) -> ExitCode {
+    habits::add_tip(&mut error, arguments);
     let message = error.to_string();
-    let safe = mirror::url::without_passwords(&message, &arguments);
+    let safe = mirror::url::without_passwords(&message, arguments);
     if !error.use_stderr() || (safe == message && error.kind() != ErrorKind::ValueValidation) {
         error.exit();
     }
@@ -208,13 +225,13 @@ async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
 fn print_completions(shell: Shell) -> anyhow::Result<ExitCode> {
     // The generator panics if its writer fails, for example because a pipe is closed.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "levada", &mut script);
+    clap_complete::generate(shell, &mut outline::command_line(), "levada", &mut script);
     io::stdout().write_all(&script)?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn write_man_pages(dir: &Path) -> anyhow::Result<ExitCode> {
-    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(outline::command_line(), dir));
     written.with_context(|| format!("cannot write the man pages to {}", dir.display()))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -14,32 +14,33 @@ use levada_client::Client;
 use levada_model::MirrorName;
 use serde_json::json;
 
+use crate::confirmation::{Confirmation, Question};
+use crate::dependents;
 use crate::failure::Usage;
-use crate::input::{confirm, read_text};
+use crate::input::read_text;
 use crate::output::{Printer, note};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MirrorCommand {
-    /// Check a database, create or change its mirror, and wait for the copy.
+    /// Check a PostgreSQL database, create or change its mirror, and wait for the initial copy.
     Set(Box<Set>),
     /// List the mirrors with their states.
     List,
-    /// Show a mirror with its lag, the WAL that its slot holds, and its tables.
-    #[command(alias = "describe")]
+    /// Show a mirror's lag, the WAL that its replication slot retains, and its tables.
     Show(Target),
-    /// Compare all tables with the database's, write the differences, and count them.
+    /// Compare all tables with the database, and write and count the differences.
     Copy(AwaitedTarget),
-    /// Stop a mirror, and drop its slot. Its tables stay.
+    /// Pause a mirror, and drop its replication slot. The mirror's tables are kept.
     Pause(Target),
-    /// Resume a mirror, which begins with a copy.
+    /// Resume a mirror, starting with a new copy.
     Resume(AwaitedTarget),
-    /// Delete a mirror with its password, and drop its slot. Its tables stay, and never follow the database again.
+    /// Delete a mirror and its password, and drop its replication slot. The tables are kept, but never follow the
+    /// database again.
     Delete {
         #[command(flatten)]
         target: Target,
-        /// Do not ask.
-        #[arg(long, short)]
-        yes: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -65,19 +66,19 @@ pub(crate) struct AwaitedTarget {
   levada mirror set shop env:DATABASE_URL
   levada mirror set shop @database.env --publication live --prefix shop. --ca ca.pem
 
-An existing mirror keeps each setting that you leave out. An empty value removes a setting.")]
+An existing mirror keeps each setting that you omit. An empty value removes a setting.")]
 pub(crate) struct Set {
     #[command(flatten)]
     target: AwaitedTarget,
-    /// The database's URL, best as `env:VARIABLE` or `@FILE`.
+    /// The database's URL, preferably as `env:VARIABLE` or `@FILE`.
     database: Option<String>,
     /// The publication that selects the tables, columns and rows. [default: levada]
     #[arg(long, value_name = "NAME", value_parser = url::other_argument)]
     publication: Option<String>,
-    /// The text before the name of each table.
+    /// A prefix for the name of each table.
     #[arg(long, value_parser = url::other_argument)]
     prefix: Option<String>,
-    /// The certificates of the authorities that may sign the database's certificate, as PEM.
+    /// A PEM file with the certificate authorities that may sign the database's certificate.
     #[arg(long, value_name = "FILE", value_parser = url::other_argument)]
     ca: Option<String>,
     /// Only check the database, and print its tables.
@@ -110,11 +111,8 @@ pub(crate) async fn run(command: MirrorCommand, client: &Client, mut printer: Pr
             let mirror = client.resume_mirror(&target.name).await?;
             target.finish(mirror, client, &mut printer).await?;
         }
-        MirrorCommand::Delete { target: Target { name }, yes } => {
-            if !yes && !confirm(&format!("Delete mirror {name}? Its tables then never follow the database again."))? {
-                note("not deleted");
-                return Ok(ExitCode::FAILURE);
-            }
+        MirrorCommand::Delete { target: Target { name }, confirmation } => {
+            confirmation.required()?.ask(deletion_question(client, &name)).await?;
             let findings = client.delete_mirror(&name).await?.findings;
             let result = json!({ "deleted": name, "findings": findings });
             printer.result(&result, format!("deleted mirror {name}; its tables stay as they are"))?;
@@ -123,6 +121,15 @@ pub(crate) async fn run(command: MirrorCommand, client: &Client, mut printer: Pr
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
+    let tables = client.mirror(name).await?.status.tables;
+    let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+    let mut details = dependents::of_declarations(client, &names).await;
+    details.extend(names.iter().map(|table| format!("the mirror writes table {table}")));
+    let text = format!("Delete mirror {name}? Its tables then never follow the database again.");
+    Ok(Some(Question::new(text, details)))
 }
 
 impl Set {

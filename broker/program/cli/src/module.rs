@@ -18,8 +18,9 @@ use serde_json::json;
 use tokio::time::interval;
 
 use crate::Connection;
-use crate::access::duration_ms;
-use crate::output::{Format, Printer, note, one_line, table, time_text};
+use crate::confirmation::{Confirmation, Question};
+use crate::output::{Format, Printer, counted, note, one_line, table, time_text};
+use crate::units::{duration_ms, milliseconds};
 use file::ModuleFile;
 
 /// The pause between two requests of `logs --follow`.
@@ -27,25 +28,25 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModuleCommand {
-    /// Upload a version of a module. The first version is active at once.
+    /// Upload a version of a module. The first version becomes active immediately.
     Push(Push),
     /// List all modules.
     List,
-    /// Show the versions, users and statistics of a module.
+    /// Show a module's versions and statistics, and what uses the module.
     Describe(ModuleArg),
-    /// Activate a version. It can be older than the active one.
+    /// Activate a version, which can be older than the active version.
     Activate(Activate),
-    /// Change the CPU time that a module has for a record and for a start.
+    /// Change a module's CPU time limits.
     Alter(Alter),
     /// Print the log of a module.
     Logs(Logs),
-    /// Test a local module file with local records. This needs no broker.
+    /// Test a local module file with local records, without a broker.
     Test(dry_run::Test),
-    /// Show what an uploaded version does with records of a topic or a file. Nothing is stored.
+    /// Show what an uploaded version does with the records of a topic or a file, without storing anything.
     DryRun(dry_run::DryRun),
-    /// Delete a module with all its versions, or only one version. It must not be in use.
+    /// Delete a module with all its versions, or a single version. You cannot delete what is in use.
     Delete(Delete),
-    /// Create a project for a new module. It builds without changes.
+    /// Create a ready-to-build project for a new module.
     New(New),
 }
 
@@ -59,12 +60,12 @@ pub(crate) struct ModuleArg {
 pub(crate) struct Push {
     /// Name of the module.
     name: String,
-    /// A script in JavaScript, or a `.wasm` file: a component or a core module.
+    /// A JavaScript file, or a `.wasm` file that is a component or a core module.
     file: PathBuf,
-    /// Activate this version at once.
+    /// Activate this version immediately.
     #[arg(long)]
     activate: bool,
-    /// Activate it with a trial, as `activate --trial` does. A version that is already active gets none.
+    /// Activate this version as a canary, as `activate --trial` does. A version that is already active gets no trial.
     #[arg(long, value_name = "DURATION", value_parser = trial_ms)]
     trial: Option<u64>,
 }
@@ -73,9 +74,11 @@ pub(crate) struct Push {
 pub(crate) struct Delete {
     /// Name of the module.
     name: String,
-    /// Delete only the version with this number. It must not be active.
+    /// Delete only this version, which must not be active.
     #[arg(value_name = "VERSION")]
     number: Option<u32>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
@@ -85,8 +88,8 @@ pub(crate) struct Activate {
     /// Number of the version.
     #[arg(value_name = "VERSION")]
     number: u32,
-    /// For this time, such as 10m, repeat each call that fails with the previous version, and roll back if that
-    /// succeeds. At most 1d.
+    /// Run the version as a canary for this long, such as `10m`, and at most `1d`. The broker retries each failed call
+    /// with the previous version, and rolls back if the retry succeeds.
     #[arg(long, value_name = "DURATION", value_parser = trial_ms)]
     trial: Option<u64>,
 }
@@ -102,12 +105,12 @@ pub(crate) struct Alter {
 
 #[derive(Clone, Copy, Debug, Args)]
 struct TimeLimitArgs {
-    /// CPU time for each record, in milliseconds. A new module has 100.
-    #[arg(long, value_name = "MS")]
+    /// The CPU time limit for each record, in milliseconds or with a unit. A new module has 100 ms.
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     record_ms: Option<u64>,
-    /// CPU time for the start of an instance, and for work that it does only once, in milliseconds. A new module
-    /// has 1000.
-    #[arg(long, value_name = "MS")]
+    /// The CPU time limit for starting an instance and for its one-time work, in milliseconds or with a unit. A new
+    /// module has 1000 ms.
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     start_ms: Option<u64>,
 }
 
@@ -115,11 +118,11 @@ struct TimeLimitArgs {
 pub(crate) struct Logs {
     /// Name of the module.
     name: String,
-    /// Print the log of this version instead of the active one.
+    /// Print the log of this version instead of the active version.
     #[arg(long = "of-version", value_name = "VERSION")]
     number: Option<u32>,
-    /// Wait for new lines, until Ctrl-C.
-    #[arg(long)]
+    /// Keep printing new lines until you press Ctrl-C.
+    #[arg(long, short)]
     follow: bool,
 }
 
@@ -128,14 +131,14 @@ pub(crate) struct New {
     /// Name of the module.
     #[arg(value_parser = module_name)]
     name: ModuleName,
-    /// Purpose of the module: `transform` (filter or change records), `partitioner`, `assignor` (of a consumer group),
-    /// `aggregator` or `stateful` (a state and a timer for each key).
+    /// The kind of module: `transform` (filters or changes records), `partitioner`, `assignor` (for a consumer group),
+    /// `aggregator` or `stateful` (keeps state and a timer for each key).
     #[arg(long)]
     world: World,
     /// Programming language: rust, js, ts, python or go.
     #[arg(long, default_value = "rust")]
     lang: Language,
-    /// Directory for the project. It must not exist or be empty. [default: the module's name]
+    /// Directory for the project. If the directory exists, it must be empty. [default: the module's name]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -176,20 +179,33 @@ pub(crate) async fn run(
         ModuleCommand::DryRun(command) => {
             return dry_run::run(command, &connection.client().await?, &mut printer).await;
         }
-        ModuleCommand::Delete(Delete { name, number: Some(number) }) => {
-            connection.client().await?.delete_module_version(&name, number).await?;
-            printer.result(
-                &json!({ "deleted": name, "version": number }),
-                format!("deleted version {number} of module {name}"),
-            )?;
-        }
-        ModuleCommand::Delete(Delete { name, number: None }) => {
-            connection.client().await?.delete_module(&name).await?;
-            printer.result(&json!({ "deleted": name }), format!("deleted module {name}"))?;
-        }
+        ModuleCommand::Delete(command) => delete(command, &connection.client().await?, &mut printer).await?,
         ModuleCommand::New(new) => run_new(new, &mut printer)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn delete(command: Delete, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let Delete { name, number, confirmation } = command;
+    confirmation.ask(deletion_question(client, &name, number)).await?;
+    if let Some(number) = number {
+        client.delete_module_version(&name, number).await?;
+        let text = format!("deleted version {number} of module {name}");
+        return Ok(printer.result(&json!({ "deleted": name, "version": number }), text)?);
+    }
+    client.delete_module(&name).await?;
+    Ok(printer.result(&json!({ "deleted": name }), format!("deleted module {name}"))?)
+}
+
+async fn deletion_question(client: &Client, name: &str, number: Option<u32>) -> anyhow::Result<Option<Question>> {
+    let module = client.module(name).await?;
+    let text = match number {
+        Some(number) => format!("Delete version {number} of module {name}?"),
+        None => format!("Delete module {name} with {}?", counted(module.versions.len() as u64, "version")),
+    };
+    let users =
+        module.used_by.iter().map(|used| format!("the module is in use by {} ({})", used.name, used.kind.as_str()));
+    Ok(Some(Question::new(text, users.collect())))
 }
 
 async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
@@ -323,19 +339,19 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
     text.extend(module.warnings.iter().map(|warning| format!("\nwarning: {warning}")));
     if let Some(stats) = stats {
         text.push_str(&format!(
-            "\nversion {}: {} calls, {} records, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {} traps, \
-             {} time-outs, {} invalid results, {} errors, {} fallbacks to built-in code",
+            "\nversion {}: {}, {}, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {}, {}, {}, \
+             {}, {} to built-in code",
             stats.version,
-            stats.calls,
-            stats.records,
+            counted(stats.calls, "call"),
+            counted(stats.records, "record"),
             stats.cpu_us / 1_000,
             stats.call_p99_us,
             stats.memory_peak_bytes,
-            stats.traps,
-            stats.deadlines,
-            stats.refused_answers,
-            stats.errors,
-            stats.fallbacks
+            counted(stats.traps, "trap"),
+            counted(stats.deadlines, "time-out"),
+            counted(stats.refused_answers, "invalid result"),
+            counted(stats.errors, "error"),
+            counted(stats.fallbacks, "fallback")
         ));
         for (name, count) in &stats.counters {
             text.push_str(&format!("\n  {}: {count}", one_line(name.as_bytes())));
@@ -364,7 +380,8 @@ async fn logs(command: Logs, client: &Client, printer: &mut Printer) -> anyhow::
             page = client.module_logs(&command.name, Some(version), 0).await?;
         }
         if page.dropped > dropped {
-            note(format!("{} lines are missing, because the broker keeps only the newest", page.dropped - dropped));
+            let missing = counted(page.dropped - dropped, "line");
+            note(format!("the log lacks {missing}, because the broker keeps only the newest"));
         }
         (next, dropped) = (page.next, page.dropped);
         lines.push(page.lines);

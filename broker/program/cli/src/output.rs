@@ -21,7 +21,7 @@ pub(crate) use escape::{json_line, one_line, quoted_lines, safe_json};
 /// How a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One JSON document.
@@ -191,7 +191,12 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator
 
 /// A number with its noun, such as `1 record` or `2 records`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    match noun.strip_suffix("ry") {
+        _ if count == 1 => format!("1 {noun}"),
+        Some(stem) => format!("{count} {stem}ries"),
+        None if noun.ends_with("ch") || noun.ends_with('s') => format!("{count} {noun}es"),
+        None => format!("{count} {noun}s"),
+    }
 }
 
 /// Ids of nodes for a table, such as `1,2`, or `-` for none.
@@ -211,7 +216,13 @@ pub(crate) fn time_text(ms: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{table, time_text};
+    use super::{counted, table, time_text};
+
+    #[test]
+    fn a_noun_agrees_with_its_number() {
+        let nouns = [(1, "entry"), (2, "entry"), (0, "batch"), (2, "key")].map(|(count, noun)| counted(count, noun));
+        assert_eq!(nouns, ["1 entry", "2 entries", "0 batches", "2 keys"]);
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {

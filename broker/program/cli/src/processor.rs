@@ -12,29 +12,31 @@ use levada_client::Client;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::confirmation::{Confirmation, Question};
+use crate::dependents;
 use crate::failure::Usage;
 use crate::input::{json_argument, parse_json, position, read_text, time};
-use crate::output::{self, Printer, note, one_line, quoted_lines, table, time_text};
+use crate::output::{self, Printer, counted, note, one_line, quoted_lines, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProcessorCommand {
-    /// Create or replace a processor. A replaced one continues with the same positions and state.
+    /// Create or replace a processor. A replaced processor keeps its positions and state.
     Put(Put),
     /// List all processors.
     List,
-    /// Show whether a processor runs, with its positions and counts.
+    /// Show whether a processor is running, with its positions and counters.
     Describe(ProcessorName),
-    /// Show the values of a processor's windows, or the state and the timer of each key of a stateful module.
+    /// Show the values of a processor's windows, or each key's state and timer in a stateful module.
     State(queries::State),
-    /// Show the records and modules that made the value of a window, and compute it again.
+    /// Show the records and modules that produced a window's value, and recompute the value.
     Explain(queries::Explain),
-    /// Print a processor's log: errors, rejected and late records, and what its modules log.
+    /// Print a processor's log: errors, rejected and late records, and the log lines of its modules.
     Logs(queries::Logs),
     /// Pause a processor.
     Pause(ProcessorName),
     /// Resume a paused processor.
     Resume(ProcessorName),
-    /// Give a processor to another principal. It then runs with the permissions of that principal.
+    /// Transfer a processor to another principal, with whose permissions it then runs.
     SetOwner(SetOwner),
     /// Change the position of a paused processor, and discard its state.
     Reset(Reset),
@@ -54,39 +56,38 @@ pub(crate) struct ProcessorName {
 pub(crate) struct Put {
     /// Name of the processor.
     name: String,
-    /// File with the definition as JSON, e.g.
+    /// A JSON file with the definition, such as
     /// `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is standard input.
     file: PathBuf,
-    /// First create those of its sources, its sink, its outputs and its rules topics that do not exist, each with one
-    /// partition.
+    /// First create any missing source, sink, output and rules topics, each with one partition.
     #[arg(long)]
     create_topics: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DryRun {
-    /// File with the definition as JSON, e.g.
+    /// A JSON file with the definition, such as
     /// `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is standard input.
     file: PathBuf,
     /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
     /// N records).
     #[arg(long, default_value = "earliest", value_parser = position)]
     from: String,
-    /// Most records to read.
-    #[arg(long, value_name = "RECORDS")]
+    /// Maximum number of records to read.
+    #[arg(long, short = 'n', value_name = "RECORDS")]
     max: Option<u64>,
-    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows
-    /// close.
+    /// After the last record, advance stream time to this date or to these milliseconds since 1970, so that timers fire
+    /// and windows close.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
-    /// Show only the rows that differ from those of this processor: `-` is its row, `+` the new one.
+    /// Show only the rows that differ from this processor's rows. `-` marks the processor's row, and `+` the new row.
     #[arg(long, value_name = "PROCESSOR")]
     compare_with: Option<String>,
-    /// Show only the rows that differ from those of the definition in this file.
+    /// Show only the rows that differ from the rows of the definition in this file.
     #[arg(long, value_name = "FILE", conflicts_with = "compare_with")]
     compare_with_file: Option<PathBuf>,
-    /// Show only the rows that these changes of the rules would alter, as JSON or `@FILE`:
-    /// `{"TOPIC":{"KEY":VALUE,"OLD":null}}`. `-` is the row with today's rules, `+` the new one.
+    /// Show only the rows that these rule changes would affect. Give the changes as JSON or `@FILE`:
+    /// `{"TOPIC":{"KEY":VALUE,"OLD":null}}`. `-` marks the row with the current rules, and `+` the new row.
     #[arg(long, value_name = "JSON", conflicts_with_all = ["compare_with", "compare_with_file"], value_parser = json_argument::<Box<RawValue>>)]
     rules: Option<Box<RawValue>>,
 }
@@ -110,15 +111,19 @@ pub(crate) struct Reset {
     /// Only show the new positions, and how much state would be discarded.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Name of the processor.
     name: String,
-    /// Keep the positions and the state. A new processor with the same name continues there.
+    /// Keep the positions and the state, so that a new processor with the same name resumes from them.
     #[arg(long)]
     keep_state: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -151,25 +156,43 @@ pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer:
             text.extend(processor.failure.iter().map(|failure| format!(": {}", one_line(failure.reason.as_bytes()))));
             printer.result(&processor, text)?;
         }
-        ProcessorCommand::Reset(Reset { name, to, dry_run }) => {
+        ProcessorCommand::Reset(Reset { name, to, dry_run, confirmation }) => {
+            if !dry_run {
+                let text = format!("Reset processor {name}, and discard its positions and its state?");
+                confirmation.ask(question(client, &name, text)).await?;
+            }
             let reset = client.reset_processor(&name, &ResetProcessor { start: to, dry_run }).await?;
             printer.result(&reset, tasks(&reset.tasks))?;
             if reset.discarded_entries > 0 {
                 let verb = if dry_run { "would discard" } else { "discarded" };
-                note(format!("the reset {verb} {} entries of the state", reset.discarded_entries));
+                note(format!("the reset {verb} {} of the state", counted(reset.discarded_entries, "entry")));
             }
             reset.warnings.iter().for_each(|warning| note(format!("warning: after the reset, {warning}")));
             if dry_run {
                 note("the positions are unchanged (--dry-run)");
             }
         }
-        ProcessorCommand::Delete(Delete { name, keep_state }) => {
+        ProcessorCommand::Delete(Delete { name, keep_state, confirmation }) => {
+            let state = if keep_state { "" } else { " with its positions and its state" };
+            confirmation.ask(question(client, &name, format!("Delete processor {name}{state}?"))).await?;
             client.delete_processor(&name, keep_state).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted processor {name}"))?;
         }
         ProcessorCommand::DryRun(command) => dry_run(&command, client, &mut printer).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Adds the size of a processor's state, and the users of its sink, to a question.
+async fn question(client: &Client, name: &str, text: String) -> anyhow::Result<Option<Question>> {
+    let processor = client.processor(name).await?;
+    let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
+    let mut details = Vec::new();
+    if entries > 0 {
+        details.push(format!("the processor's state has {}", counted(entries, "entry")));
+    }
+    details.extend(dependents::of_processor(client, &processor).await);
+    Ok(Some(Question::new(text, details)))
 }
 
 async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
@@ -290,7 +313,7 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
     let entries: u64 = processor.tasks.iter().map(|task| task.state_entries).sum();
     let bytes: u64 = processor.tasks.iter().map(|task| task.state_bytes).sum();
     if entries > 0 {
-        text += &format!("\nits state has {entries} entries in {bytes} bytes");
+        text += &format!("\nits state has {} in {}", counted(entries, "entry"), counted(bytes, "byte"));
     }
     let evicted: u64 = processor.tasks.iter().map(|task| task.evicted_bytes).sum();
     if evicted > 0 {
@@ -302,11 +325,11 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
     }
     let restored: u64 = processor.tasks.iter().map(|task| task.restored_bytes).sum();
     if restored > 0 {
-        text += &format!("\nits tasks read {restored} bytes of the change log at their last start");
+        text += &format!("\nits tasks read {restored} bytes of the changelog at their last start");
     }
     let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
     if not_numbers > 0 {
-        text += &format!("\n{not_numbers} records had no number for the aggregate");
+        text += &format!("\n{} had no number for the aggregate", counted(not_numbers, "record"));
     }
     let unsorted: u64 = processor.tasks.iter().map(|task| task.unsorted).sum();
     if unsorted > 0 {
@@ -342,7 +365,8 @@ fn tasks(tasks: &[ProcessorTask]) -> String {
     let waiting = tasks.iter().filter_map(|task| {
         let waiting = task.waiting.as_ref()?;
         let at = waiting.offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
-        let attempts = waiting.attempts.map_or_else(String::new, |attempts| format!(" ({attempts} attempts)"));
+        let attempts =
+            waiting.attempts.map_or_else(String::new, |attempts| format!(" ({})", counted(attempts.into(), "attempt")));
         let reason = one_line(waiting.reason.as_bytes());
         Some(format!("\n{} partition {}{at} waits: {reason}{attempts}", task.topic, task.partition))
     });

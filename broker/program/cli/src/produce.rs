@@ -20,14 +20,16 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::input::{Item, RecordArgs};
-use crate::output::{Printer, is_interactive, note};
+use crate::output::{Printer, counted, is_interactive, note};
+use crate::typos::similar_topic;
+use crate::units::milliseconds;
 
 /// Most lines that wait between the reader and the producer.
 const LINES_WAITING_MAX: usize = 1_000;
 /// Most rejected lines that are reported one by one.
 const REFUSED_SHOWN_MAX: u64 = 20;
 
-/// Send JSON values, the rows of a table or lines of text as records.
+/// Write JSON values, CSV rows or lines of text to a topic.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada produce earthquakes --file earthquakes.ndjson --key-pointer /id
@@ -37,29 +39,29 @@ const REFUSED_SHOWN_MAX: u64 = 20;
   tail -f app.log | levada produce logs --format text --linger-ms 200
   printf 'user-7\\t{\"n\":1}\\n' | levada produce orders --key-separator '\\t'
 
-Prints how many records were stored. If the broker rejects a line, the command prints its number and the reason, stores the \
-others, and ends with exit code 1.")]
+The command prints how many records were stored. If the broker rejects a line, the command prints the line number \
+and the reason, stores the other lines, and exits with code 1.")]
 pub(crate) struct ProduceCommand {
     /// The topic to write to.
     topic: String,
     #[command(flatten)]
     input: RecordArgs,
-    /// Store all records in this partition.
-    #[arg(long)]
+    /// Write all records to this partition.
+    #[arg(long, short)]
     partition: Option<u32>,
-    /// Add a header to every record. Without `=` its value is null. Can be repeated.
-    #[arg(long, value_name = "NAME=TEXT", value_parser = header)]
+    /// Add a header to every record, as `NAME=VALUE` or `NAME:VALUE`. A name alone gives a null value. Can be repeated.
+    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, Option<Bytes>)>,
     /// Encode each JSON value with this schema: `latest` for the latest version of the subject TOPIC-value, or an id.
     #[arg(long, value_name = "latest|ID", value_parser = schema_choice)]
     value_schema: Option<SchemaChoice>,
-    /// The full name of the Protobuf message of each value. [default: the first one of the schema]
+    /// The full name of the values' Protobuf message type. [default: the schema's first message]
     #[arg(long, value_name = "NAME", requires = "value_schema")]
     value_message: Option<String>,
     /// Encode each key with this schema: `latest` for the latest version of the subject TOPIC-key, or an id.
     #[arg(long, value_name = "latest|ID", value_parser = schema_choice)]
     key_schema: Option<SchemaChoice>,
-    /// The full name of the Protobuf message of each key. [default: the first one of the schema]
+    /// The full name of the keys' Protobuf message type. [default: the schema's first message]
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     key_message: Option<String>,
     #[command(flatten)]
@@ -69,15 +71,16 @@ pub(crate) struct ProduceCommand {
 /// How records are batched into requests. `produce` and `bench produce` have these options.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BatchArgs {
-    /// How long a record waits for others, in milliseconds, so that one request sends them all. With 0 each record is a
-    /// request.
-    #[arg(long, value_name = "MS", default_value_t = 5)]
+    /// How long a record waits for more records to fill a batch, in milliseconds or with a unit such as `1s`. With 0,
+    /// each record is sent in its own request.
+    #[arg(long, value_name = "MS", value_parser = milliseconds, default_value_t = 5)]
     pub(crate) linger_ms: u64,
-    /// Most records in one request.
+    /// Maximum number of records in one request.
     #[arg(long, value_name = "RECORDS", default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     pub(crate) batch: u64,
-    /// When a record counts as stored: `all` in-sync replicas have it, the `leader` has it, or at once (`none`).
-    #[arg(long, value_name = "ACKS", default_value = "all", value_parser = acks())]
+    /// When a record counts as stored: when `all` in-sync replicas have it, when the `leader` has it, or immediately
+    /// (`none`).
+    #[arg(long, allow_negative_numbers = true, value_name = "ACKS", default_value = "all", value_parser = acks())]
     pub(crate) acks: AcksWord,
 }
 
@@ -134,6 +137,7 @@ pub(crate) async fn run(
             client = client.with_schema(part, &SchemaChoice { message, ..choice });
         }
     }
+    let was_missing = is_missing(&client, &command.topic).await;
     let bar = progress_bar(&command.input);
     if command.input.is_stdin() && io::stdin().is_terminal() {
         note("reading lines from the terminal; press Ctrl-D to end");
@@ -147,7 +151,7 @@ pub(crate) async fn run(
             drop(read.blocking_send(Err(error)));
         }
     });
-    let producer = Producer::new(client, &command.topic, command.batching.options());
+    let producer = Producer::new(client.clone(), &command.topic, command.batching.options());
     let (sent, to_count) = mpsc::channel(LINES_WAITING_MAX);
     let counting = tokio::spawn(count_results(to_count, bar.clone()));
     let mut read_error = None;
@@ -179,8 +183,12 @@ pub(crate) async fn run(
     summary.requests = requests;
     bar.finish_and_clear();
     let refused = if summary.refused == 0 { String::new() } else { format!(", {} rejected", summary.refused) };
-    let unit = if requests == 1 { "request" } else { "requests" };
-    printer.result(&summary, format!("{} stored{refused} ({requests} {unit})", summary.stored))?;
+    if was_missing && (summary.stored > 0 || client.topic(&command.topic).await.is_ok()) {
+        let similar = similar_topic(&client, &command.topic).await;
+        let question = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+        note(format!("created topic {}{question}", command.topic));
+    }
+    printer.result(&summary, format!("{} stored{refused} ({})", summary.stored, counted(requests, "request")))?;
     if let Some((line, error)) = fatal {
         return Err(error).context(format!("line {line}"));
     }
@@ -188,6 +196,12 @@ pub(crate) async fn run(
         return Err(error);
     }
     Ok(if summary.refused == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Whether the broker says that the topic does not exist. Any other error is left to the first write.
+async fn is_missing(client: &Client, topic: &str) -> bool {
+    let described = client.topic(topic).await;
+    described.is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound))
 }
 
 /// The number of a line, and an error that all further records would have too.
@@ -244,7 +258,7 @@ fn reason_of(error: &ClientError) -> String {
     }
 }
 
-/// It counts the bytes of the input, so it is also right for a packed file.
+/// It counts the bytes of the input, so it is also right for a compressed file.
 fn progress_bar(input: &RecordArgs) -> ProgressBar {
     if !is_interactive() || input.is_stdin() && io::stdin().is_terminal() {
         return ProgressBar::hidden();
@@ -272,8 +286,12 @@ fn schema_choice(text: &str) -> Result<SchemaChoice, &'static str> {
     Ok(SchemaChoice { id: Some(SchemaId(id)), message: None })
 }
 
+/// Parses `NAME=VALUE`, or `NAME:VALUE` as `rpk`, `nats` and `curl` write it. A name before `=` may contain a colon,
+/// unless a space follows the colon.
 fn header(text: &str) -> Result<(String, Option<Bytes>), String> {
-    match text.split_once('=') {
+    let with_equals = text.split_once('=').filter(|(name, _)| !name.contains(": "));
+    let with_colon = text.split_once(':').map(|(name, value)| (name, value.trim_start()));
+    match with_equals.or(with_colon) {
         Some(("", _)) => Err("a header needs a name".to_owned()),
         Some((name, value)) => Ok((name.to_owned(), Some(Bytes::from(value.to_owned())))),
         None => Ok((text.to_owned(), None)),

@@ -8,7 +8,7 @@ mod export;
 mod folder;
 mod grants;
 mod inlets;
-mod losses;
+pub(crate) mod losses;
 mod manifest;
 mod members;
 mod mirrors;

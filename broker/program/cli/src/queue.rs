@@ -13,31 +13,33 @@ use levada_client::Client;
 use levada_model::{Principal, QueueConfig};
 use serde_json::{Value, json};
 
+use crate::confirmation::{Confirmation, Question};
 use crate::failure::Usage;
-use crate::input::{confirm, start};
-use crate::output::{Printer, counted, note, one_line, plain, table, time_text};
+use crate::input::start;
+use crate::output::{Printer, counted, one_line, plain, table, time_text};
+use crate::settings;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
-    /// Create a queue for a topic.
+    /// Create a work queue on a topic.
     Create(Create),
     /// List all queues.
     List,
-    /// Show the counts, partitions and settings of a queue.
+    /// Show a queue's counters, partitions and settings.
     Describe(QueueName),
     /// Change the settings of a queue.
     Alter(Alter),
     #[command(flatten)]
     Worker(worker::WorkerCommand),
-    /// Stop the deliveries of a queue. Workers can still acknowledge their records.
+    /// Pause a queue's deliveries. Workers can still acknowledge the records that they hold.
     Pause(QueueName),
     /// Resume a paused queue.
     Resume(QueueName),
-    /// Change the position of a queue. It forgets its locks, delays and delivery counts.
+    /// Move a queue to another position, and discard its locks, delays and delivery counts.
     Reset(Reset),
-    /// Delete a queue. Its topic and its dead letters stay.
+    /// Delete a queue. The queue's topic and dead letters are kept.
     Delete(Delete),
-    /// Let the broker post the records of a queue to a URL.
+    /// Manage the webhook with which the broker posts a queue's records to a URL.
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
 }
@@ -53,15 +55,16 @@ pub(crate) struct Create {
     /// Name of the new queue.
     name: String,
     /// The topic whose records the queue delivers.
-    #[arg(long)]
+    #[arg(long, short)]
     topic: String,
     /// Where to start: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970) or `time:-2h` (two hours ago).
     #[arg(long, default_value = "earliest", value_parser = start)]
     from: GroupStart,
-    /// A setting, e.g. `order=key`. Can be repeated. `levada queue describe` lists all settings.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    /// A setting, such as `order=key` or `retry.backoff.ms=5s`. Can be repeated. `levada queue describe` lists all
+    /// settings.
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, Value)>,
-    /// Succeed if the queue exists, and leave it as it is.
+    /// If the queue already exists, leave it unchanged and succeed.
     #[arg(long)]
     if_not_exists: bool,
 }
@@ -71,11 +74,12 @@ pub(crate) struct Create {
 pub(crate) struct Alter {
     /// Name of the queue.
     name: String,
-    /// For a queue that Kafka clients have created: the topic of its other workers. It cannot change later.
-    #[arg(long)]
+    /// For a queue that Kafka clients created: the topic for its HTTP workers and its webhook. The topic cannot be
+    /// changed later.
+    #[arg(long, short)]
     topic: Option<String>,
-    /// A setting to change. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    /// A setting to change. Durations and sizes can have a unit, such as `7d` or `64MiB`. Can be repeated.
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, Value)>,
     /// A setting to reset to its default. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -90,15 +94,16 @@ pub(crate) struct Reset {
     /// ago).
     #[arg(long, value_parser = start)]
     to: GroupStart,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Name of the queue.
     name: String,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: QueueCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -106,7 +111,7 @@ pub(crate) async fn run(command: QueueCommand, client: &Client, mut printer: Pri
         QueueCommand::Create(command) => create(command, client, &mut printer).await?,
         QueueCommand::List => list(&client.queues().await?, &mut printer)?,
         QueueCommand::Describe(QueueName { name }) => describe(&client.queue(&name).await?, &mut printer)?,
-        QueueCommand::Alter(command) => describe(&alter(command, client).await?, &mut printer)?,
+        QueueCommand::Alter(command) => alter(command, client, &mut printer).await?,
         QueueCommand::Worker(command) => return worker::run(command, client, &mut printer).await,
         QueueCommand::Pause(QueueName { name }) => {
             printer.result(&client.pause_queue(&name).await?, format!("paused queue {name}"))?;
@@ -114,15 +119,15 @@ pub(crate) async fn run(command: QueueCommand, client: &Client, mut printer: Pri
         QueueCommand::Resume(QueueName { name }) => {
             printer.result(&client.resume_queue(&name).await?, format!("resumed queue {name}"))?;
         }
-        QueueCommand::Reset(Reset { name, to }) => {
+        QueueCommand::Reset(Reset { name, to, confirmation }) => {
+            let text = format!("Reset queue {name}? The broker forgets its position, locks and delivery counts.");
+            confirmation.ask(question(client, &name, text)).await?;
             let queue = client.reset_queue(&name, to).await?;
             printer.result(&queue, partitions(&queue))?;
         }
-        QueueCommand::Delete(Delete { name, yes }) => {
-            if !yes && !confirm(&format!("Delete queue {name}? The broker forgets which records are finished."))? {
-                note("not deleted");
-                return Ok(ExitCode::FAILURE);
-            }
+        QueueCommand::Delete(Delete { name, confirmation }) => {
+            let text = format!("Delete queue {name}? The broker forgets which records are finished.");
+            confirmation.required()?.ask(question(client, &name, text)).await?;
             client.delete_queue(&name).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted queue {name}"))?;
         }
@@ -158,18 +163,44 @@ async fn create(
 }
 
 /// The broker replaces all settings, so the request repeats those that stay.
-async fn alter(Alter { name, topic, config: changed, reset }: Alter, client: &Client) -> anyhow::Result<Queue> {
+async fn alter(command: Alter, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let Alter { name, topic, config: changed, reset } = command;
     let before = client.queue(&name).await?;
-    let Some(topic) = topic.or(before.topic) else {
+    let Some(topic) = topic.or_else(|| before.topic.clone()) else {
         bail!("only Kafka clients use queue {name}; change it with kafka-configs, or add --topic");
     };
-    let mut config = before.config;
+    let mut config = before.config.clone();
     if let Some(unknown) = reset.iter().find(|setting| !config.contains_key(*setting)) {
         bail!(Usage(format!("there is no setting {unknown}; `levada queue describe {name}` lists all settings")));
     }
     config.retain(|setting, _| !reset.contains(setting));
     config.extend(changed);
-    Ok(client.put_queue(&name, &PutQueue { topic, config, ..PutQueue::default() }).await?.0)
+    let (after, _) = client.put_queue(&name, &PutQueue { topic, config, ..PutQueue::default() }).await?;
+    let mut changes = settings::changes(&before.config, &after.config);
+    for (field, old, new) in [("topic", &before.topic, &after.topic), ("owner", &before.owner, &after.owner)] {
+        if let Some(value) = new
+            && old != new
+        {
+            changes.push(format!("{field}: {}", one_line(value.as_bytes())));
+        }
+    }
+    Ok(printer.result(&after, settings::report(&format!("queue {name}"), &changes))?)
+}
+
+/// Adds the unfinished work and the workers of a queue to a question.
+async fn question(client: &Client, name: &str, text: String) -> anyhow::Result<Option<Question>> {
+    let queue = client.queue(name).await?;
+    let mut details = Vec::new();
+    if queue.lag > 0 {
+        details.push(format!("the queue has up to {}", counted(queue.lag, "unfinished record")));
+    }
+    if queue.has_webhook {
+        details.push("a webhook delivers the queue's records".to_owned());
+    }
+    if queue.members > 0 {
+        details.push(format!("the queue has {}", counted(queue.members.into(), "Kafka member")));
+    }
+    Ok(Some(Question::new(text, details)))
 }
 
 fn list(queues: &[Queue], printer: &mut Printer) -> anyhow::Result<()> {
@@ -234,10 +265,11 @@ fn partitions(queue: &Queue) -> String {
     table(["TOPIC", "PARTITION", "START", "NEXT", "LAG", "LOCKED", "DELAYED"], rows)
 }
 
-/// Parses `NAME=VALUE`. The value stays text unless the setting takes a number or a boolean.
+/// Parses `NAME=VALUE`. The value is a string unless the setting takes a number or a boolean. A duration can have a
+/// unit.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let takes_json = QueueConfig::keys().iter().any(|key| key.name == name && !key.default_value().is_string());
     let json = if takes_json { serde_json::from_str(value).ok() } else { None };
-    Ok((name.to_owned(), json.unwrap_or_else(|| Value::from(value))))
+    Ok((name.to_owned(), settings::to_stored_form(name, json.unwrap_or_else(|| Value::from(value)))))
 }

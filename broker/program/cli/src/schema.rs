@@ -15,6 +15,8 @@ use levada_client::{Client, SchemaQuery};
 use levada_model::{SchemaReference, SchemaType, Subject};
 use serde_json::{Value, json};
 
+use crate::confirmation::{Confirmation, Question};
+use crate::dependents;
 use crate::failure::Usage;
 use crate::input::{position, read_text};
 use crate::output::{Format, Printer, counted, note, one_line, plain, table};
@@ -25,16 +27,17 @@ pub(crate) enum SchemaCommand {
     List(List),
     /// Print a schema.
     Show(Show),
-    /// Make a schema the next version of a subject, unless the subject has it.
+    /// Register a schema as the next version of a subject, unless the subject already has that schema.
     Register(SchemaFile),
-    /// Show which stored records, queries and tables a schema would break. The status is 1 if it breaks any, or is not
-    /// compatible.
+    /// Show which stored records, queries and tables a schema would break. The exit code is 1 if the schema breaks any
+    /// of them or is incompatible.
     DryRun(DryRun),
-    /// Show or change the compatibility and the mode of a subject, or of the registry.
+    /// Show or change the compatibility level and the mode of a subject or of the registry.
     Config(config::Config),
-    /// Delete a subject or one of its versions. Its records still decode, unless the deletion is permanent.
+    /// Delete a subject or one of its versions. Its records can still be decoded, unless the deletion is permanent.
     Delete(Delete),
-    /// Copy all schemas of another registry, with their ids, versions and configs. It can be repeated.
+    /// Copy all schemas from another registry, with their ids, versions and configs. You can safely run the import
+    /// again.
     Import(import::Import),
 }
 
@@ -42,7 +45,7 @@ pub(crate) enum SchemaCommand {
 pub(crate) struct List {
     /// The subject, such as `orders-value`.
     subject: Option<String>,
-    /// Also list what is deleted softly.
+    /// Also list soft-deleted subjects and versions.
     #[arg(long)]
     deleted: bool,
 }
@@ -55,7 +58,7 @@ pub(crate) struct Show {
     /// The version of the subject. [default: the latest]
     #[arg(long, value_name = "N", conflicts_with = "id")]
     version: Option<u32>,
-    /// The id of the schema, instead of a subject.
+    /// Select the schema by its id instead of by subject.
     #[arg(long)]
     id: Option<u32>,
 }
@@ -64,13 +67,13 @@ pub(crate) struct Show {
 pub(crate) struct SchemaFile {
     /// The subject: `TOPIC-value` for the values of a topic, and `TOPIC-key` for its keys.
     subject: String,
-    /// File with the schema. `-` is standard input.
+    /// The file that contains the schema. `-` is standard input.
     file: PathBuf,
-    /// Its language. [default: by the ending .avsc, .proto or .json]
+    /// The schema's type. [default: by the extension .avsc, .proto or .json]
     #[arg(long = "type", value_name = "TYPE", ignore_case = true, value_parser = named(SchemaType::NAMES, SchemaType::named))]
     kind: Option<SchemaType>,
-    /// A schema that it uses, as `NAME=SUBJECT` for the latest version, or `NAME=SUBJECT@VERSION`. The name is that of
-    /// a type in Avro, the imported file in Protobuf, and the `$ref` in JSON Schema. Can be repeated.
+    /// A referenced schema, as `NAME=SUBJECT` for the latest version or as `NAME=SUBJECT@VERSION`. NAME is a type name
+    /// in Avro, the imported file in Protobuf, and the `$ref` in JSON Schema. Can be repeated.
     #[arg(long, value_name = "NAME=SUBJECT", value_parser = reference)]
     reference: Vec<(String, Subject, Option<u32>)>,
 }
@@ -79,8 +82,8 @@ pub(crate) struct SchemaFile {
 pub(crate) struct DryRun {
     #[command(flatten)]
     schema: SchemaFile,
-    /// The topic whose records are tried. [default: that of the subject]
-    #[arg(long)]
+    /// The topic whose records are checked. [default: the subject's topic]
+    #[arg(long, short)]
     topic: Option<String>,
     /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
     /// N records). [default: tail:1000]
@@ -96,9 +99,11 @@ pub(crate) struct Delete {
     /// Delete only this version.
     #[arg(long, value_name = "N")]
     version: Option<u32>,
-    /// Remove what is already deleted softly. Records with these schemas no longer decode.
+    /// Permanently delete what is already soft-deleted. Records with these schemas can then not be decoded.
     #[arg(long)]
     permanent: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: SchemaCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -108,7 +113,8 @@ pub(crate) async fn run(command: SchemaCommand, client: &Client, mut printer: Pr
         SchemaCommand::Register(file) => register(&file, client, &mut printer).await?,
         SchemaCommand::DryRun(command) => return dry_run(command, client, &mut printer).await,
         SchemaCommand::Config(command) => config::run(command, client, &mut printer).await?,
-        SchemaCommand::Delete(Delete { subject, version, permanent }) => {
+        SchemaCommand::Delete(Delete { subject, version, permanent, confirmation }) => {
+            confirmation.ask(deletion_question(client, &subject, version, permanent)).await?;
             let versions = client.delete_versions(&subject, version, permanent).await?;
             let how = if permanent { "permanently" } else { "softly" };
             let what = version
@@ -119,6 +125,28 @@ pub(crate) async fn run(command: SchemaCommand, client: &Client, mut printer: Pr
         SchemaCommand::Import(command) => return import::run(command, client, &mut printer).await,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn deletion_question(
+    client: &Client,
+    subject: &str,
+    version: Option<u32>,
+    is_permanent: bool,
+) -> anyhow::Result<Option<Question>> {
+    let mut details = Vec::new();
+    if let Some(topic) = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"))
+        && client.topic(topic).await.is_ok()
+    {
+        details.push(format!("topic {topic} uses this subject"));
+        details.extend(dependents::of_topic(client, topic).await);
+    }
+    let versions = version.map_or_else(|| "all versions".to_owned(), |version| format!("version {version}"));
+    let text = if is_permanent {
+        format!("Permanently delete {versions} of subject {subject}? Its records may become impossible to decode.")
+    } else {
+        format!("Soft-delete {versions} of subject {subject}? Its records can still be decoded.")
+    };
+    Ok(Some(Question::new(text, details)))
 }
 
 async fn list(List { subject, deleted }: List, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {

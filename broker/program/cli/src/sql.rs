@@ -1,4 +1,4 @@
-//! `levada sql`: runs a text or a file of statements, or is a shell for them.
+//! `levada sql`: runs statements from an argument or a file, or opens a shell.
 //!
 //! Not here: how the statements are sent (`runner.rs`), and how results are printed (`results.rs`).
 
@@ -20,14 +20,16 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use levada_api::SqlRequest;
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::failure::Usage;
 use crate::input::{STDIN, position, read_text};
 use crate::output::{Format, Output, note};
 use crate::signals::{INTERRUPTED, Shutdown};
+use crate::units::milliseconds;
 use runner::{Ending, Runner};
 
-/// Run SQL statements, or open a shell for them.
+/// Run SQL queries and windowed aggregations, or open a SQL shell.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada sql \"SELECT network, COUNT(*) FROM earthquakes GROUP BY network\"
@@ -36,10 +38,11 @@ use runner::{Ending, Runner};
   levada sql --file pipeline.sql
   levada sql
 
-Without a text or a file, it reads standard input. If that is a terminal, it is a shell.
+Without an argument or a file, the command reads standard input. If that is a terminal, it opens a shell.
 
-The syntax of all statements is checked first. Then they run in order, and the first error ends the command with status 1. Except in \
-a table, standard output has only rows. A push query whose result is a table prints each change with its key.")]
+The command first checks the syntax of all statements. It then runs them in order, and exits with code 1 at the first \
+error. Except with --output table, standard output contains only rows. A push query whose result is a table prints \
+each change with its key. On a terminal, the command asks before DELETE and before DROP with DELETE TOPIC.")]
 pub(crate) struct SqlCommand {
     /// The statements, separated by `;`.
     #[arg(allow_hyphen_values = true)]
@@ -47,39 +50,46 @@ pub(crate) struct SqlCommand {
     /// Read the statements from this file. `-` is standard input.
     #[arg(long, short, value_name = "FILE", conflicts_with = "text")]
     file: Option<PathBuf>,
-    /// The value of the next `?`. It is JSON if it can be, such as `5` or `"5"`, and else a text. Can be repeated.
+    /// The value of the next `?`. It is parsed as JSON if possible, such as `5` or `"5"`, and is otherwise a string.
+    /// Can be repeated.
     #[arg(long = "param", value_name = "VALUE", value_parser = parameter, allow_negative_numbers = true)]
     params: Vec<Box<RawValue>>,
     /// Where queries start in streams: `earliest`, `latest`, a date (UTC unless it has a zone), `time:MS`, `time:-2h`
-    /// or `tail:N`. [default: earliest; for a push query whose result is a stream latest]
+    /// or `tail:N`. [default: earliest; latest for a push query whose result is a stream]
     #[arg(long, value_parser = position)]
     from: Option<String>,
-    /// Continue a push query where it was stopped. It prints its cursor if it has one.
+    /// Resume a push query from this cursor. A push query that has a cursor prints it when you stop the query.
     #[arg(long, conflicts_with = "from", allow_hyphen_values = true)]
     cursor: Option<String>,
-    /// How long a query waits for the processors that write its sources. [default: 5000]
-    #[arg(long, value_name = "MS")]
+    /// How long a query waits for the processors that write its sources, in milliseconds or with a unit such as `30s`.
+    /// [default: 5000]
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     wait_ms: Option<u64>,
-    /// A push query prints at most one change for each key in this time. [default: 0]
-    #[arg(long, value_name = "MS")]
+    /// Make a push query print at most one change per key in this interval, in milliseconds or with a unit. [default:
+    /// 0]
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     interval_ms: Option<u64>,
-    /// After this time without records, the windows of a push query close by the clock.
-    #[arg(long, value_name = "MS")]
+    /// Close a push query's windows by the wall clock after this long without records, in milliseconds or with a unit.
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     idle_ms: Option<u64>,
     /// Output format.
     #[arg(long, default_value = "table", value_parser = output_parser())]
     output: Output,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: SqlCommand, connection: &Connection) -> anyhow::Result<ExitCode> {
-    let SqlCommand { text, file, params, from, cursor, wait_ms, interval_ms, idle_ms, output } = command;
+    let SqlCommand { text, file, params, from, cursor, wait_ms, interval_ms, idle_ms, output, confirmation } = command;
     let text = read_statements(text, file)?;
     if text.is_none() && (!params.is_empty() || cursor.is_some()) {
-        return Err(Usage("--param and --cursor need a text or a file".to_owned()).into());
+        return Err(Usage("--param and --cursor need statements as an argument or in a file".to_owned()).into());
     }
     let fields = SqlRequest { sql: String::new(), params, from, idle_ms, wait_ms, interval_ms, cursor };
-    let mut runner = Runner::new(connection.client().await?, fields, output);
+    let mut runner = Runner::new(connection.client().await?, fields, output, confirmation);
     let Some(text) = text else { return shell::run(runner).await };
+    // Ctrl-C ends the question only while nothing listens for it.
+    runner.confirm(&text).await?;
     let mut shutdown = Shutdown::listen()?;
     Ok(match runner.run(&text, shutdown.requested()).await? {
         Ending::Empty => return Err(Usage("the text has no statement; `--` and `#` begin a comment".to_owned()).into()),
@@ -113,10 +123,11 @@ fn parameter(text: &str) -> Result<Box<RawValue>, serde_json::Error> {
 /// `text` is the name that all other commands have for `table`.
 fn output_parser() -> impl TypedValueParser<Value = Output> {
     let values = [
-        PossibleValue::new("table").alias("text").help("Aligned columns for people"),
+        PossibleValue::new("table").alias("text").help("Human-readable, aligned columns"),
         PossibleValue::new("json").help("An array of rows for each query"),
         PossibleValue::new("ndjson").help("One row per line, as a JSON object"),
-        PossibleValue::new("csv").help("RFC 4180 with a header. A text that a spreadsheet would run begins with `'`"),
+        PossibleValue::new("csv")
+            .help("RFC 4180 with a header. A string that a spreadsheet would execute is prefixed with `'`"),
     ];
     PossibleValuesParser::new(values).map(|name| match name.as_str() {
         "json" => Output::Common(Format::Json),

@@ -10,43 +10,51 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use levada_api::{Backup, BadObject, Store, StoreState, StoreTotals, StoredBackup};
+use levada_client::Client;
 use levada_model::StoreId;
 use levada_object_store::{StoreOptions, StoreRoot};
 
 use crate::Connection;
+use crate::confirmation::{Confirmation, Question};
 use crate::failure::Usage;
-use crate::output::{Printer, table, time_text};
+use crate::output::{Printer, counted, table, time_text};
+use crate::units::milliseconds;
 
 /// Most topics or partitions that a text names, so that the lines above them stay on the screen.
 const NAMES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Show the state of the store, its bad objects and failed uploads, the last backup, and the bytes on the disks and
-    /// in the store.
+    /// Show the state of object storage, bad objects, failed uploads, the last backup, and the bytes on local disks and
+    /// in object storage.
     Describe,
-    /// Check that the store has all objects that the cluster and its newest backup need, and repair it.
+    /// Check that object storage has every object that the cluster and its newest backup need, and optionally repair
+    /// it.
     Verify(verify::VerifyCommand),
-    /// Make a backup now. The exit code is 1 if objects that it needs are missing or damaged.
+    /// Create a backup now. The exit code is 1 if objects that the backup needs are missing or damaged.
     Backup {
-        /// How long to wait for uploads, at most 600000. The backup lacks the newest records of slower partitions.
-        /// [default: 30000]
-        #[arg(long, value_name = "MS")]
+        /// How long to wait for uploads, in milliseconds or with a unit, and at most `10m`. The backup lacks the newest
+        /// records of partitions that take longer. [default: 30000]
+        #[arg(long, value_name = "MS", value_parser = milliseconds)]
         wait_ms: Option<u64>,
     },
-    /// List the backups. With --store-url this needs no broker.
+    /// List the backups. With --store-url, the command needs no broker.
     Backups(StoreArgs),
-    /// Build the first node of a new cluster from a backup. This needs no broker.
+    /// Create the first node of a new cluster from a backup. The command needs no broker.
     Restore(restore::RestoreCommand),
-    /// Restore one topic from a backup into the running cluster, under its own or another name.
+    /// Restore one topic from a backup into the running cluster, under its original name or a new name.
     RestoreTopic(restore_topic::RestoreTopicCommand),
-    /// Make this cluster the owner of its store again, after a restore or a copy of a data directory has taken it over.
+    /// Make this cluster the owner of its object storage again, after a restored cluster or a copy of a data directory
+    /// has taken it over.
     TakeOver,
-    /// Give up a lost store, and continue with an empty one at the same URL.
+    /// Abandon lost object storage, and continue with empty storage at the same URL.
     Forget {
-        /// Confirm that the records that only the store has, all backups and the rows of all tables are lost.
+        /// Accept the loss of all backups, the rows of all Iceberg tables, and the records that exist only in object
+        /// storage.
         #[arg(long, required = true)]
         accept_loss: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -54,17 +62,17 @@ pub(crate) enum StoreCommand {
 /// in them.
 #[derive(Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// The store, as `levada serve` got it. Without that option it was `file://` and the folder `store` of the data
-    /// directory.
+    /// The URL of the object storage, as given to `levada serve`. If the broker ran without that option, the URL is
+    /// `file://` followed by the path of `store` in its data directory.
     #[arg(long, env = "LEVADA_STORE_URL", hide_env_values = true, value_name = "URL")]
     store_url: Option<String>,
-    /// The address of the S3 server, if it is not AWS. Without it, `AWS_ENDPOINT_URL` counts.
+    /// The URL of the S3 server, if it is not AWS. Without this flag, the command uses `AWS_ENDPOINT_URL`.
     #[arg(long, env = "LEVADA_STORE_ENDPOINT", hide_env_values = true, value_name = "URL")]
     store_endpoint: Option<String>,
-    /// The region of the bucket. Without it, `AWS_REGION` counts.
+    /// The region of the bucket. Without this flag, the command uses `AWS_REGION`.
     #[arg(long, env = "LEVADA_STORE_REGION", hide_env_values = true, value_name = "NAME")]
     store_region: Option<String>,
-    /// The source of the keys for S3, `env` or `platform`, as for `levada serve`.
+    /// The source of the S3 credentials: `env` or `platform`, as for `levada serve`.
     #[arg(
         long,
         env = "LEVADA_STORE_CREDENTIALS",
@@ -73,7 +81,7 @@ pub(crate) struct StoreArgs {
         default_value = "env"
     )]
     store_credentials: String,
-    /// The id of the store, if several clusters use the URL. `levada store describe` shows it.
+    /// The store id, if several clusters share the URL. `levada store describe` shows the id.
     #[arg(long, value_name = "ID", requires = "store_url", value_parser = store_id)]
     store_id: Option<StoreId>,
 }
@@ -100,7 +108,11 @@ pub(crate) async fn run(
     let store = match command {
         StoreCommand::Describe => connection.client().await?.store().await?,
         StoreCommand::TakeOver => connection.client().await?.take_over_store().await?,
-        StoreCommand::Forget { .. } => connection.client().await?.forget_store().await?,
+        StoreCommand::Forget { confirmation, .. } => {
+            let client = connection.client().await?;
+            confirmation.ask(forget_question(&client)).await?;
+            client.forget_store().await?
+        }
         StoreCommand::Backup { wait_ms } => {
             let client = connection.client().await?;
             let backup = client.create_backup(wait_ms).await?;
@@ -118,6 +130,16 @@ pub(crate) async fn run(
     };
     printer.result(&store, store_text(&store))?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn forget_question(client: &Client) -> anyhow::Result<Option<Question>> {
+    let totals = client.store().await?.totals;
+    let details = vec![
+        format!("tiered storage is on for {}", counted(totals.tiered_topics, "topic")),
+        format!("object storage holds {}", counted(totals.tables, "Iceberg table")),
+    ];
+    let text = "Abandon the object storage, with all backups, all Iceberg rows and the records that only it has?";
+    Ok(Some(Question::new(text, details)))
 }
 
 async fn list_backups(store: &StoreArgs, connection: &Connection, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -159,11 +181,11 @@ fn store_text(store: &Store) -> String {
         ("last sweep", store.swept_at.map(time_text)),
         ("sweep error", store.sweep_error.clone()),
         ("on the disks", Some(HumanBytes(local_bytes).to_string())),
-        ("in the store", Some(HumanBytes(store_bytes).to_string())),
+        ("in object storage", Some(HumanBytes(store_bytes).to_string())),
         ("not uploaded yet", Some(HumanBytes(pending_bytes).to_string())),
         ("tiered topics", Some(tiered_topics.to_string())),
         ("tables", Some(tables.to_string())),
-        ("without a tier", without_tier),
+        ("without tiered storage", without_tier),
     ];
     let mut text =
         table(["store", &store.url], rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?])));
@@ -187,7 +209,8 @@ fn backup_text(
 ) -> String {
     let mut text = format!("made backup {id}, with the records of tiered topics up to {}", time_text(*time));
     if !without_tier.is_empty() {
-        text += &format!("\nit has no records of these topics, which have no tier: {}", names(without_tier));
+        text +=
+            &format!("\nit has no records of these topics, which do not use tiered storage: {}", names(without_tier));
     }
     if !behind.is_empty() {
         let behind: Vec<_> =
@@ -206,7 +229,7 @@ fn backup_text(
         );
     }
     if !bad_objects.is_empty() {
-        text += &format!("\nit is not whole, because it needs these bad objects:\n{}", bad_text(bad_objects));
+        text += &format!("\nit is incomplete, because it needs these bad objects:\n{}", bad_text(bad_objects));
     }
     text
 }

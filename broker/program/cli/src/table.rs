@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use levada_api::{AlterTopic, Topic};
 use levada_client::Client;
@@ -16,6 +16,7 @@ use levada_iceberg::Inference;
 use levada_model::TableSchema;
 use serde_json::Value;
 
+use crate::confirmation::Confirmation;
 use crate::input::{parse_json, read_text};
 use crate::output::{Printer, note, table};
 
@@ -24,7 +25,7 @@ const SAMPLE_RECORDS: u64 = 1_000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TableCommand {
-    /// Print a JSON Schema for the last 1,000 records of a topic. It changes nothing.
+    /// Print a JSON Schema inferred from the last 1,000 records of a topic, without changing anything.
     Infer(Infer),
     /// Keep a topic as an Iceberg table, or change the columns of its table.
     ///
@@ -37,7 +38,7 @@ pub(crate) enum TableCommand {
 pub(crate) struct Infer {
     /// Name of the topic.
     topic: String,
-    /// Take the columns from this stream or table of SQL, and not from records.
+    /// Take the columns from this SQL stream or table instead of from records.
     #[arg(long, value_name = "NAME")]
     stream: Option<String>,
 }
@@ -49,16 +50,18 @@ pub(crate) struct Enable {
     /// A file with a JSON Schema, or `-` for standard input. Each of its properties becomes a column.
     #[arg(long, value_name = "FILE", group = "columns")]
     schema: Option<PathBuf>,
-    /// Infer the columns from the last 1,000 records. The type of a column cannot be changed later, so whole numbers
-    /// get the type `number`, except for ids.
+    /// Infer the columns from the last 1,000 records. A column's type cannot be changed later, so integers get the type
+    /// `number`, except for ids.
     #[arg(long, group = "columns")]
     infer: bool,
-    /// Take the columns that this stream or table of SQL has now.
+    /// Take the current columns of this SQL stream or table.
     #[arg(long, value_name = "NAME", group = "columns")]
     stream: Option<String>,
-    /// Remove the columns that the new schema lacks. Their values are lost, also if a column is added again.
+    /// Remove the columns that the new schema lacks. Their values are lost, even if you add a column again later.
     #[arg(long, requires = "columns")]
     accept_loss: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(command: TableCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -73,7 +76,7 @@ pub(crate) async fn run(command: TableCommand, client: &Client, mut printer: Pri
 }
 
 async fn enable(command: Enable, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let Enable { topic: name, schema, infer, stream, accept_loss } = command;
+    let Enable { topic: name, schema, infer, stream, accept_loss, confirmation } = command;
     let mut config = BTreeMap::from([("iceberg.enable".to_owned(), Some(Value::Bool(true)))]);
     let before = client.topic(&name).await?;
     let schema = match schema {
@@ -82,14 +85,16 @@ async fn enable(command: Enable, client: &Client, printer: &mut Printer) -> anyh
         None => None,
     };
     // The broker says what is wrong with an invalid schema.
-    if !accept_loss
-        && let Some(Ok(new)) = schema.as_ref().map(TableSchema::parse)
+    if let Some(Ok(new)) = schema.as_ref().map(TableSchema::parse)
         && let Some(dropped) = dropped_columns(&before, &new)
     {
-        bail!(
+        ensure!(
+            accept_loss,
             "the new schema lacks columns of the table: {dropped}; their values would be lost, also if you add them again; \
              keep them in the file of --schema, or remove them with --accept-loss"
         );
+        let text = format!("Remove the columns {dropped} from the Iceberg table {name}, with their values?");
+        confirmation.ask_text(text).await?;
     }
     config.extend(schema.map(|schema| ("iceberg.schema".to_owned(), Some(schema))));
     let topic = client.alter_topic(&name, &AlterTopic { partitions: None, config, reset: Vec::new() }, None).await?;

@@ -1,5 +1,6 @@
 //! `levada topic`: creates, lists, describes, changes, deletes, truncates and compacts topics, and looks up keys.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use base64::Engine as _;
@@ -10,14 +11,20 @@ use levada_api::{
     Topic, TruncateBefore, WaitingFor,
 };
 use levada_client::Client;
-use levada_model::ConfigKey;
+use levada_model::{ConfigKey, KafkaSetting};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::confirmation::{Confirmation, Question};
+use crate::consume::{self, ConsumeCommand};
 use crate::failure::Usage;
 use crate::input::json_argument;
-use crate::output::{Format, Printer, node_list, note, one_line, plain, table};
+use crate::output::{Format, Printer, counted, node_list, note, one_line, plain, table};
+use crate::produce::{self, ProduceCommand};
+use crate::project::losses;
 use crate::table::note_dropped_columns;
+use crate::units::milliseconds;
+use crate::{dependents, settings};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -30,13 +37,19 @@ pub(crate) enum TopicCommand {
     /// Change the settings or the number of partitions of a topic.
     Alter(Alter),
     /// Delete a topic and all its records.
-    Delete(TopicName),
+    Delete(Delete),
     /// Delete the records before an offset.
     Truncate(Truncate),
-    /// Compact a topic now instead of waiting for maintenance. Its `cleanup.policy` must be `compact`.
+    /// Compact a topic now instead of waiting for maintenance. The topic's `cleanup.policy` must be `compact`.
     Compact(Compact),
-    /// Print the last value of a key. The status is 1 if the key is missing or deleted.
+    /// Print the latest value of a key. The exit code is 1 if the key is missing or deleted.
     Lookup(Lookup),
+    /// The same as `levada produce`, as `rpk` spells it.
+    #[command(hide = true)]
+    Produce(Box<ProduceCommand>),
+    /// The same as `levada consume`, as `rpk` spells it.
+    #[command(hide = true)]
+    Consume(Box<ConsumeCommand>),
 }
 
 #[derive(Debug, Args)]
@@ -44,16 +57,17 @@ pub(crate) struct Create {
     /// Name of the new topic.
     name: String,
     /// Number of partitions.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, short, default_value_t = 1)]
     partitions: u32,
-    /// Number of nodes with a copy of each partition: the setting `replication.factor`. [default: 3, or all nodes if
-    /// there are fewer]
-    #[arg(long, value_name = "NODES")]
+    /// Number of replicas of each partition, which is the setting `replication.factor`. [default: 3, or the number of
+    /// nodes if there are fewer]
+    #[arg(long, short, alias = "replicas", value_name = "NODES")]
     replication_factor: Option<u32>,
-    /// A setting, e.g. `retention.ms=604800000`. Can be repeated. `levada topic describe` lists all settings.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    /// A setting, such as `retention.ms=7d` or `segment.bytes=64MiB`. Can be repeated. `levada topic describe` lists
+    /// all settings.
+    #[arg(long, short, alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, Value)>,
-    /// Succeed if the topic exists, and leave it as it is.
+    /// If the topic already exists, leave it unchanged and succeed.
     #[arg(long)]
     if_not_exists: bool,
 }
@@ -65,13 +79,23 @@ pub(crate) struct TopicName {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// Name of the topic.
+    name: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Compact {
     /// Name of the topic.
     name: String,
-    /// Remove damaged records, which otherwise stop the compaction of their partition. Readers still see that offsets
-    /// are missing. If you have a copy of the damaged file, restore it instead.
+    /// Remove damaged records, which otherwise block the compaction of their partition. Consumers still see that
+    /// offsets are missing. If you have a copy of the damaged file, restore that copy instead.
     #[arg(long)]
     accept_loss: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
@@ -79,25 +103,28 @@ pub(crate) struct Compact {
 pub(crate) struct Alter {
     /// Name of the topic.
     name: String,
-    /// New number of partitions. Partitions above it accept no more records, and are deleted when all their records are
-    /// deleted.
-    #[arg(long)]
+    /// The new number of partitions. Surplus partitions accept no more records, and are deleted once they are empty.
+    #[arg(long, short)]
     partitions: Option<u32>,
-    /// A setting to change. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    /// A setting to change. Durations and sizes can have a unit, such as `7d` or `64MiB`. Can be repeated.
+    #[arg(long, short, alias = "topic-config", value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, Value)>,
     /// A setting to reset to its default. Can be repeated.
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Truncate {
     /// Name of the topic.
     name: String,
-    /// Delete the records before this offset of this partition. Can be repeated.
+    /// Delete the records of this partition before this offset. Can be repeated.
     #[arg(long, required = true, value_name = "PARTITION:OFFSET", value_parser = partition_offset)]
     before: Vec<TruncateBefore>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
@@ -107,12 +134,12 @@ pub(crate) struct Lookup {
     /// The key.
     #[arg(allow_negative_numbers = true)]
     key: String,
-    /// The key is given as base64.
+    /// Decode the key from Base64.
     #[arg(long)]
     base64: bool,
-    /// How long to wait for the processors that write the topic, so that the value has the effect of all earlier
-    /// writes.
-    #[arg(long, value_name = "MS", default_value_t = 0)]
+    /// How long to wait for the processors that write the topic, so that the value reflects all earlier writes. Give
+    /// milliseconds, or a unit such as `5s`.
+    #[arg(long, value_name = "MS", value_parser = milliseconds, default_value_t = 0)]
     wait_ms: u64,
 }
 
@@ -134,7 +161,7 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
                     }
                     printer.result(
                         &topic,
-                        format!("created topic {name} with {}", partitions_text(topic.partition_count)),
+                        format!("created topic {name} with {}", counted(topic.partition_count.into(), "partition")),
                     )?;
                 }
             }
@@ -144,29 +171,28 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
             let topic = client.topic(&name).await?;
             printer.result(&topic, describe(&topic))?;
         }
-        TopicCommand::Alter(Alter { name, partitions, config, reset }) => {
-            let changes_columns =
-                config.iter().map(|(name, _)| name).chain(&reset).any(|name| name == "iceberg.schema");
-            let before = if changes_columns { Some(client.topic(&name).await?) } else { None };
-            let config = config.into_iter().map(|(name, value)| (name, Some(value))).collect();
-            let topic = client.alter_topic(&name, &AlterTopic { partitions, config, reset }, None).await?;
-            if let Some(before) = before {
-                note_dropped_columns(&before, &topic);
-            }
-            printer.result(&topic, describe(&topic))?;
-        }
-        TopicCommand::Delete(TopicName { name }) => {
+        TopicCommand::Alter(command) => alter(command, client, &mut printer).await?,
+        TopicCommand::Delete(Delete { name, confirmation }) => {
+            confirmation.ask(deletion_question(client, &name)).await?;
             client.delete_topic(&name).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted topic {name}"))?;
         }
-        TopicCommand::Truncate(Truncate { name, before }) => {
+        TopicCommand::Truncate(Truncate { name, before, confirmation }) => {
+            confirmation.ask(truncation_question(client, &name, &before)).await?;
             let truncated = client.truncate_topic(&name, before).await?;
             let lines = truncated.partitions.iter().map(|partition| {
                 format!("partition {} now starts at offset {}", partition.partition, partition.log_start_offset)
             });
             printer.result(&truncated, lines.collect::<Vec<_>>().join("\n"))?;
         }
-        TopicCommand::Compact(Compact { name, accept_loss }) => {
+        TopicCommand::Compact(Compact { name, accept_loss, confirmation }) => {
+            if accept_loss {
+                let question = async {
+                    let text = format!("Compact topic {name}, and delete its damaged records?");
+                    Ok(Some(Question::new(text, dependents::of_topic(client, &name).await)))
+                };
+                confirmation.ask(question).await?;
+            }
             let (compacted, is_done) = client.compact_topic(&name, accept_loss).await?;
             printer.result(&compacted, compacted_text(&compacted))?;
             if !is_done {
@@ -176,8 +202,69 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
             }
         }
         TopicCommand::Lookup(command) => look_up(command, client, &mut printer).await?,
+        TopicCommand::Produce(command) => return Box::pin(produce::run(*command, client.clone(), printer)).await,
+        TopicCommand::Consume(command) => return Box::pin(consume::run(*command, client, printer)).await,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn alter(command: Alter, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
+    let Alter { name, partitions, config, reset, confirmation } = command;
+    let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
+    let change = AlterTopic { partitions, config, reset };
+    let before = client.topic(&name).await?;
+    confirmation.ask(alteration_question(client, &before, &change)).await?;
+    let after = client.alter_topic(&name, &change, None).await?;
+    note_dropped_columns(&before, &after);
+    Ok(printer.result(&after, alteration_text(&before, &after))?)
+}
+
+async fn alteration_question(client: &Client, topic: &Topic, change: &AlterTopic) -> anyhow::Result<Option<Question>> {
+    let mut details = losses::of_alteration(client, topic, change).await?;
+    if details.is_empty() {
+        return Ok(None);
+    }
+    details.extend(dependents::of_topic(client, &topic.name).await);
+    Ok(Some(Question::new(format!("Change topic {}, and lose this data?", topic.name), details)))
+}
+
+async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
+    let topic = client.topic(name).await?;
+    let mut details: Vec<_> = losses::of_deletion(&topic).iter().map(|loss| format!("topic {name}: {loss}")).collect();
+    details.extend(topic.mirror.iter().map(|mirror| format!("mirror {mirror} writes to topic {name}")));
+    details.extend(dependents::of_topic(client, name).await);
+    Ok(Some(Question::new(format!("Delete topic {name} and all its records?"), details)))
+}
+
+async fn truncation_question(client: &Client, name: &str, cuts: &[TruncateBefore]) -> anyhow::Result<Option<Question>> {
+    let topic = client.topic(name).await?;
+    let mut details = Vec::new();
+    for partition in &topic.partitions {
+        if let Some(cut) = cuts.iter().find(|cut| cut.partition == partition.partition) {
+            let count = cut.before.min(partition.high_watermark).saturating_sub(partition.log_start_offset);
+            details.push(format!("partition {} loses up to {}", cut.partition, counted(count, "record")));
+        }
+    }
+    details.extend(dependents::of_topic(client, name).await);
+    Ok(Some(Question::new(format!("Delete these records of topic {name}?"), details)))
+}
+
+/// What has changed, with the topic's warning and its new notes.
+fn alteration_text(before: &Topic, after: &Topic) -> String {
+    let mut changes = Vec::new();
+    if before.partition_count != after.partition_count {
+        changes.push(format!("partitions: {} -> {}", before.partition_count, after.partition_count));
+    }
+    changes.extend(settings::changes(&all_settings(before), &all_settings(after)));
+    let mut text = settings::report(&format!("topic {}", after.name), &changes);
+    let new_notes = after.schema_notes.iter().filter(|note| !before.schema_notes.contains(*note));
+    text.extend(after.warning.iter().chain(new_notes).map(|note| format!("\n{}", one_line(note.as_bytes()))));
+    text
+}
+
+/// The values in use, and the settings that only Kafka has.
+fn all_settings(topic: &Topic) -> BTreeMap<String, Value> {
+    topic.config.clone().into_iter().chain(topic.effective_config.clone()).collect()
 }
 
 async fn look_up(
@@ -211,7 +298,12 @@ fn list(topics: &[Topic], printer: &mut Printer) -> anyhow::Result<()> {
 
 fn describe(topic: &Topic) -> String {
     let kind = if topic.internal { ", internal" } else { "" };
-    let mut text = format!("topic {} ({}{kind}), {}\n\n", topic.name, topic.id, partitions_text(topic.partition_count));
+    let mut text = format!(
+        "topic {} ({}{kind}), {}\n\n",
+        topic.name,
+        topic.id,
+        counted(topic.partition_count.into(), "partition")
+    );
     let headings =
         ["PARTITION", "STATE", "LEADER", "EPOCH", "START", "END", "STABLE END", "BYTES", "REPLICAS", "IN SYNC"];
     let rows = topic.partitions.iter().map(|p| {
@@ -257,8 +349,9 @@ fn describe(topic: &Topic) -> String {
     }
     if let Some(PartitionerFallbacks { count, reason }) = &topic.partitioner_fallbacks {
         let reason = one_line(reason.as_bytes());
+        let requests = counted(*count, "request");
         text.push_str(&format!(
-            "the built-in partitioner chose the partitions of {count} requests, because the module failed: {reason}\n\n"
+            "the built-in partitioner chose the partitions of {requests}, because the module failed: {reason}\n\n"
         ));
     }
     let rows = topic.effective_config.iter().map(|(name, value)| {
@@ -282,8 +375,9 @@ fn tiers(partitions: &[Partition]) -> String {
 
 fn iceberg_table(table: &IcebergTable) -> String {
     let IcebergTable { metadata_location, rows, bad_rows, skipped, lag, error, warning } = table;
-    let mut text =
-        format!("Iceberg table: {rows} rows ({bad_rows} with an error), {skipped} offsets skipped, lag {lag}\n");
+    let rows = counted(*rows, "row");
+    let skipped = counted(*skipped, "offset");
+    let mut text = format!("Iceberg table: {rows} ({bad_rows} with an error), {skipped} skipped, lag {lag}\n");
     text.extend(metadata_location.iter().map(|location| format!("metadata: {location}\n")));
     text.extend(warning.iter().map(|warning| format!("warning: {}\n", one_line(warning.as_bytes()))));
     text.extend(error.iter().map(|error| format!("error: {}\n", one_line(error.as_bytes()))));
@@ -325,24 +419,20 @@ fn compacted_text(compacted: &CompactedTopic) -> String {
     let lines = compacted.partitions.iter().map(|p| {
         let lost = p.lost.iter().map(|lost| format!("; offsets {} to {} are lost", lost.from, lost.to));
         format!(
-            "partition {}: kept {} of {} records, {} of {} bytes{}",
+            "partition {}: kept {} of {}, {} of {}{}",
             p.partition,
             p.after_records,
-            p.before_records,
+            counted(p.before_records, "record"),
             p.after_bytes,
-            p.before_bytes,
+            counted(p.before_bytes, "byte"),
             lost.collect::<String>()
         )
     });
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn partitions_text(partitions: u32) -> String {
-    if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
-}
-
-/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are text, unless the setting takes only a
-/// boolean. The config of a module and the schema of a table can be `@FILE`.
+/// Parses `NAME=VALUE`. Numbers and objects are JSON, and all other values are strings, unless the setting takes only
+/// a boolean. Durations and sizes can have a unit. The config of a module and the schema of a table can be `@FILE`.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     if (name.ends_with(".config") || name == "iceberg.schema") && value.starts_with(['{', '@']) {
@@ -352,8 +442,11 @@ fn setting(text: &str) -> Result<(String, Value), String> {
         ConfigKey::all().iter().any(|key| key.name == name && key.default_value().is_boolean() && !key.takes_text());
     let json = serde_json::from_str(value).ok();
     let json = json.filter(|value: &Value| value.is_number() || value.is_object() || is_switch);
-    let value = json.unwrap_or_else(|| Value::from(value));
-    Ok((name.to_owned(), value))
+    let value = match json {
+        Some(json) if KafkaSetting::named(name).is_none() => json,
+        _ => Value::from(value),
+    };
+    Ok((name.to_owned(), settings::to_stored_form(name, value)))
 }
 
 fn partition_offset(text: &str) -> Result<TruncateBefore, String> {

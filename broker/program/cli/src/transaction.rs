@@ -7,6 +7,7 @@ use levada_api::OpenTransaction;
 use levada_client::Client;
 use serde_json::json;
 
+use crate::confirmation::{Confirmation, Question};
 use crate::group::partitions_text;
 use crate::output::{Printer, one_line, table, time_text};
 
@@ -15,9 +16,9 @@ const NOTHING: &str = "-";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TransactionCommand {
-    /// List open transactions, with those that are being committed or aborted.
+    /// List open transactions, including those that are being committed or aborted.
     List,
-    /// Abort a transaction. Readers never see its records, and its producer can begin the next one.
+    /// Abort a transaction. Consumers never see its records, and its producer can begin the next transaction.
     Abort(Abort),
 }
 
@@ -25,6 +26,8 @@ pub(crate) enum TransactionCommand {
 pub(crate) struct Abort {
     /// Id of the transaction, from `levada transaction list`.
     transaction: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(crate) async fn run(
@@ -34,12 +37,24 @@ pub(crate) async fn run(
 ) -> anyhow::Result<ExitCode> {
     match command {
         TransactionCommand::List => list(&client.transactions().await?, &mut printer)?,
-        TransactionCommand::Abort(Abort { transaction }) => {
+        TransactionCommand::Abort(Abort { transaction, confirmation }) => {
+            confirmation.ask(abort_question(client, &transaction)).await?;
             client.abort_transaction(&transaction).await?;
             printer.result(&json!({ "aborted": transaction }), format!("aborted transaction {transaction}"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn abort_question(client: &Client, id: &str) -> anyhow::Result<Option<Question>> {
+    let mut details = Vec::new();
+    if let Some(open) = client.transactions().await?.into_iter().find(|open| open.transaction == id) {
+        details.push(format!("the transaction belongs to the producer {}", open.transactional_id));
+        if !open.partitions.is_empty() {
+            details.push(format!("the transaction writes to {}", partitions_text(&open.partitions)));
+        }
+    }
+    Ok(Some(Question::new(format!("Abort transaction {id}, and discard its records?"), details)))
 }
 
 fn list(transactions: &[OpenTransaction], printer: &mut Printer) -> anyhow::Result<()> {

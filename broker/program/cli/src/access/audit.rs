@@ -21,11 +21,11 @@ pub(crate) struct AuditCommand {
     /// cursor.
     #[arg(long, default_value = "tail:100", value_parser = position)]
     from: String,
-    /// Wait for new entries, until Ctrl-C.
-    #[arg(long)]
+    /// Keep printing new entries until you press Ctrl-C.
+    #[arg(long, short)]
     follow: bool,
     /// Stop after this many entries.
-    #[arg(long, value_name = "ENTRIES")]
+    #[arg(long, short = 'n', value_name = "ENTRIES")]
     max: Option<u64>,
 }
 

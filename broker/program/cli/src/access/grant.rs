@@ -38,41 +38,41 @@ pub(crate) struct GrantCommand {
 enum List {
     /// List all grants.
     List {
-        /// Only those to this principal, to `group:NAME` or to `everyone`.
+        /// List only the grants to this principal, to `group:NAME` or to `everyone`.
         name: Option<String>,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct GrantArgs {
-    /// A principal, `group:NAME` for a group of principals, or `everyone` who has logged in.
+    /// A principal, `group:NAME` for a group of principals, or `everyone` for all authenticated clients.
     name: String,
-    /// `produce`, `consume`, `develop`, `monitor` or `admin`. Or, with a flag for the resource, operations separated by
-    /// commas: `describe`, `read`, `write`, `create`, `alter`, `delete`.
+    /// A preset: `produce`, `consume`, `develop`, `monitor` or `admin`. With a resource flag, a comma-separated list of
+    /// operations instead: `describe`, `read`, `write`, `create`, `alter`, `delete`.
     #[arg(value_parser = permission)]
     permission: Permission,
-    /// For `produce`, `consume` and `develop`: the start of the names. [default: all names]
+    /// For `produce`, `consume` and `develop`: the prefix of the resource names. [default: all names]
     #[arg(value_name = "PREFIX", conflicts_with = "resource")]
     start: Option<String>,
-    /// The operations are on this topic.
+    /// Apply the operations to this topic.
     #[arg(long, group = "resource", value_name = "NAME")]
     topic: Option<String>,
-    /// The operations are on this consumer group.
+    /// Apply the operations to this consumer group.
     #[arg(long, group = "resource", value_name = "NAME")]
     group: Option<String>,
-    /// The operations are on this transactional id.
+    /// Apply the operations to this transactional id.
     #[arg(long, group = "resource", value_name = "ID")]
     transactional_id: Option<String>,
-    /// The operations are on this module.
+    /// Apply the operations to this module.
     #[arg(long, group = "resource", value_name = "NAME")]
     module: Option<String>,
-    /// The operations are on this processor.
+    /// Apply the operations to this processor.
     #[arg(long, group = "resource", value_name = "NAME")]
     processor: Option<String>,
-    /// The operations are on the cluster.
+    /// Apply the operations to the cluster.
     #[arg(long, group = "resource")]
     cluster: bool,
-    /// The operations are also on all names that begin with that name.
+    /// Treat the resource's name as a prefix.
     #[arg(long, requires = "resource")]
     prefix: bool,
 }

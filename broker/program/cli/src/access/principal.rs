@@ -6,24 +6,26 @@ use levada_client::Client;
 use serde_json::json;
 
 use super::subject;
+use crate::confirmation::{Confirmation, Question};
 use crate::output::{Printer, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrincipalCommand {
     /// List all principals.
     List,
-    /// Change a principal, or create it.
+    /// Create or change a principal.
     #[command(group = ArgGroup::new("change").required(true).multiple(true))]
     Set {
-        /// Name of the principal, also `jwt:SUB` or `cert:NAME`.
+        /// Name of the principal, which can also be `jwt:SUB` or `cert:NAME`.
         name: String,
-        /// All its groups, separated by commas. `--groups=` removes it from all.
+        /// The complete list of the principal's groups, separated by commas. `--groups=` removes the principal from all
+        /// groups.
         #[arg(long, group = "change", value_name = "GROUP", value_delimiter = ',')]
         groups: Option<Vec<String>>,
-        /// Reject all its logins, end its connections, and stop its processors.
+        /// Reject the principal's credentials, close its connections, and stop its processors.
         #[arg(long, group = "change", conflicts_with = "enable")]
         disable: bool,
-        /// Accept its logins again.
+        /// Accept the principal's credentials again.
         #[arg(long, group = "change")]
         enable: bool,
     },
@@ -31,6 +33,8 @@ pub(crate) enum PrincipalCommand {
     Delete {
         /// Name of the principal. `group:NAME` deletes the grants and quotas of a group.
         name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -50,13 +54,30 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
             let principal = client.alter_principal(subject(&name)?, &change).await?;
             printer.result(&principal, text(std::slice::from_ref(&principal)))?;
         }
-        PrincipalCommand::Delete { name } => {
+        PrincipalCommand::Delete { name, confirmation } => {
+            confirmation.ask(deletion_question(client, subject(&name)?)).await?;
             client.delete_principal(subject(&name)?).await?;
             printer
                 .result(&json!({ "deleted": name }), format!("deleted {name} with its tokens, grants and quotas"))?;
         }
     }
     Ok(())
+}
+
+async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
+    // A group has no tokens, and owns nothing.
+    let tokens = client.tokens(Some(name)).await.unwrap_or_default();
+    let mut details: Vec<_> = tokens.iter().map(|token| format!("{name} has the token {}", token.id)).collect();
+    let mut processors = client.processors().await.unwrap_or_default();
+    processors.retain(|processor| processor.owner == name);
+    details.extend(processors.iter().map(|processor| format!("processor {} runs as {name}", processor.name)));
+    let mut inlets = client.inlets().await.unwrap_or_default();
+    inlets.retain(|inlet| inlet.owner == name);
+    details.extend(inlets.iter().map(|inlet| format!("inlet {} writes as {name}", inlet.name)));
+    let mut mirrors = client.mirrors().await.unwrap_or_default();
+    mirrors.retain(|mirror| mirror.owner == name);
+    details.extend(mirrors.iter().map(|mirror| format!("mirror {} writes as {name}", mirror.name)));
+    Ok(Some(Question::new(format!("Delete {name} with its tokens, grants and quotas?"), details)))
 }
 
 fn text(principals: &[Principal]) -> String {

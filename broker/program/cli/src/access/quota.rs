@@ -8,48 +8,38 @@ use serde_json::json;
 
 use super::{explain_missing_token, subject};
 use crate::output::{Printer, table};
+use crate::units::{milliseconds, size_bytes};
 
 /// The names of the flags, in the order of [`values`].
 const LIMITS: [&str; 5] =
     ["bytes-in-per-second", "bytes-out-per-second", "requests-per-second", "module-ms-per-second", "connections"];
-const UNITS: [(&str, u64); 10] = [
-    ("", 1),
-    ("B", 1),
-    ("kB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-    ("TB", 1_000_000_000_000),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuotaCommand {
     /// List all quotas.
     List,
-    /// Set limits of a principal. They count at each node alone; those of a group count for each member alone.
+    /// Set a principal's quotas. Each node enforces them separately, and a group's quotas apply to each member
+    /// separately.
     Set(Set),
-    /// Remove limits of a principal.
+    /// Remove a principal's quotas.
     Remove {
         /// A principal, `group:NAME` or `everyone`.
         name: String,
-        /// The limits to remove. [default: all of them]
+        /// The quotas to remove. [default: all of them]
         #[arg(value_name = "LIMIT", value_parser = PossibleValuesParser::new(LIMITS))]
         limits: Vec<String>,
     },
-    /// Limit the size of all topics with a prefix together.
+    /// Limit the total size of all topics whose names have a prefix.
     SetStorage {
-        /// The start of the topics' names; `''` for all topics.
+        /// The prefix of the topic names, or `''` for all topics.
         prefix: String,
-        /// Most bytes, such as `5000`, `10GB` or `1.5TiB`.
+        /// The maximum total size, such as `5000`, `10GB` or `1.5TiB`.
         #[arg(value_parser = size_bytes)]
         bytes: u64,
     },
-    /// Remove a limit of the size of topics.
+    /// Remove a storage quota.
     RemoveStorage {
-        /// Its prefix.
+        /// The prefix of the storage quota.
         prefix: String,
     },
 }
@@ -59,19 +49,19 @@ pub(crate) enum QuotaCommand {
 pub(crate) struct Set {
     /// A principal, `group:NAME` or `everyone`.
     name: String,
-    /// Most bytes that it sends, such as `5000`, `100kB` or `1MiB`.
+    /// Maximum bytes per second that the principal sends, such as `5000`, `100kB` or `1MiB`.
     #[arg(long, group = "limit", value_name = "BYTES", value_parser = size_bytes)]
     bytes_in_per_second: Option<u64>,
-    /// Most bytes that it receives.
+    /// Maximum bytes per second that the principal receives.
     #[arg(long, group = "limit", value_name = "BYTES", value_parser = size_bytes)]
     bytes_out_per_second: Option<u64>,
-    /// Most requests.
+    /// Maximum requests per second.
     #[arg(long, group = "limit", value_name = "COUNT")]
     requests_per_second: Option<u64>,
-    /// Most milliseconds in which modules run for it.
-    #[arg(long, group = "limit", value_name = "MS")]
+    /// Maximum time per second that modules run for the principal, such as `200ms`.
+    #[arg(long, group = "limit", value_name = "MS", value_parser = milliseconds)]
     module_ms_per_second: Option<u64>,
-    /// Most open connections.
+    /// Maximum number of open connections.
     #[arg(long, group = "limit", value_name = "COUNT")]
     connections: Option<u64>,
 }
@@ -149,32 +139,4 @@ fn values(quotas: &Quotas) -> [Option<u64>; LIMITS.len()] {
         quotas.module_ms_per_second,
         quotas.connections,
     ]
-}
-
-/// A number with a unit may have a fraction, and is rounded to whole bytes. The server checks the range.
-fn size_bytes(text: &str) -> Result<u64, &'static str> {
-    let (number, unit) = text.split_at(text.find(|char: char| char.is_alphabetic()).unwrap_or(text.len()));
-    let number = number.trim_end();
-    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit));
-    let bytes = factor.and_then(|(_, factor)| match number.parse::<u64>() {
-        Ok(whole) => whole.checked_mul(*factor),
-        Err(_) if *factor == 1 || number.starts_with('-') => None,
-        Err(_) => number.parse::<f64>().ok().map(|number| (number * *factor as f64).round() as u64),
-    });
-    bytes.ok_or("expected a whole number of bytes, or a number with kB, MB, GB, TB, KiB, MiB, GiB or TiB, such as 10GB")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::size_bytes;
-
-    #[test]
-    fn a_size_has_a_decimal_or_a_binary_unit_or_none() {
-        for (text, bytes) in [("7", 7), ("7B", 7), ("10GB", 10_000_000_000), ("2 kb", 2_000), ("1.5MiB", 3 << 19)] {
-            assert_eq!(size_bytes(text), Ok(bytes), "{text}");
-        }
-        for text in ["", "GB", "1.5", "1,5GB", "10G", "-1kB", "1e3", "NaN", "99999999999TB"] {
-            assert!(size_bytes(text).is_err(), "{text}");
-        }
-    }
 }

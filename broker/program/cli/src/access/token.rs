@@ -8,46 +8,52 @@ use levada_client::Client;
 use levada_model::CredentialId;
 use serde_json::json;
 
-use super::{duration_ms, explain, subject};
+use super::{explain, subject};
+use crate::confirmation::{Confirmation, Question};
 use crate::failure::Usage;
 use crate::output::{Printer, note, table, time_text};
+use crate::units::duration_ms;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Create a token, and its principal if that is new. The first principal turns the login on.
+    /// Create a token, and its principal if necessary. Creating the first principal enables authentication.
     #[command(after_help = "Examples:
   TOKEN=$(levada token create sensor)
   levada token create sensor-17 --groups sensors --lifetime never > sensor-17.token")]
     Create {
-        /// Name of the principal: a-z 0-9 . _ -
+        /// Name of the principal. It can contain a-z, 0-9, `.`, `_` and `-`.
         name: String,
         /// What the token is for.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
-        /// How long it is valid, such as `90d` or `12h`, or `never` to expire. [default: a year]
+        /// How long the token is valid, such as `90d` or `12h`, or `never` for a token that does not expire. [default:
+        /// a year]
         #[arg(long, value_name = "DURATION", value_parser = lifetime)]
         lifetime: Option<Lifetime>,
-        /// All groups of the principal, separated by commas. Without it they do not change.
+        /// The complete list of the principal's groups, separated by commas. Without this flag, the groups do not
+        /// change.
         #[arg(long, value_name = "GROUP", value_delimiter = ',')]
         groups: Vec<String>,
     },
     /// List tokens, without their secrets.
     List {
-        /// Only those of this principal.
+        /// List only the tokens of this principal.
         name: Option<String>,
     },
-    /// Create a token that replaces another one.
+    /// Create a token that replaces an existing token.
     Rotate {
         /// Id of the old token, from `levada token list`.
         id: String,
-        /// How long the old token still works.
+        /// How long the old token remains valid.
         #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "1h")]
         grace: u64,
     },
-    /// Revoke a token. Its connections, sessions and tickets end too.
+    /// Revoke a token, and end its connections, sessions and tickets.
     Revoke {
         /// Id of the token, from `levada token list`.
         id: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -61,21 +67,21 @@ pub(crate) struct Lifetime(Option<u64>);
   levada ticket --subject customer-7 --query 'orders=SELECT * FROM orders WHERE customer = 7 EMIT CHANGES'
   levada ticket --subject customer-7 --write 'clicks={"key":"customer-7"}'"#)]
 pub(crate) struct TicketCommand {
-    /// The topics of which the ticket reads all records.
+    /// The topics that the ticket may read in full.
     #[arg(required_unless_present_any = ["query", "write"], value_name = "TOPIC")]
     topics: Vec<String>,
-    /// The user of the page, who gets an own share of the limits.
+    /// The user of the page. Each subject gets a separate share of the limits.
     #[arg(long, value_name = "NAME")]
     subject: Option<String>,
-    /// A query that the page may run by its name: a SELECT, or JSON with `sql`, `params`, `page_params`, `from` and
-    /// `idle_ms`. Repeat it for more.
+    /// A query that the page may run by name: a SELECT, or a JSON object with `sql`, `params`, `page_params`, `from`
+    /// and `idle_ms`. Can be repeated.
     #[arg(long, value_name = "NAME=QUERY", value_parser = ticket_query)]
     query: Vec<(String, CreateTicketQuery)>,
-    /// A topic to which the page may write values, and after `=` JSON with their `key` and `headers`. Repeat it for
-    /// more.
+    /// A topic to which the page may write values. After `=`, a JSON object can set the records' `key` and `headers`.
+    /// Can be repeated.
     #[arg(long, value_name = "TOPIC[=JSON]", value_parser = ticket_write)]
     write: Vec<(String, CreateTicketWrite)>,
-    /// How long it is valid, such as `30s`; at most a day. [default: 10 minutes]
+    /// How long the ticket is valid, such as `30s`. The maximum is one day. [default: 10 minutes]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     lifetime: Option<u64>,
 }
@@ -117,8 +123,17 @@ pub(super) async fn run(command: TokenCommand, client: &Client, printer: &mut Pr
             let end = time_text(created.created_at.saturating_add_unsigned(grace));
             explain(printer, format!("the old token {id} ends at {end} at the latest"));
         }
-        TokenCommand::Revoke { id } => {
+        TokenCommand::Revoke { id, confirmation } => {
             let id = token_id(&id)?;
+            let question = async {
+                // A principal that revokes its own token may not be allowed to list all tokens.
+                let tokens = client.tokens(None).await.unwrap_or_default();
+                let own = tokens.iter().filter(|token| token.id == id);
+                let details = own.map(|token| format!("principal {} authenticates with the token", token.principal));
+                let text = format!("Revoke token {id}, and end its connections, sessions and tickets?");
+                Ok(Some(Question::new(text, details.collect())))
+            };
+            confirmation.ask(question).await?;
             client.revoke_token(&id).await?;
             printer.result(&json!({ "revoked": id }), format!("revoked token {id}"))?;
         }

@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::output::{Format, Printer};
+use crate::output::{Format, Printer, counted};
 
 /// Largest latency, in µs: ten minutes.
 const LATENCY_US_MAX: u64 = 600_000_000;
@@ -125,8 +125,8 @@ impl Measurement {
     /// The line for one second.
     fn interval_text(&self) -> String {
         format!(
-            "{} records {}, {:.1} records/s ({:.2} MB/s), {:.1} ms avg latency, {:.1} ms max latency.",
-            self.records,
+            "{} {}, {:.1} records/s ({:.2} MB/s), {:.1} ms avg latency, {:.1} ms max latency.",
+            counted(self.records, "record"),
             self.verb,
             self.records_per_second,
             self.mb_per_second,
@@ -140,9 +140,9 @@ impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} records {} in {:.1} s, {:.1} records/s ({:.2} MB/s), {:.2} ms avg latency, {:.2} ms max latency, {:.2} ms p50, \
-             {:.2} ms p95, {:.2} ms p99, {:.2} ms p99.9, {} requests, {} failed.",
-            self.records,
+            "{} {} in {:.1} s, {:.1} records/s ({:.2} MB/s), {:.2} ms avg latency, {:.2} ms max latency, {:.2} ms p50, \
+             {:.2} ms p95, {:.2} ms p99, {:.2} ms p99.9, {}, {} failed.",
+            counted(self.records, "record"),
             self.verb,
             self.seconds,
             self.records_per_second,
@@ -153,7 +153,7 @@ impl fmt::Display for Measurement {
             self.latency_ms_p95,
             self.latency_ms_p99,
             self.latency_ms_p99_9,
-            self.requests,
+            counted(self.requests, "request"),
             self.failed
         )
     }

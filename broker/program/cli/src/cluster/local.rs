@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::config::{Auth, ServeConfig, ServeFlags};
 use crate::failure::Usage;
-use crate::output::{Printer, note, table};
+use crate::output::{Printer, counted, note, table};
 use crate::signals::Signals;
 
 /// Where the data directories of the nodes are by default.
@@ -30,15 +30,14 @@ const NO_JOIN_SECRET: &str = "this cluster has no join secret, so with logins it
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Prints the process id and the command of each node. If you kill a node, the others continue, and you \
+    after_help = "The command prints the process id and the command of each node. If you kill a node, the others continue, and you \
 can start it again with its command. Ctrl-C stops the nodes that this command has started."
 )]
 pub(crate) struct LocalCommand {
-    /// Directory for the data directories of the nodes, and for their object store unless `LEVADA_STORE_URL` names
-    /// another.
+    /// The parent of the nodes' data directories. It also holds their object storage, unless `LEVADA_STORE_URL` is set.
     #[arg(long, value_name = "DIR", default_value = LOCAL_DATA_DIR)]
     data_dir: PathBuf,
-    /// An address for each node, separated by commas.
+    /// The listen address of each node, separated by commas.
     #[arg(
         long,
         value_name = "ADDRESS:PORT",
@@ -46,8 +45,8 @@ pub(crate) struct LocalCommand {
         default_value = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083"
     )]
     listen: Vec<SocketAddr>,
-    /// An address for the Kafka clients of each node, separated by commas. Without a value: the ports 9092, 9093 and
-    /// 9094 of 127.0.0.1. Kafka clients are served only with this option.
+    /// The Kafka listen address of each node, separated by commas. Without a value, the nodes use the ports 9092, 9093
+    /// and 9094 of 127.0.0.1. Without this flag, they do not serve Kafka clients.
     #[arg(
         long,
         value_name = "ADDRESS:PORT",
@@ -91,7 +90,9 @@ impl LocalCommand {
         let given = self.kafka_listen.len();
         if given != 0 && given != nodes {
             return Err(Usage(format!(
-                "--kafka-listen has {given} addresses: expected one for each of the {nodes} nodes"
+                "--kafka-listen has {} for {}: expected one for each node",
+                counted(given as u64, "address"),
+                counted(nodes as u64, "node")
             )));
         }
         let mut seen = BTreeSet::new();

@@ -3,14 +3,15 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, value_parser};
+use clap::Args;
 use levada_api::{BeginRebalance, PartitionMove, Rebalance, RebalancePlan, RebalanceProgress, RebalanceState};
 use levada_client::Client;
 use levada_model::limits::JSON_INTEGER_MAX;
 use tokio::time::{Instant, sleep_until};
 
 use super::{POLL_INTERVAL, ROWS_MAX};
-use crate::output::{Printer, node_list, note, table};
+use crate::output::{Printer, counted, node_list, note, table};
+use crate::units::{size_bytes, within};
 
 /// The least time between two lines of progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,17 +23,18 @@ pub(crate) struct RebalanceCommand {
     /// Show what would move, and change nothing.
     #[arg(long, group = "mode")]
     dry_run: bool,
-    /// Return when the rebalance has begun.
+    /// Return as soon as the rebalance has started.
     #[arg(long, group = "mode")]
     no_wait: bool,
-    /// Show the last rebalance, and all partitions that move.
+    /// Show the last rebalance, and all partitions that are moving.
     #[arg(long, group = "mode")]
     status: bool,
-    /// End the running rebalance. Partitions that have not moved yet keep their replicas.
+    /// Cancel the running rebalance. Partitions that have not moved yet keep their replicas.
     #[arg(long, group = "mode")]
     cancel: bool,
-    /// Most bytes per second that one node copies for it. This also changes a running rebalance. [default: 104857600]
-    #[arg(long, value_name = "BYTES", value_parser = value_parser!(u64).range(1..=JSON_INTEGER_MAX))]
+    /// Throttle the copying to this many bytes per second and node, such as `50MiB`. This also changes a running
+    /// rebalance. [default: 104857600]
+    #[arg(long, value_name = "BYTES", value_parser = within(size_bytes, 1..=JSON_INTEGER_MAX))]
     #[arg(conflicts_with_all = ["dry_run", "status", "cancel"])]
     bytes_per_second: Option<u64>,
 }
@@ -93,10 +95,14 @@ fn summary(rebalance: &Rebalance) -> String {
         RebalanceState::Running => format!("runs with at most {}/s for each node", size(rebalance.bytes_per_second)),
     };
     let kind = if rebalance.automatic { "automatic rebalance" } else { "rebalance" };
-    let mut text =
-        format!("the {kind} {state}: {moves_done} of {moves} moves, {} of {}", size(bytes_copied), size(bytes));
+    let mut text = format!(
+        "the {kind} {state}: {moves_done} of {}, {} of {}",
+        counted(moves, "move"),
+        size(bytes_copied),
+        size(bytes)
+    );
     if moves_skipped > 0 {
-        text += &format!("; {moves_skipped} moves were skipped because their partitions or nodes have changed");
+        text += &format!("; it skipped {} whose partitions or nodes have changed", counted(moves_skipped, "move"));
     }
     if let Some(reason) = &rebalance.waits_for {
         text += &format!("; it waits because {reason}");
@@ -117,7 +123,7 @@ fn plan_text(plan: &RebalancePlan) -> String {
     });
     let total = match plan.move_count {
         0 => "a rebalance would move nothing".to_owned(),
-        count => format!("a rebalance would make {count} moves, and copy {}", size(plan.bytes)),
+        count => format!("a rebalance would make {}, and copy {}", counted(count, "move"), size(plan.bytes)),
     };
     let nodes = table(["NODE", "LEADERS", "REPLICAS", "SIZE"], rows);
     format!("{total}\n\n{nodes}{}", move_table(&plan.moves, plan.move_count))

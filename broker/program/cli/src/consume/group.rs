@@ -20,6 +20,7 @@ use crate::group::partitions_text;
 use crate::input::json_argument;
 use crate::output::note;
 use crate::signals::Shutdown;
+use crate::units::milliseconds;
 
 /// Most records of one request. After the program was killed, at most so many are printed again or are missing.
 const PAGE_RECORDS: u64 = 500;
@@ -34,14 +35,14 @@ const HEARTBEATS_PER_SESSION: u32 = 4;
 #[derive(Debug, Default, Args)]
 pub(crate) struct GroupArgs {
     /// Read as a member of this consumer group.
-    #[arg(long)]
+    #[arg(long, short, short_alias = 'G')]
     group: Option<String>,
-    /// When to commit records: `after` they are printed (at least once: after a crash some may be printed again) or
-    /// `before` (at most once: after a crash some may be missing).
+    /// When to commit offsets: `after` the records are printed (at least once: a crash can repeat records) or `before`
+    /// (at most once: a crash can skip records).
     #[arg(long, value_enum, default_value_t, requires = "group")]
     commit: Commit,
-    /// Fixed name of this member. If it starts again within the session time-out, it gets the same partitions back at
-    /// once. To remove a member that will not start again, send `DELETE /v1/groups/GROUP/members/ID`;
+    /// Join as a static member with this name. If the member restarts within the session timeout, it immediately gets
+    /// the same partitions back. To remove a member that will not return, send `DELETE /v1/groups/GROUP/members/ID`;
     /// `levada group describe GROUP` shows the id.
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
@@ -49,21 +50,22 @@ pub(crate) struct GroupArgs {
     /// `module:NAME`.
     #[arg(long, default_value_t, requires = "group")]
     assignor: AssignorWord,
-    /// Config for an assignor that is a module, as JSON or `@FILE`.
+    /// The config of an assignor module, as JSON or `@FILE`.
     #[arg(long, value_name = "JSON", requires = "group", value_parser = json_argument::<AssignorConfig>)]
     assignor_config: Option<AssignorConfig>,
-    /// Milliseconds without a request until the group removes this member. [default: 45000]
-    #[arg(long, value_name = "MS", requires = "group")]
+    /// How long the group keeps this member without a request, in milliseconds or with a unit such as `30s`. [default:
+    /// 45000]
+    #[arg(long, value_name = "MS", value_parser = milliseconds, requires = "group")]
     session_timeout_ms: Option<u64>,
 }
 
 /// When records are committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Commit {
-    /// At least once: after they are printed.
+    /// At least once: after the records are printed.
     #[default]
     After,
-    /// At most once: before they are printed.
+    /// At most once: before the records are printed.
     Before,
 }
 

@@ -14,8 +14,9 @@ use levada_client::{Client, ClientError};
 use levada_model::dead_letter::redrive_group;
 use levada_model::limits::REDRIVES_DEFAULT;
 
+use crate::confirmation::confirm;
 use crate::failure::Usage;
-use crate::input::{confirm, start};
+use crate::input::start;
 use crate::output::{Format, Printer, note, one_line};
 use crate::signals::Shutdown;
 
@@ -48,31 +49,32 @@ The broker deletes these offsets 7 days after the last run. If they are missing 
 command stops, because they may have been sent before; --from then says where to start. If a topic rejects a dead letter, the run \
 of that partition ends and the exit code is 1.")]
 pub(crate) struct RedriveCommand {
-    /// The topic of dead letters.
+    /// The dead-letter topic.
     topic: String,
     /// Stop after sending this many dead letters.
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, short = 'n', value_name = "RECORDS")]
     max: Option<u64>,
-    /// Send at most this many per second, e.g. `50/s`.
+    /// Send at most this many dead letters per second, such as `50/s`.
     #[arg(long, value_name = "N/s", value_parser = rate)]
     rate: Option<NonZeroU32>,
-    /// Skip dead letters that were sent back this many times.
+    /// Skip dead letters that have already been redriven this many times.
     #[arg(long, value_name = "TIMES", default_value_t = REDRIVES_DEFAULT)]
     max_redrives: u32,
-    /// Send all to this topic instead of their original topics.
+    /// Send all dead letters to this topic instead of their original topics.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Return the dead letters of queues and webhooks to their queue alone, so that no other reader gets them again.
+    /// Return the dead letters of a queue or webhook only to their queue, so that the topic's other consumers do not
+    /// receive them again.
     #[arg(long, conflicts_with = "to")]
     to_queue: bool,
     /// Where to start in partitions without committed offsets: `earliest`, `latest`, a date or `time:MS`. [default:
-    /// earliest, if all their dead letters are younger than a day]
+    /// earliest, if all their dead letters are less than a day old]
     #[arg(long, value_parser = start)]
     from: Option<GroupStart>,
     /// Only show what would be sent.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask if records are stored a second time.
+    /// Do not ask for confirmation if the redrive stores records a second time.
     #[arg(long, short)]
     yes: bool,
 }

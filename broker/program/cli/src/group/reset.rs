@@ -10,6 +10,7 @@ use levada_client::Client;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::confirmation::{Confirmation, Question};
 use crate::input::position;
 use crate::output::{Printer, table};
 
@@ -23,8 +24,8 @@ Stop all members of the group first. The result of +N and -N always lies between
 pub(crate) struct Reset {
     /// Name of the group.
     group: String,
-    /// A topic, or one of its partitions. Can be repeated.
-    #[arg(long, required = true, value_name = "TOPIC[:PARTITION]")]
+    /// A topic, or one partition of a topic. Can be repeated.
+    #[arg(long, short, required = true, value_name = "TOPIC[:PARTITION]")]
     topic: Vec<Target>,
     /// The next offset to read: a number, `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970), `time:-2h`
     /// (two hours ago), or `+N` or `-N` to move the committed offset.
@@ -33,6 +34,8 @@ pub(crate) struct Reset {
     /// Only show the new offsets.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug)]
@@ -100,6 +103,9 @@ type Committed = BTreeMap<(String, u32), u64>;
 pub(super) async fn run(reset: Reset, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let committed = client.committed_offsets(&reset.group).await?;
     let offsets = new_offsets(&reset, client, &committed).await?;
+    if !reset.dry_run {
+        reset.confirmation.ask(question(client, &reset.group, &offsets, &committed)).await?;
+    }
     let offsets = client.set_group_offsets(&reset.group, offsets, reset.dry_run).await?;
     let offsets = offsets.into_iter().map(|offset| {
         let before = committed.get(&(offset.topic.clone(), offset.partition)).copied();
@@ -108,6 +114,25 @@ pub(super) async fn run(reset: Reset, client: &Client, printer: &mut Printer) ->
     let result = ResetResult { group: reset.group, dry_run: reset.dry_run, offsets: offsets.collect() };
     let text = text(&result);
     Ok(printer.result(&result, text)?)
+}
+
+/// There is no question if the reset overwrites no committed offset.
+async fn question(
+    client: &Client,
+    group: &str,
+    offsets: &[SetGroupOffset],
+    committed: &Committed,
+) -> anyhow::Result<Option<Question>> {
+    let planned = client.set_group_offsets(group, offsets.to_vec(), true).await?;
+    let moves = planned.iter().filter_map(|GroupOffset { topic, partition, committed: after, .. }| {
+        let before = committed.get(&(topic.clone(), *partition)).filter(|before| *before != after)?;
+        Some(format!("partition {partition} of topic {topic} moves from offset {before} to {after}"))
+    });
+    let details: Vec<_> = moves.collect();
+    if details.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Question::new(format!("Overwrite the committed offsets of group {group}?"), details)))
 }
 
 async fn new_offsets(reset: &Reset, client: &Client, committed: &Committed) -> anyhow::Result<Vec<SetGroupOffset>> {

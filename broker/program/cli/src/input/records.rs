@@ -27,7 +27,7 @@ use crate::failure::Usage;
 pub(crate) use with_topics::LineRecord;
 
 const HEADING: &str = "Input";
-const CSV_HEADING: &str = "CSV (what the file does not show by itself)";
+const CSV_HEADING: &str = "CSV (overrides for what is detected)";
 
 /// After so long without input, the rows of a table that have arrived decide its form.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -38,59 +38,60 @@ pub(crate) type NumberedRecord = (u64, NewRecord);
 /// Where the records are, and how to read them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RecordArgs {
-    /// Read this file instead of standard input. It can be packed with gzip or zstd.
+    /// Read this file instead of standard input. The file can be compressed with gzip or zstd.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     file: Option<PathBuf>,
-    /// What the input contains. [default: json]
+    /// The format of the input. [default: json]
     #[arg(long, value_enum, help_heading = HEADING)]
     format: Option<InputFormat>,
-    /// The encoding, if it is not UTF-8 or UTF-16 (e.g. `windows-1252`).
+    /// The character encoding, if it is not UTF-8 or UTF-16, such as `windows-1252`.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     encoding: Option<Encoding>,
-    /// Store the elements of the array at this JSON pointer, not the value around it. `*` is each element of an array
-    /// on the way.
+    /// Store each element of the array at this JSON pointer, instead of the enclosing value. In the pointer, `*` stands
+    /// for every element of an array.
     #[arg(long, value_name = "POINTER", conflicts_with = "key_separator", help_heading = HEADING)]
     values_pointer: Option<JsonPointer>,
     /// Give all records this key.
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["key_separator", "key_pointer"], help_heading = HEADING)]
+    #[arg(long, short, value_name = "TEXT", conflicts_with_all = ["key_separator", "key_pointer"], help_heading = HEADING)]
     key: Option<String>,
-    /// Split each line at the first occurrence of this text: the key is before it, the value after it. `\t` is a tab.
-    #[arg(long, value_name = "TEXT", conflicts_with = "key_pointer", value_parser = separator, help_heading = HEADING)]
+    /// Split each line into a key and a value at the first occurrence of this separator. `\t` is a tab.
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key_pointer", value_parser = separator, help_heading = HEADING)]
     key_separator: Option<Bytes>,
-    /// Take the key from the JSON value, at this JSON pointer (e.g. `/user/id`, or `/id` for a column). Null is no key.
+    /// Take the key from this JSON pointer into the value, such as `/user/id`, or `/id` for a CSV column. If the field
+    /// is null, the record has no key.
     #[arg(long, value_name = "POINTER", help_heading = HEADING)]
     key_pointer: Option<JsonPointer>,
-    /// Take the timestamp from the JSON value, at this JSON pointer: a date, or a number that counts from 1970.
+    /// Take the timestamp from this JSON pointer into the value. The field holds a date or a Unix time.
     #[arg(long, value_name = "POINTER", help_heading = HEADING)]
     time_pointer: Option<JsonPointer>,
-    /// The unit of that number: s, ms, us or ns. [default: the unit in which it is a time from 1990 to 2099]
+    /// The unit of a Unix time: s, ms, us or ns. [default: the unit that gives a time from 1990 to 2099]
     #[arg(long, value_name = "UNIT", requires = "time_pointer", help_heading = HEADING)]
     time_unit: Option<TimeUnit>,
     /// Store an empty value as a tombstone, which deletes its key in a compacted topic.
     #[arg(long, help_heading = HEADING)]
     tombstones: bool,
-    /// End each record at this text instead of a line break. `\0`, `\t`, `\r` and `\n` are those characters.
+    /// End each record at this string instead of a line break. The escapes `\0`, `\t`, `\r` and `\n` are supported.
     #[arg(long, value_name = "TEXT", value_parser = terminator, help_heading = HEADING)]
     terminator: Option<Bytes>,
-    /// With --format text: keep a CR before the line break as a part of the value.
+    /// With --format text: keep a CR before the line break as part of the value.
     #[arg(long, conflicts_with = "terminator", help_heading = HEADING)]
     keep_cr: bool,
-    /// What is between the cells: `comma`, `semicolon`, `tab` or a character.
+    /// The field delimiter: `comma`, `semicolon`, `tab` or a character.
     #[arg(long, value_name = "CHARACTER", help_heading = CSV_HEADING)]
     delimiter: Option<Delimiter>,
     /// The decimal mark: `point` (1,234.5) or `comma` (1.234,5).
     #[arg(long, value_name = "MARK", help_heading = CSV_HEADING)]
     decimal: Option<DecimalMark>,
-    /// `double`, or `none` if double quotes are text, as in many files with tabs. [default: double]
+    /// `double`, or `none` if double quotes are ordinary characters, as in many tab-separated files. [default: double]
     #[arg(long, value_name = "KIND", help_heading = CSV_HEADING)]
     quoting: Option<Quoting>,
-    /// The number of the line with the names of the columns. Lines before it are skipped.
+    /// The number of the line that has the column names. Earlier lines are skipped.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = CSV_HEADING)]
     header_line: Option<u64>,
-    /// The names of the columns of a table without a header. With --header-line they replace the header.
+    /// The column names of a file without a header. With --header-line, these names replace the header.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     columns: Vec<String>,
-    /// Columns that stay text, also where they look like numbers or like null.
+    /// Columns whose values stay strings, even if they look like numbers or null.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     text_columns: Vec<String>,
     /// The schema that will encode the rows of a table.
@@ -101,18 +102,18 @@ pub(crate) struct RecordArgs {
 /// What the input contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum InputFormat {
-    /// JSON values: one per line, or indented.
+    /// JSON values, either one per line or indented.
     #[default]
     Json,
-    /// Lines of any text or bytes.
+    /// Lines of arbitrary text or bytes.
     Text,
     /// A JSON array: each element is a record.
     Array,
-    /// A table with a header: each row is a JSON object.
+    /// CSV with a header: each row becomes a JSON object.
     Csv,
-    /// Records with their keys, times and headers, as `levada consume --output ndjson` prints them.
+    /// Records with their keys, timestamps and headers, as `levada consume --output ndjson` prints them.
     Records,
-    /// One record with the unchanged bytes of the input.
+    /// A single record that contains the input unchanged.
     Whole,
 }
 

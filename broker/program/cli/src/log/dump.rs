@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::open_scan;
 use super::records::{RecordLine, records_of};
-use crate::output::{Format, Printer};
+use crate::output::{Format, Printer, counted};
 
 /// Longest part of a key or value in text output, in characters.
 const SHOWN_CHARS_MAX: usize = 120;
@@ -125,12 +125,13 @@ fn contents_text(line: &BatchLine<'_>) -> String {
         return format!("no records (all were compacted)  {size_bytes} bytes");
     }
     let offsets = line.last_offset - line.base_offset + 1;
-    let of = if u64::from(line.record_count) < offsets { format!(" of {offsets}") } else { String::new() };
+    let count = u64::from(line.record_count);
+    let records = if count < offsets { format!("{count} of {offsets} records") } else { counted(count, "record") };
     let base = line.base_timestamp.map_or_else(|| "up to ".to_owned(), |base| format!("{base}.."));
     let horizon = line.delete_horizon.map_or_else(String::new, |at| format!("  tombstones are deleted after {at}"));
     format!(
-        "{}{of} records  {size_bytes} bytes  {}  {} time {base}{}{horizon}",
-        line.record_count, line.compression, line.timestamp_type, line.max_timestamp
+        "{records}  {size_bytes} bytes  {}  {} time {base}{}{horizon}",
+        line.compression, line.timestamp_type, line.max_timestamp
     )
 }
 

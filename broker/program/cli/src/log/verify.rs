@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::open_scan;
 use super::records::records_of;
-use crate::output::{Printer, note};
+use crate::output::{Printer, counted, note};
 
 /// The result of `levada log verify`.
 #[derive(Default, Serialize)]
@@ -55,13 +55,13 @@ pub(super) fn run(
     let mut text: String = report.damage.iter().chain(&report.accepted_losses).map(describe).collect();
     let verdict = if report.damage.is_empty() { "no damage" } else { "DAMAGED" };
     text.push_str(&format!(
-        "{verdict}: {} segments, {} batches, {} records, {} bytes, {} unused bytes, {} damaged ranges",
-        report.segments,
-        report.batches,
-        report.records,
-        report.bytes,
-        report.zero_bytes,
-        report.damage.len()
+        "{verdict}: {}, {}, {}, {}, {}, {}",
+        counted(report.segments as u64, "segment"),
+        counted(report.batches, "batch"),
+        counted(report.records, "record"),
+        counted(report.bytes, "byte"),
+        counted(report.zero_bytes, "unused byte"),
+        counted(report.damage.len() as u64, "damaged range")
     ));
     printer.result(&report, text)?;
     if !report.damage.is_empty() {

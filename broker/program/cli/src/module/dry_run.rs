@@ -43,13 +43,13 @@ const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which
   levada module test module.wasm --processor processor.json --file records.ndjson --until 2026-01-01T12:30:00Z
   echo '{\"n\":1}' | levada module test module.wasm --world transform --config '{\"field\":\"/n\"}'
 
-Prints the outputs of the module. Its log and its use of memory and time go to standard error. The exit code is 1 if the module \
+The command prints the module's outputs. The module's log and its use of memory and time go to standard error. The exit code is 1 if the module \
 fails, or (with --compare) if the outputs differ.
 
 With --processor, a line can be a whole record: {\"topic\":\"bank\",\"key\":\"o1\",\"timestamp\":1000,\"value\":{}}. Its topic \
 selects its source.")]
 pub(crate) struct Test {
-    /// A script in JavaScript, or a `.wasm` file: a component or a core module.
+    /// A JavaScript file, or a `.wasm` file that is a component or a core module.
     module: PathBuf,
     #[command(flatten)]
     input: InputArgs,
@@ -58,11 +58,12 @@ pub(crate) struct Test {
     /// Also run this `.wasm` file on the same records, and compare the outputs.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
-    /// Run the processor in this file, with the `.wasm` file as its module. A stateful module and windows need this.
+    /// Run the processor that this file defines, with the `.wasm` file as its module. Stateful modules and windows
+    /// require this flag.
     #[arg(long, value_name = "FILE", conflicts_with = "partitions")]
     processor: Option<PathBuf>,
-    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows
-    /// close.
+    /// After the last record, advance stream time to this date or to these milliseconds since 1970, so that timers fire
+    /// and windows close.
     #[arg(long, value_name = "TIME", requires = "processor", value_parser = time)]
     until: Option<u64>,
     /// The records of the processor's rules topics, as JSON or `@FILE`: `{"TOPIC":{"KEY":VALUE}}`. [default: no rules]
@@ -79,28 +80,28 @@ pub(crate) struct Test {
   levada module dry-run strong-quakes --topic earthquakes --of-version 2 --compare 1
   levada module dry-run strong-quakes --file records.ndjson
 
-Prints the outputs of the module, and stores nothing. Its log and its use of memory and time go to standard error. The exit code \
+The command prints the module's outputs, and stores nothing. The module's log and its use of memory and time go to standard error. The exit code \
 is 1 if the module fails, or (with --compare) if the outputs differ.")]
 pub(crate) struct DryRun {
     /// Name of the module.
     name: String,
-    /// Run this version instead of the active one.
+    /// Run this version instead of the active version.
     #[arg(long = "of-version", value_name = "VERSION")]
     number: Option<u32>,
-    /// Run this file of JavaScript instead, without an upload. The module need not exist.
+    /// Run this JavaScript file instead, without uploading it. The module does not have to exist.
     #[arg(long, value_name = "FILE", conflicts_with = "number")]
     script: Option<PathBuf>,
     #[command(flatten)]
     input: InputArgs,
-    /// Use the stored records of this topic, the same number from each partition.
-    #[arg(long, conflicts_with = "RecordArgs")]
+    /// Use stored records of this topic, the same number from each partition.
+    #[arg(long, short, conflicts_with = "RecordArgs")]
     topic: Option<String>,
     /// Where to start in each partition: `earliest`, a date, `time:MS` (milliseconds since 1970) or `tail:N` (the last
     /// N records).
     #[arg(long, requires = "topic", default_value = "earliest", value_parser = position)]
     from: String,
-    /// Most stored records to use, up to 10000.
-    #[arg(long, value_name = "COUNT", requires = "topic")]
+    /// Maximum number of stored records to use, up to 10000.
+    #[arg(long, short = 'n', value_name = "COUNT", requires = "topic")]
     max: Option<u64>,
     /// Also run this version on the same records, and compare the outputs.
     #[arg(long, value_name = "VERSION")]
@@ -110,13 +111,13 @@ pub(crate) struct DryRun {
 /// What to run, and the input.
 #[derive(Debug, Args)]
 struct InputArgs {
-    /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in
-    /// `levada produce`. An assignor needs one JSON object instead:
-    /// `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`. [default: that of the module;
+    /// The kind of module: transform, partitioner, assignor or aggregator. The input consists of records, as for
+    /// `levada produce`. An assignor takes one JSON object instead:
+    /// `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`. [default: the module's own kind;
     /// transform if it has several]
     #[arg(long, value_parser = world)]
     world: Option<WorldWord>,
-    /// Config of the module, as JSON or `@FILE`. It replaces the one in a processor's document. [default: {}]
+    /// The module's config, as JSON or `@FILE`. It replaces the config in a processor's definition. [default: {}]
     #[arg(long, value_name = "JSON", value_parser = json_argument::<Box<RawValue>>)]
     config: Option<Box<RawValue>>,
     #[command(flatten)]
@@ -289,7 +290,7 @@ fn print(report: &ModuleDryRun, printer: &mut Printer) -> anyhow::Result<ExitCod
     ));
     match &report.fault {
         Some(_) if !report.failed.is_empty() => {
-            note(format!("the module failed on {} of {} records", report.failed.len(), report.inputs));
+            note(format!("the module failed on {} of {}", report.failed.len(), counted(report.inputs, "record")));
         }
         Some(fault) => note(format!("the module failed: {}", one_line(fault.as_bytes()))),
         None => {}

@@ -57,6 +57,7 @@ pub(crate) fn print(
         }
     }
     let outputs = match &report.differences {
+        Some(differences) if differences.len() == 1 => "1 row differs".to_owned(),
         Some(differences) => format!("{} rows differ", differences.len()),
         None => format!("{} out", report.rows.len()),
     };

@@ -7,41 +7,41 @@ use tokio::time::interval;
 
 use crate::input::time;
 use crate::module::POLL_INTERVAL;
-use crate::output::{Format, Printer, note, one_line, table, time_text};
+use crate::output::{Format, Printer, counted, note, one_line, table, time_text};
 
 #[derive(Debug, Args)]
 pub(crate) struct State {
     /// Name of the processor.
     name: String,
-    /// Only this group key.
-    #[arg(long)]
+    /// Show only this group key.
+    #[arg(long, short)]
     key: Option<String>,
-    /// Only keys that begin with this text.
+    /// Show only keys with this prefix.
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Only this key and later ones.
+    /// Show only this key and the keys after it.
     #[arg(long, value_name = "KEY")]
     key_from: Option<String>,
-    /// Only keys before this one.
+    /// Show only the keys before this key.
     #[arg(long, value_name = "KEY")]
     key_to: Option<String>,
-    /// Only windows that start at this time or later: a date, or milliseconds since 1970.
+    /// Show only windows that start at or after this time: a date, or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<u64>,
-    /// Only windows that start at this time or earlier.
+    /// Show only windows that start at or before this time.
     #[arg(long, value_name = "TIME", value_parser = time)]
     to: Option<u64>,
-    /// Only open windows.
+    /// Show only open windows.
     #[arg(long, conflicts_with = "closed")]
     open: bool,
-    /// Only closed windows.
+    /// Show only closed windows.
     #[arg(long)]
     closed: bool,
-    /// Show the largest values first, at most 1000.
+    /// Show the largest values first, up to 1000 of them.
     #[arg(long)]
     largest: bool,
-    /// Most entries to show.
-    #[arg(long, value_name = "ENTRIES", default_value_t = 1000)]
+    /// Maximum number of entries to show.
+    #[arg(long, short = 'n', value_name = "ENTRIES", default_value_t = 1000)]
     max: usize,
 }
 
@@ -50,9 +50,9 @@ pub(crate) struct Explain {
     /// Name of the processor.
     name: String,
     /// The group key.
-    #[arg(long)]
+    #[arg(long, short)]
     key: String,
-    /// The start of the window, as `levada processor state` shows it. Not for a processor without windows.
+    /// The start of the window, as `levada processor state` shows it. Omit this flag for a processor without windows.
     #[arg(long, value_name = "TIME", value_parser = time)]
     window_start: Option<u64>,
 }
@@ -61,8 +61,8 @@ pub(crate) struct Explain {
 pub(crate) struct Logs {
     /// Name of the processor.
     name: String,
-    /// Wait for new lines, until Ctrl-C.
-    #[arg(long)]
+    /// Keep printing new lines until you press Ctrl-C.
+    #[arg(long, short)]
     follow: bool,
 }
 
@@ -90,7 +90,7 @@ pub(super) async fn state(command: State, client: &Client, printer: &mut Printer
     let has_timers = printer.format() == Format::Text && is_stateful(&name, &entries, client).await;
     printer.list(&entries, if has_timers { keys_table(&entries) } else { windows_table(&entries) })?;
     if query.cursor.is_some() {
-        note(format!("there are more than {max} entries; select fewer, or raise --max"));
+        note(format!("the list stops after {}; select fewer, or raise --max", counted(max as u64, "entry")));
     }
     Ok(())
 }
@@ -122,7 +122,8 @@ pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) 
             continue;
         }
         if page.dropped > dropped {
-            note(format!("{} lines are missing, because the broker keeps only the newest", page.dropped - dropped));
+            let missing = counted(page.dropped - dropped, "line");
+            note(format!("the log lacks {missing}, because the broker keeps only the newest"));
         }
         (next, dropped) = (page.next, page.dropped);
         for line in &page.lines {

@@ -1,6 +1,7 @@
 //! `levada apply`: checks all files, prints the plan, asks for confirmations, and then makes the changes. It keeps no
 //! state of its own: each step follows from a difference, so the next run finishes an interrupted one.
 
+use std::future::ready;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,12 +16,12 @@ use super::manifest::{MANIFEST, Manifest};
 use super::plan::{Context, Plan};
 use super::statements::Statements;
 use super::{grants, inlets, members, mirrors, modules, processors, queues, schemas, topics};
+use crate::confirmation::{Confirmation, Question, confirm};
 use crate::connection::Connection;
 use crate::failure::Usage;
-use crate::input::confirm;
 use crate::output::{Printer, counted, note, one_line, plain};
 
-/// Make the broker's definitions equal to those in a folder.
+/// Deploy a directory of topics, queries, modules and other definitions.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada apply shop/ --dry-run
@@ -28,35 +29,36 @@ use crate::output::{Printer, counted, note, one_line, plain};
   levada apply shop/ --prune-removed
   levada apply shop/ --check
 
-A changed query and all queries after it are computed again, while readers get the old rows.")]
+A changed query and all queries downstream of it are recomputed. Until then, consumers see the old rows.")]
 pub(crate) struct ApplyCommand {
-    /// A folder with *.sql files, a project.toml, or both.
+    /// A directory with *.sql files, a project.toml, or both.
     folder: PathBuf,
     /// Only print the plan.
     #[arg(long)]
     dry_run: bool,
-    /// Only print the plan, and end with status 1 if anything differs.
+    /// Only print the plan, and exit with code 1 if anything differs.
     #[arg(long)]
     check: bool,
-    /// Confirm that readers get records again. It confirms no loss.
+    /// Accept that consumers receive records again, and do not ask before deleting definitions. A loss of rows still
+    /// requires --accept-loss.
     #[arg(long, short)]
     yes: bool,
-    /// Confirm that this result, topic or processor loses rows. Can be repeated.
+    /// Accept that this result, topic or processor loses rows. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     accept_loss: Vec<String>,
-    /// Confirm that the new query of this result fails on more records than the old one. Can be repeated.
+    /// Accept that this result's new query fails on more records than its old query. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     accept_errors: Vec<String>,
-    /// Replace changed queries as CREATE OR REPLACE does, where that is possible. Their earlier rows stay.
+    /// Where possible, replace changed queries as CREATE OR REPLACE does, which keeps their earlier rows.
     #[arg(long)]
     keep_state: bool,
-    /// Delete what the folder lacks, if its name begins with this. Can be repeated.
+    /// Delete the definitions with this prefix that are not in the directory. Can be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prune: Vec<String>,
-    /// Delete what has left the files of a project with a name.
+    /// Delete the definitions that were removed from the files of a named project.
     #[arg(long)]
     prune_removed: bool,
-    /// Keep this definition, which has left the files, outside the project. Can be repeated.
+    /// Keep this definition, which was removed from the files, but stop managing it in the project. Can be repeated.
     #[arg(long, value_name = "NAME")]
     forget: Vec<String>,
 }
@@ -99,6 +101,8 @@ pub(crate) async fn apply(
         return Ok(if command.check && differs { ExitCode::FAILURE } else { ExitCode::SUCCESS });
     }
     command.confirm(&plan.changes)?;
+    let confirmation = Confirmation { yes: command.yes };
+    confirmation.ask(ready(Ok(deletion_question(&plan.changes)))).await?;
     for work in plan.into_work() {
         work.await.inspect_err(|_| note("the plan has stopped; the next `levada apply` finishes it"))?;
     }
@@ -177,6 +181,16 @@ impl ApplyCommand {
         }
         Ok(())
     }
+}
+
+/// A deletion that loses rows has its own question, which only `--accept-loss` answers.
+fn deletion_question(changes: &[PlannedChange]) -> Option<Question> {
+    let deleted = changes.iter().filter(|change| change.action == ChangeAction::Delete && change.losses.is_empty());
+    let details: Vec<_> = deleted.map(|change| format!("{} {}", change.kind, change.name)).collect();
+    if details.is_empty() {
+        return None;
+    }
+    Some(Question::new(format!("Delete {}?", counted(details.len() as u64, "definition")), details))
 }
 
 /// It has the definitions that change, and those with a note.

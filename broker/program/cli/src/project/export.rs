@@ -19,12 +19,12 @@ use crate::output::{Printer, counted, note};
 /// Write the definitions of a broker to a folder, without records and secrets.
 #[derive(Debug, Args)]
 pub(crate) struct ExportCommand {
-    /// A folder without a project. It is created if it is missing.
+    /// A directory that contains no project. The command creates the directory if necessary.
     folder: PathBuf,
-    /// Only the definitions whose names begin with this.
+    /// Export only the definitions whose names have this prefix.
     #[arg(long)]
     prefix: Option<String>,
-    /// Only the definitions of this project. The folder gets its name.
+    /// Export only the definitions of this project. The exported project has the same name.
     #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
     project: Option<String>,
 }

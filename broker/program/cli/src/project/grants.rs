@@ -35,7 +35,8 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         let mut change = PlannedChange::new(action, "grant", &describe(missing.as_ref().unwrap_or(&grant)));
         if missing.is_some() && std::mem::take(&mut is_open) {
             change.notes.push(
-                "warning: the first principal can turn the login on, and every client then needs a token".to_owned(),
+                "warning: the first principal can enable authentication, and every client then needs a token"
+                    .to_owned(),
             );
         }
         plan.add(change, async move { entry.at("", client.add_grants(&request(grant)).await.map(drop)) });

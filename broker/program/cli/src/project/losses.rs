@@ -3,11 +3,43 @@
 //! The numbers of records come from offsets. So they are too high if compaction has removed records, or if the topic
 //! has the markers of transactions.
 
-use levada_api::{Partition, Topic};
+use levada_api::{AlterTopic, Partition, Topic};
 use levada_client::Client;
-use levada_model::{Clock as _, SettingLoss, SystemClock};
+use levada_model::{Clock as _, SettingLoss, SystemClock, TopicConfig};
 
+use super::topics::default_retention;
 use crate::output::counted;
+
+/// What a topic loses through a change. Empty if the topic has no data, and if the settings are invalid, which the
+/// broker reports.
+pub(crate) async fn of_alteration(client: &Client, topic: &Topic, change: &AlterTopic) -> anyhow::Result<Vec<String>> {
+    let mut settings = topic.config.clone();
+    settings.retain(|name, _| !change.reset.contains(name) && !change.config.contains_key(name));
+    settings.extend(change.config.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
+    let Ok(mut old) = TopicConfig::new(&topic.config) else { return Ok(Vec::new()) };
+    let Ok(mut new) = TopicConfig::new(&settings) else { return Ok(Vec::new()) };
+    if of_deletion(topic).is_empty() {
+        return Ok(Vec::new());
+    }
+    // The default of the broker may not be the built-in one.
+    let default_ms = default_retention(client).await?.as_i64().filter(|ms| *ms >= 0);
+    if !topic.config.contains_key(TopicConfig::RETENTION) {
+        old.retention_ms = default_ms;
+    }
+    if !settings.contains_key(TopicConfig::RETENTION) {
+        new.retention_ms = default_ms;
+    }
+    let mut losses = Vec::new();
+    if let Some(count) = change.partitions.filter(|count| *count != topic.partition_count) {
+        losses.extend(of_partitions(topic, count, old.cleanup.compact).map(|loss| format!("partitions: {loss}")));
+    }
+    for name in change.config.keys().chain(&change.reset) {
+        if let Some(loss) = old.loss_by(name, &new) {
+            losses.push(format!("{name}: {}", of_setting(client, topic, loss).await));
+        }
+    }
+    Ok(losses)
+}
 
 pub(super) async fn of_setting(client: &Client, topic: &Topic, loss: SettingLoss) -> String {
     let records = counted(record_count(&topic.partitions), "record");
@@ -59,7 +91,7 @@ pub(super) fn of_partitions(topic: &Topic, count: u32, is_compacted: bool) -> Op
 }
 
 /// An Iceberg table can have rows long after retention has emptied its topic.
-pub(super) fn of_deletion(topic: &Topic) -> Vec<String> {
+pub(crate) fn of_deletion(topic: &Topic) -> Vec<String> {
     let mut losses = Vec::new();
     if has_records(topic) {
         losses.push(format!("it is deleted with {}", counted(record_count(&topic.partitions), "record")));

@@ -17,6 +17,7 @@ use toml::de::{DeTable, DeValue};
 use super::folder::TextFile;
 use crate::input::read_text;
 use crate::mistakes::toml_mistake;
+use crate::settings::to_stored_form;
 
 pub(super) const MANIFEST: &str = "project.toml";
 /// The only member before the sections.
@@ -152,7 +153,11 @@ impl Manifest {
                     self.add_members(table, pointer, &format!("{name}."), members)?;
                 }
                 _ if members.contains_key(&name) => return Err(self.error(&inner, "it is set twice: remove one")),
-                value => drop(members.insert(name, self.convert(value, &inner)?)),
+                value => {
+                    let value = self.convert(value, &inner)?;
+                    let value = if has_settings { to_stored_form(&name, value) } else { value };
+                    members.insert(name, value);
+                }
             }
         }
         Ok(())
@@ -163,7 +168,7 @@ impl Manifest {
             let pointer = format!("/{}", pointer_token(section));
             if section == NAME {
                 let name =
-                    value.as_str().ok_or_else(|| self.error(&pointer, r#"expected a text, as in name = "shop""#))?;
+                    value.as_str().ok_or_else(|| self.error(&pointer, r#"expected a string, as in name = "shop""#))?;
                 ProjectName::new(name).map_err(|error| self.error(&pointer, error))?;
                 continue;
             }

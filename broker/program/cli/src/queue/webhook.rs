@@ -12,17 +12,18 @@ use serde_json::json;
 use super::{Delete, QueueName};
 use crate::connection::secret_argument;
 use crate::failure::Usage;
-use crate::input::{confirm, json_argument};
+use crate::input::json_argument;
 use crate::output::{Printer, note, plain, table, time_text};
+use crate::units::milliseconds;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// Create or change the webhook of a queue. The broker's --webhook-allow must allow the URL, or with a reply topic
-    /// its --webhook-reply-allow.
+    /// Create or change a queue's webhook. The broker must allow the URL with --webhook-allow, or with
+    /// --webhook-reply-allow if the webhook has a reply topic.
     Set(Set),
-    /// Show a webhook with its last failure.
+    /// Show a webhook and its last failure.
     Show(QueueName),
-    /// Delete a webhook with its secret. Its queue stays.
+    /// Delete a webhook and its secret. The queue is kept.
     Delete(Delete),
 }
 
@@ -31,48 +32,50 @@ pub(crate) enum WebhookCommand {
   levada queue webhook set mailer https://mail.example/jobs
   levada queue webhook set mailer https://mail.example/jobs --secret @secret.txt --header Authorization=env:MAIL_LOGIN
 
-Other users of this machine can see a command's arguments. So give a secret value as @FILE or as env:VARIABLE.
+Other users of this machine can see a command's arguments, so pass a secret as @FILE or env:VARIABLE.
 
-An existing webhook keeps each setting that you leave out. --steps [] removes its steps. A URL of another \
-server needs the headers again, or --no-headers. With replies, so does each new URL, topic or status.")]
+An existing webhook keeps each setting that you omit. --steps [] removes its steps. If you change the URL to another \
+server, pass the headers again, or --no-headers. If the webhook stores replies, the same applies to every change of \
+the URL, the reply topic or the reply statuses.")]
 pub(crate) struct Set {
     /// Name of the queue.
     name: String,
-    /// The URL that gets a POST for each record.
+    /// The URL that receives a POST for each record.
     #[arg(value_name = "URL")]
     endpoint: String,
-    /// Most requests at a time. [default: 8]
+    /// Maximum number of concurrent requests. [default: 8]
     #[arg(long, value_name = "REQUESTS")]
     concurrency: Option<u32>,
-    /// Milliseconds until a request fails. [default: 15000]
-    #[arg(long, value_name = "MS")]
+    /// The timeout of a request, in milliseconds or with a unit such as `30s`. [default: 15000]
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     timeout_ms: Option<u64>,
     /// The body of each request. [default: value]
     #[arg(long, value_enum)]
     body: Option<Body>,
-    /// The steps of a processor that run before each request, as a JSON array or `@FILE`.
+    /// Processor steps to run before each request, as a JSON array or `@FILE`.
     #[arg(long, value_name = "JSON", value_parser = json_argument::<Box<[ProcessorStep]>>)]
     steps: Option<Box<[ProcessorStep]>>,
-    /// A topic that gets the status and the body of each successful response, with the key of the record.
+    /// A topic that receives the status and body of each successful response, under the record's key.
     #[arg(long, value_name = "TOPIC")]
     reply_topic: Option<String>,
-    /// Whether each reply also has the record. [default: false]
+    /// Whether each reply also contains the record. [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     reply_with_record: Option<bool>,
-    /// Statuses from 400 to 499 whose responses are replies too, such as `404,422`. Without a value, there are none.
+    /// Statuses from 400 to 499 whose responses also count as replies, such as `404,422`. Without a value, the list is
+    /// cleared.
     #[arg(long, value_name = "STATUSES", num_args = 0..=1, value_delimiter = ',')]
     reply_statuses: Option<Vec<u16>>,
-    /// Store no replies any more.
+    /// Stop storing replies.
     #[arg(long, conflicts_with_all = ["reply_topic", "reply_with_record", "reply_statuses"])]
     no_replies: bool,
-    /// A further header of each request. The value can be `@FILE` or `env:VARIABLE`. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
+    /// An additional header for each request. The value can be `@FILE` or `env:VARIABLE`. Can be repeated.
+    #[arg(long, short = 'H', value_name = "NAME=VALUE")]
     header: Vec<String>,
-    /// Remove the headers of an earlier command.
+    /// Remove the webhook's existing headers.
     #[arg(long, conflicts_with = "header")]
     no_headers: bool,
-    /// The key of the signatures, as `whsec_` and Base64, `@FILE` or `env:VARIABLE`. Without it, a new webhook gets a
-    /// random key, which the command prints.
+    /// The signing key, as `whsec_` followed by Base64, or as `@FILE` or `env:VARIABLE`. Without this flag, a new
+    /// webhook gets a random key, which the command prints.
     #[arg(long)]
     secret: Option<String>,
 }
@@ -102,11 +105,9 @@ pub(super) async fn run(command: WebhookCommand, client: &Client, printer: &mut 
             let webhook = client.webhook(&name).await?;
             printer.result(&webhook, describe(&webhook))?;
         }
-        WebhookCommand::Delete(Delete { name, yes }) => {
-            if !yes && !confirm(&format!("Delete the webhook of queue {name}, with its secret and its headers?"))? {
-                note("not deleted");
-                return Ok(ExitCode::FAILURE);
-            }
+        WebhookCommand::Delete(Delete { name, confirmation }) => {
+            let text = format!("Delete the webhook of queue {name}, with its secret and its headers?");
+            confirmation.required()?.ask_text(text).await?;
             client.delete_webhook(&name).await?;
             printer.result(&json!({ "deleted": name }), format!("deleted the webhook of queue {name}"))?;
         }

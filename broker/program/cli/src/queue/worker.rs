@@ -8,34 +8,37 @@ use levada_client::{Client, ReceivedRecord};
 use serde_json::value::RawValue;
 
 use crate::output::{Format, Printer, counted, note, one_line, safe_json};
+use crate::units::milliseconds;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkerCommand {
-    /// Lock records of a queue, and print them with their receipts.
+    /// Receive and lock records of a queue, and print them with their receipts.
     Receive(ReceiveArgs),
-    /// Finish received records.
+    /// Acknowledge received records as processed.
     Accept(Receipts),
-    /// Give received records back, so that the queue delivers them again.
+    /// Release received records, so that the queue delivers them again.
     Release {
         #[command(flatten)]
         receipts: Receipts,
-        /// Milliseconds until the next delivery. [default: the queue's backoff]
-        #[arg(long, value_name = "MS")]
+        /// The delay before the next delivery, in milliseconds or with a unit such as `30s`. [default: the queue's
+        /// backoff]
+        #[arg(long, value_name = "MS", value_parser = milliseconds)]
         delay_ms: Option<u64>,
     },
-    /// Keep received records locked for longer.
+    /// Extend the locks of received records.
     Extend {
         #[command(flatten)]
         receipts: Receipts,
-        /// Milliseconds from now until the locks expire. [default: the queue's setting]
-        #[arg(long, value_name = "MS")]
+        /// The time from now until the locks expire, in milliseconds or with a unit such as `5m`. [default: the queue's
+        /// setting]
+        #[arg(long, value_name = "MS", value_parser = milliseconds)]
         lock_ms: Option<u64>,
     },
-    /// Make received records dead letters.
+    /// Reject received records, which makes them dead letters.
     Reject {
         #[command(flatten)]
         receipts: Receipts,
-        /// Why the records have failed. The dead letters have it in the header `error`.
+        /// Why the records failed. The dead letters carry the reason in the header `error`.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
@@ -49,19 +52,18 @@ pub(crate) enum WorkerCommand {
 Text output has one line for each record: the receipt, the delivery count and the value, with spaces between them. A JSON \
 value stays JSON. In other values, backslashes and control characters are escaped. --output ndjson has the exact bytes.
 
-A record returns when its lock expires, \
-unless you give its receipt to `levada queue accept`.")]
+A record is delivered again when its lock expires, unless you pass its receipt to `levada queue accept`.")]
 pub(crate) struct ReceiveArgs {
     /// Name of the queue.
     name: String,
-    /// Most records to lock.
-    #[arg(long, value_name = "RECORDS", default_value_t = 1)]
+    /// Maximum number of records to receive.
+    #[arg(long, short = 'n', value_name = "RECORDS", default_value_t = 1)]
     max: u64,
-    /// Milliseconds to wait if no record is ready.
-    #[arg(long, value_name = "MS", default_value_t = 0)]
+    /// How long to wait if no record is ready, in milliseconds or with a unit such as `5s`.
+    #[arg(long, value_name = "MS", value_parser = milliseconds, default_value_t = 0)]
     wait_ms: u64,
-    /// Milliseconds until the locks expire. [default: the queue's setting]
-    #[arg(long, value_name = "MS")]
+    /// How long the records stay locked, in milliseconds or with a unit such as `5m`. [default: the queue's setting]
+    #[arg(long, value_name = "MS", value_parser = milliseconds)]
     lock_ms: Option<u64>,
 }
 
@@ -69,7 +71,7 @@ pub(crate) struct ReceiveArgs {
 pub(crate) struct Receipts {
     /// Name of the queue.
     name: String,
-    /// The receipts of the records. The status is 1 if one of them is refused.
+    /// The receipts of the records. The exit code is 1 if the broker refuses any receipt.
     #[arg(required = true, value_name = "RECEIPT")]
     list: Vec<String>,
 }

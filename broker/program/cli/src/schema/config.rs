@@ -11,21 +11,22 @@ use crate::output::{Printer, table};
 
 #[derive(Debug, Args)]
 pub(crate) struct Config {
-    /// The subject. Without it, the values of the registry, which apply to each subject that has none of its own.
+    /// The subject. Without a subject, the command applies to the registry's defaults, which every subject can
+    /// override.
     subject: Option<String>,
-    /// Which earlier versions a new schema must fit.
+    /// The compatibility level, which says which earlier versions a new schema is checked against.
     #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = named(Compatibility::NAMES, Compatibility::named))]
     compatibility: Option<Compatibility>,
     /// For JSON Schema: `LENIENT` allows adding and removing an optional property of an open object.
     #[arg(long, ignore_case = true, value_parser = named(CompatibilityPolicy::NAMES, CompatibilityPolicy::named))]
     policy: Option<CompatibilityPolicy>,
-    /// Which changes are accepted.
+    /// The mode, which says which changes the registry accepts.
     #[arg(long, ignore_case = true, value_parser = named(RegistryMode::NAMES, RegistryMode::named))]
     mode: Option<RegistryMode>,
-    /// Set the mode `IMPORT` although there are schemas.
+    /// Set the mode `IMPORT` even if schemas already exist.
     #[arg(long, requires = "mode")]
     force: bool,
-    /// Remove the own values of the subject.
+    /// Remove the subject's overrides.
     #[arg(long, requires = "subject", conflicts_with_all = ["compatibility", "policy", "mode"])]
     reset: bool,
 }

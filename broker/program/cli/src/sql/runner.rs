@@ -15,6 +15,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::caret::mark;
 use super::results::Results;
+use crate::confirmation::{Confirmation, Question};
+use crate::dependents;
 use crate::failure::Usage;
 use crate::output::{Output, note, one_line};
 use crate::rebuild;
@@ -30,6 +32,7 @@ pub(super) struct Runner {
     /// The last `SET` and a line break, or nothing. It lasts only for its request, so each request begins with it.
     set: String,
     results: Results,
+    confirmation: Confirmation,
 }
 
 /// How a text has ended without an error.
@@ -50,15 +53,39 @@ struct Piece<'t> {
     whole: &'t str,
     place: StatementText,
     is_set: bool,
+    /// The stream or table whose records or rows the statement deletes.
+    deletes_from: Option<String>,
 }
 
 impl Runner {
-    pub(super) fn new(client: Client, fields: SqlRequest, output: Output) -> Self {
-        Self { client, fields, set: String::new(), results: Results::new(output) }
+    pub(super) fn new(client: Client, fields: SqlRequest, output: Output, confirmation: Confirmation) -> Self {
+        Self { client, fields, set: String::new(), results: Results::new(output), confirmation }
     }
 
     pub(super) fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Asks before statements that delete a topic or rows.
+    pub(super) async fn confirm(&self, text: &str) -> anyhow::Result<()> {
+        let question = async {
+            let mut details = Vec::new();
+            let mut names = Vec::new();
+            for place in split_statements(text) {
+                let piece = Piece::parse(text, place)?;
+                if let Some(name) = piece.deletes_from.clone() {
+                    details.push(piece.text().split_whitespace().collect::<Vec<_>>().join(" "));
+                    names.push(name);
+                }
+            }
+            if names.is_empty() {
+                return Ok(None);
+            }
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            details.extend(dependents::of_declarations(&self.client, &names).await);
+            Ok(Some(Question::new("This deletes data. Continue?", details)))
+        };
+        self.confirmation.ask(question).await
     }
 
     /// Runs the statements of a text until the first error, or until `stop` returns.
@@ -142,9 +169,13 @@ impl Runner {
 
 impl<'t> Piece<'t> {
     fn parse(whole: &'t str, place: StatementText) -> anyhow::Result<Self> {
-        let piece = Self { whole, place, is_set: false };
+        let piece = Self { whole, place, is_set: false, deletes_from: None };
         match parse_statements(piece.text()) {
-            Ok(statements) => Ok(Self { is_set: statements.iter().any(Statement::is_set), ..piece }),
+            Ok(statements) => Ok(Self {
+                is_set: statements.iter().any(Statement::is_set),
+                deletes_from: statements.iter().find_map(Statement::deletes_from).map(|name| name.text.clone()),
+                ..piece
+            }),
             Err(error) => Err(match error.position(piece.text()) {
                 Some(at) => piece.error_at(at, &error.detail),
                 None => anyhow!("line {}: {error}", piece.start().line),

@@ -74,6 +74,10 @@ pub(super) async fn run(mut runner: Runner) -> anyhow::Result<ExitCode> {
                 let mut interrupt = signal(SignalKind::interrupt())?;
                 editor.add_history_entry(text.as_str())?;
                 use_history(&mut history, |path| save(&mut editor, path));
+                if let Err(error) = runner.confirm(&text).await {
+                    failure::report(&error);
+                    continue;
+                }
                 if let Err(error) = runner.run(&text, async { _ = interrupt.recv().await }).await {
                     failure::report(&error);
                 }

@@ -12,6 +12,7 @@ use levada_model::SystemClock;
 use levada_node::DirectoryLock;
 
 use super::StoreArgs;
+use crate::confirmation::Confirmation;
 use crate::failure::Usage;
 use crate::output::{Printer, is_interactive, note};
 
@@ -20,32 +21,35 @@ use crate::output::{Printer, is_interactive, note};
   levada store restore --store-url s3://logs/levada --dry-run
   levada store restore --store-url s3://logs/levada --data-dir /var/lib/levada --accept-loss
 
-Afterwards start `levada serve` with this directory and the same store, and let the other nodes join it. If the old cluster still \
-runs, it stops its uploads and backups. To practise, use --dry-run or a copy of the bucket.")]
+Afterwards, start `levada serve` with this directory and the same object storage, and let the other nodes join it. \
+If the old cluster is still running, it stops its uploads and backups. To practise, use --dry-run or a copy of the bucket.")]
 #[command(group = ArgGroup::new("intent").required(true).multiple(true))]
 pub(crate) struct RestoreCommand {
     #[command(flatten)]
     store: StoreArgs,
-    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the
-    /// newest one is restored.
+    /// The backup's id as `levada store backups` lists it, or the number in the middle of that id. Without this flag,
+    /// the command restores the newest backup.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// A new or empty directory for the first node.
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     data_dir: Option<PathBuf>,
-    /// Confirm that everything after the backup is lost, and that the old cluster loses the store.
+    /// Accept that everything after the backup is lost, and that the old cluster loses its object storage.
     #[arg(long, group = "intent")]
     accept_loss: bool,
-    /// Only check the objects of the backup as a restore does, and print what a restore would lose.
+    /// Only check the backup's objects as a restore does, and print what a restore would lose.
     #[arg(long, group = "intent")]
     dry_run: bool,
-    /// Check all bytes of all objects first. Without it, the records that stay in the store are checked by their names
-    /// and sizes.
+    /// First read and check all bytes of all objects. Without this flag, the records that stay in object storage are
+    /// checked only by the names and sizes of their objects.
     #[arg(long)]
     read: bool,
-    /// Restore the rest if objects are missing or damaged. The report names them, and says what is lost.
+    /// If objects are missing or damaged, restore everything else. The report names those objects, and says what is
+    /// lost.
     #[arg(long)]
     skip_damaged: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Shows the progress on standard error: a bar on a terminal, else a line for each tenth of a step.
@@ -57,6 +61,10 @@ struct Progress {
 
 pub(super) async fn run(command: RestoreCommand, mut printer: Printer) -> anyhow::Result<ExitCode> {
     let store = command.store.open()?.ok_or_else(|| Usage("a restore needs --store-url".to_owned()))?;
+    if !command.dry_run {
+        let text = "Restore the backup, and lose everything after it? The old cluster loses its object storage.";
+        command.confirmation.ask_text(text).await?;
+    }
     // A dry run does not use the directory.
     let data_dir = command.data_dir.unwrap_or_default();
     let lock = (!command.dry_run).then(|| DirectoryLock::acquire(&data_dir)).transpose()?;

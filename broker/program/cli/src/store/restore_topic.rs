@@ -21,17 +21,17 @@ can repeat a command that was interrupted. Groups have no offsets in the new top
 pub(crate) struct RestoreTopicCommand {
     /// Name of the topic in the backup.
     name: String,
-    /// Name of the new topic. Without it, the topic gets its old name.
+    /// Name of the new topic. Without this flag, the topic keeps its original name.
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
-    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the
-    /// newest backup with records of the topic is restored.
+    /// The backup's id as `levada store backups` lists it, or the number in the middle of that id. Without this flag,
+    /// the command uses the newest backup that has records of the topic.
     #[arg(long, value_name = "N")]
     backup: Option<String>,
     /// Keep expired records: the new topic gets `retention.ms=-1`.
     #[arg(long)]
     keep_expired: bool,
-    /// Restore the rest if objects are missing or damaged. Readers get a gap for their offsets.
+    /// If objects are missing or damaged, restore everything else. Consumers see a gap at the lost offsets.
     #[arg(long)]
     skip_damaged: bool,
 }

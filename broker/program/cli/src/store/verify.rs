@@ -9,15 +9,15 @@ use indicatif::HumanBytes;
 use levada_api::{BadObject, ObjectKind, StoreCheck};
 use levada_client::Client;
 
-use crate::output::{Printer, table};
+use crate::output::{Printer, counted, table};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 1 if an object is missing or damaged at the end.")]
 pub(crate) struct VerifyCommand {
-    /// Check all bytes, and not only names and sizes. The node then downloads the whole store.
+    /// Check all bytes instead of only names and sizes. The node then downloads every object.
     #[arg(long)]
     read: bool,
-    /// Upload bad objects again from the disks of any node, and then make a backup.
+    /// Upload bad objects again from the disks of any node, and then create a backup.
     #[arg(long)]
     repair: bool,
 }
@@ -55,11 +55,11 @@ pub(super) fn objects_table(objects: &[BadObject]) -> String {
 pub(super) fn remedy(objects: &[BadObject]) -> String {
     let remedies = objects.iter().map(|object| match object.kind {
         ObjectKind::Table => {
-            "put the files of a table back from a copy of the store, or turn iceberg.enable off and on, which keeps only what the \
+            "put the files of a table back from a copy of the object storage, or turn iceberg.enable off and on, which keeps only what the \
              topic still has; then make a backup"
         }
         _ if object.repair_error.is_some() => {
-            "put the objects back from a copy of the store, or truncate their partitions after their offsets; then repair again"
+            "put the objects back from a copy of the object storage, or truncate their partitions after their offsets; then repair again"
         }
         _ => "`levada store verify --repair` uploads again what the disks still have",
     });
@@ -69,16 +69,19 @@ pub(super) fn remedy(objects: &[BadObject]) -> String {
 
 fn check_text(check: &StoreCheck, command: &VerifyCommand) -> String {
     let what = if command.read { "all bytes" } else { "the names and sizes" };
-    let mut parts = vec![format!("checked {what} of {} objects ({})", check.objects, HumanBytes(check.bytes))];
+    let mut parts =
+        vec![format!("checked {what} of {} ({})", counted(check.objects, "object"), HumanBytes(check.bytes))];
     if !check.repaired.is_empty() {
         parts.push(format!("written again, or replaced by what the disks have:\n{}", objects_table(&check.repaired)));
     }
     if check.bad_objects.is_empty() {
-        parts
-            .push(format!("the store is whole{}", if command.read { "" } else { "; --read also finds changed bytes" }));
+        parts.push(format!(
+            "object storage is intact{}",
+            if command.read { "" } else { "; --read also finds changed bytes" }
+        ));
         return parts.join("\n");
     }
-    parts.push(format!("the store is not whole:\n{}", objects_table(&check.bad_objects)));
+    parts.push(format!("object storage is incomplete:\n{}", objects_table(&check.bad_objects)));
     parts.push(remedy(&check.bad_objects));
     parts.join("\n")
 }

@@ -14,7 +14,8 @@ const ORDERS: &str = "{\"id\":\"o-1\",\"n\":19.50}\n{\"id\":\"o-2\",\"n\":[5]}\n
 fn store(server: &Server, topic: &str, flags: &[&str], input: impl AsRef<[u8]>, template: &str) -> (String, String) {
     let printed = server.pipe(&[&["produce", topic], flags].concat(), input);
     assert_eq!(printed.code, Some(0), "{printed:?}");
-    (printed.err, server.levada(&["consume", topic, "--template", template]).ok())
+    let notes = printed.err.lines().filter(|line| !line.starts_with("created topic ")).map(|line| format!("{line}\n"));
+    (notes.collect(), server.levada(&["consume", topic, "--template", template]).ok())
 }
 
 #[test]

@@ -135,12 +135,14 @@ fn acks_is_sent_to_the_broker() {
         let mut command = program();
         command.args(["produce", "t", "--url", &url]).args(flags);
         let running = std::thread::spawn(move || run(&mut command, b"1\n"));
-        let (mut stream, _) = listener.accept().expect("it connects");
-        let mut line = String::new();
-        BufReader::new(&stream).read_line(&mut line).expect("a request");
-        assert!(line.contains(expected), "{line}");
-        let refusal = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-        stream.write_all(refusal.as_bytes()).expect("it listens");
+        for expected in ["GET /v1/topics/t ", expected] {
+            let (mut stream, _) = listener.accept().expect("it connects");
+            let mut line = String::new();
+            BufReader::new(&stream).read_line(&mut line).expect("a request");
+            assert!(line.contains(expected), "{line}");
+            let refusal = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+            stream.write_all(refusal.as_bytes()).expect("it listens");
+        }
         running.join().expect("it does not panic").failed(1);
     }
 }
@@ -156,7 +158,7 @@ fn a_missing_file_is_an_error() {
 fn without_a_terminal_there_is_no_progress_bar() {
     let server = Server::new(&[]);
     let printed = server.pipe(&["produce", "t"], FEED);
-    assert_eq!((printed.code, printed.err.as_str()), (Some(0), ""));
+    assert_eq!((printed.code, printed.err.as_str()), (Some(0), "created topic t\n"));
     assert!(printed.out.starts_with("1707 stored ("), "{}", printed.out);
 }
 

@@ -51,7 +51,7 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
     assert_eq!(old.levada(&["consume", "orders"]).ok(), "1\n2\n3\n");
     assert!(old.levada(&["topic", "describe", "orders"]).ok().contains("LOCAL START"));
 
-    assert!(old.levada(&["store", "backup"]).ok().contains("which have no tier: clicks"));
+    assert!(old.levada(&["store", "backup"]).ok().contains("which do not use tiered storage: clicks"));
     let backup = describe(&old, &["store", "backup"])["id"].as_str().expect("an id").to_owned();
     let text = old.levada(&["store", "describe"]).ok();
     assert!(text.contains(&backup) && text.contains("clicks; backups lack their records"), "{text}");
@@ -135,7 +135,7 @@ fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped
     assert!(error.contains(name) && error.contains("--skip-damaged"), "{error}");
     assert!(levada(&[&restore[..], &["--skip-damaged"]].concat()).ok().contains(name));
 
-    assert!(server.levada(&["store", "verify", "--repair"]).ok().contains("the store is whole"));
+    assert!(server.levada(&["store", "verify", "--repair"]).ok().contains("object storage is intact"));
     levada(&restore).ok();
 }
 

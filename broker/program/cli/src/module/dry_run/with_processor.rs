@@ -33,7 +33,9 @@ struct ModuleUse<'a> {
 /// Runs the document in the file `path`.
 pub(super) async fn test(command: &Test, path: &Path, printer: &mut Printer) -> anyhow::Result<ExitCode> {
     if path == Path::new(STDIN) && command.input.records.is_stdin() {
-        return Err(Usage("standard input cannot have both the document and the records; add --file".to_owned()).into());
+        return Err(
+            Usage("standard input cannot have both the definition and the records; add --file".to_owned()).into()
+        );
     }
     let in_file = |error: anyhow::Error| Usage(format!("{}: {error:#}", path.display()));
     let mut document = parse_document(&read_text(path)?).map_err(in_file)?;
@@ -94,21 +96,21 @@ fn prepare(document: &mut ProcessorDocument, command: &Test) -> anyhow::Result<S
     }
     let mut names: BTreeSet<_> = uses.iter().map(|used| used.module.clone()).collect();
     if let Some((name, _)) = command.others.iter().find(|(name, _)| !names.remove(name)) {
-        bail!("--module names {name} twice, or the document does not use this module");
+        bail!("--module names {name} twice, or the definition does not use this module");
     }
     let file = command.module.display();
     let names: Vec<_> = names.into_iter().collect();
     let name = match &names[..] {
         [name] => name.clone(),
-        [] => bail!("no module of the document is left for {file}; name it in stateful, aggregate or a step"),
+        [] => bail!("no module of the definition is left for {file}; name it in stateful, aggregate or a step"),
         several => bail!(
-            "the document uses the modules {}; add --module NAME=FILE for each, except the one in {file}",
+            "the definition uses the modules {}; add --module NAME=FILE for each, except the one in {file}",
             several.join(", ")
         ),
     };
     uses.retain(|used| *used.module == name);
     if let Some(world) = command.input.world.filter(|world| uses.iter().all(|used| used.world != *world)) {
-        bail!("the document does not use {name} in the world {}; remove --world", world.as_str());
+        bail!("the definition does not use {name} in the world {}; remove --world", world.as_str());
     }
     if let Some(config) = &command.input.config {
         uses.into_iter().for_each(|used| *used.config = Some(config.clone()));
@@ -202,9 +204,9 @@ fn topic_of<'a>(named: Option<&str>, sources: &'a [ProcessorSource]) -> Result<&
     found.map(|source| source.topic.as_str()).ok_or_else(|| {
         let topics = sources.iter().map(|source| source.topic.as_str()).collect::<Vec<_>>().join(", ");
         match named {
-            Some(named) => format!("the topic {named:?} is no source of the document; expected one of {topics}"),
+            Some(named) => format!("the topic {named:?} is no source of the definition; expected one of {topics}"),
             None => format!(
-                "the record has no topic, but the document reads {topics}; write it as {{\"topic\":\"{}\",\"key\":…,\"value\":…}}",
+                "the record has no topic, but the definition reads {topics}; write it as {{\"topic\":\"{}\",\"key\":…,\"value\":…}}",
                 sources[0].topic
             ),
         }
@@ -246,7 +248,7 @@ fn rule_records<'a>(command: &'a Test, document: &ProcessorDocument) -> Result<V
     let mut all = Vec::new();
     for (topic, rules) in command.rules.iter().flatten() {
         if !known.contains(topic) {
-            return Err(Usage(format!("--rules names the topic {topic}, which is no rules_topic of the document")));
+            return Err(Usage(format!("--rules names the topic {topic}, which is no rules_topic of the definition")));
         }
         let records = rules.iter().map(|(key, value)| NewRecord {
             key: Some(key.clone().into()),

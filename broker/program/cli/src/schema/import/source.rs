@@ -19,19 +19,19 @@ const HEADING: &str = "The old registry";
 /// How to reach the old registry. It never gets the credentials of the broker.
 #[derive(Debug, Args)]
 pub(super) struct Source {
-    /// Its address, with http:// or https://.
+    /// The registry's URL, with http:// or https://.
     #[arg(long, value_name = "URL", help_heading = HEADING)]
     from_url: String,
-    /// Log in with `USER:PASSWORD` or `KEY:SECRET` from this file.
+    /// Authenticate with the `USER:PASSWORD` or `KEY:SECRET` in this file.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     from_login_file: Option<PathBuf>,
-    /// Log in with the bearer token in this file.
+    /// Authenticate with the bearer token in this file.
     #[arg(long, value_name = "FILE", conflicts_with = "from_login_file", help_heading = HEADING)]
     from_token_file: Option<PathBuf>,
-    /// For https: trust the certificate authorities in this file (PEM) instead of those of the system.
+    /// For https: trust the certificate authorities in this PEM file instead of the system's.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     from_ca_file: Option<PathBuf>,
-    /// For https: log in with the client certificate and its private key in this file (PEM).
+    /// For https: authenticate with the client certificate and private key in this PEM file.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     from_client_cert: Option<PathBuf>,
 }
@@ -80,7 +80,7 @@ impl Source {
             // A password with `/`, `?` or `#` looks like a part of the address, so this message must not repeat the
             // address.
             Ok(_) | Err(ClientError::Url { .. }) => bail!(Usage(
-                "invalid --from-url: expected http:// or https:// with a host; give a login with --from-login-file"
+                "invalid --from-url: expected http:// or https:// with a host; give credentials with --from-login-file"
                     .to_owned()
             )),
             Err(error) => return Err(error).context("for the old registry"),
@@ -171,7 +171,7 @@ fn hint(error: &ClientError) -> String {
     match error {
         ClientError::Tls { reason, .. } => reason.remedy("--from-ca-file", "--from-url"),
         ClientError::Registry { status: 401 | 403, .. } | ClientError::Unexpected { status: 401 | 403, .. } => {
-            "give a login that may read all subjects, with --from-login-file or --from-token-file".to_owned()
+            "give credentials that may read all subjects, with --from-login-file or --from-token-file".to_owned()
         }
         _ => "check that --from-url is the address of a schema registry; nothing was imported".to_owned(),
     }

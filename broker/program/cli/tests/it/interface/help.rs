@@ -21,7 +21,10 @@ pub(super) fn add_command(listing: &mut Listing, words: &[&str]) {
     for (heading, entry) in entries(help) {
         // Two spaces or a new line end the names.
         let names = entry.lines().next().and_then(|line| line.split("  ").next()).expect("a first line");
-        if heading == "Commands:" && names != "help" {
+        // The help of `levada` itself has a heading for each group of commands.
+        let is_command =
+            heading == "Commands:" || words.is_empty() && heading != "Examples:" && !names.starts_with('-');
+        if is_command && names != "help" {
             add_command(listing, &[words, &[names]].concat());
         } else if heading == "Arguments:" {
             position += 1;

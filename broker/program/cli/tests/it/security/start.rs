@@ -51,7 +51,7 @@ async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
     assert_eq!(broker.ready.get("login_link"), None);
     assert!(broker.levada("whoami").ok().starts_with("anonymous\n"));
     let created = broker.levada("token create a");
-    assert!(created.err.contains("this has turned the login on"), "{created:?}");
+    assert!(created.err.contains("this has enabled authentication"), "{created:?}");
     assert_eq!(broker.status("/v1/topics", None).await, 401);
     // The demo continues.
     broker.levada("consume earthquakes --follow --max 3").ok();
@@ -61,7 +61,7 @@ async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
     assert!(error.contains("has principals") && error.contains("start without --auth=off"), "{error}");
     let broker = home.start("");
     assert_eq!(broker.status("/v1/topics", None).await, 401);
-    assert!(broker.levada("principal delete a").err.contains("clients need no login any more"));
+    assert!(broker.levada("principal delete a").err.contains("authentication is disabled"));
     assert_eq!(broker.status("/v1/topics", None).await, 200);
 }
 

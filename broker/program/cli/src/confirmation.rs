@@ -1,0 +1,76 @@
+//! The one rule for commands that destroy data. On a terminal, such a command says what is lost and what depends on
+//! it, and asks; `--yes` skips the question. Not here: the search for the dependents of a topic (`dependents.rs`).
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::ensure;
+use clap::Args;
+
+use crate::failure::Usage;
+use crate::output::note;
+
+/// Most details that a question prints, so that its first lines stay on the screen.
+const DETAILS_MAX: usize = 20;
+
+/// The flag of every command that destroys data.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Confirmation {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+/// What a command asks before it destroys data.
+pub(crate) struct Question {
+    /// One sentence for each loss, and for each object that depends on the data.
+    details: Vec<String>,
+    text: String,
+}
+
+impl Confirmation {
+    /// Fails if the user declines. Without a terminal, the command proceeds. The future `question` runs only if the
+    /// user is asked, and yields `None` if the command turns out to destroy nothing.
+    pub(crate) async fn ask(
+        self,
+        question: impl Future<Output = anyhow::Result<Option<Question>>>,
+    ) -> anyhow::Result<()> {
+        if self.yes || !io::stdin().is_terminal() {
+            return Ok(());
+        }
+        let Some(Question { details, text }) = question.await? else { return Ok(()) };
+        details.iter().take(DETAILS_MAX).for_each(|detail| note(format!("- {detail}")));
+        if details.len() > DETAILS_MAX {
+            note(format!("- and {} more", details.len() - DETAILS_MAX));
+        }
+        ensure!(confirm(&text)?, "nothing has changed");
+        Ok(())
+    }
+
+    /// Like [`ask`](Self::ask), for a question that needs no request.
+    pub(crate) async fn ask_text(self, text: impl Into<String>) -> anyhow::Result<()> {
+        self.ask(async { Ok(Some(Question::new(text, Vec::new()))) }).await
+    }
+
+    /// Fails without both a terminal and `--yes`. Scripts rely on this for the commands that were released with it.
+    pub(crate) fn required(self) -> Result<Self, Usage> {
+        if self.yes || io::stdin().is_terminal() {
+            Ok(self)
+        } else {
+            Err(Usage("cannot ask for confirmation without a terminal; use --yes".to_owned()))
+        }
+    }
+}
+
+impl Question {
+    pub(crate) fn new(text: impl Into<String>, details: Vec<String>) -> Self {
+        Self { details, text: text.into() }
+    }
+}
+
+/// Asks a question, and reads the answer from standard input, which must be a terminal. The default is no.
+pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
+    note(format!("{question} [y/N]"));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}

@@ -1,0 +1,72 @@
+//! The question of the commands that destroy data.
+
+use std::io::Write as _;
+
+use crate::program::{Printed, Server, terminal};
+
+/// Runs a command whose standard input is a terminal, on which the user has typed an answer.
+fn answer(server: &Server, args: &[&str], typed: &str) -> Printed {
+    let (mut keyboard, terminal) = terminal();
+    keyboard.write_all(typed.as_bytes()).expect("it is typed");
+    let output = server.command(args).stdin(terminal).output().expect("it ends");
+    let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("it is text"));
+    Printed { code: output.status.code(), out, err }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// The topic `t` has three records, and one user of each kind.
+fn server_with_dependents() -> Server {
+    let server = Server::new(&[]);
+    server.pipe(&["produce", "t"], "{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n").ok();
+    let definition = r#"{"sources":[{"topic":"t"}],"sink":{"topic":"copy"},"steps":[]}"#;
+    server.pipe(&words("processor put p - --create-topics"), definition).ok();
+    server.levada(&["sql", "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t')"]).ok();
+    for line in ["queue create q --topic t", "inlet set i --topic t", "group reset g --topic t --to latest"] {
+        server.levada(&words(line)).ok();
+    }
+    server
+}
+
+#[test]
+fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
+    let server = server_with_dependents();
+    let error = answer(&server, &words("topic delete t"), "\n").failed(1);
+    for expected in ["3 records", "processor p reads", "stream s ", "queue q ", "inlet i ", "consumer group g "] {
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+    for (line, expected) in [
+        ("topic truncate t --before 0:1", "loses up to 1 record\n"),
+        ("topic alter t --config retention.ms=1h", "retention.ms: retention deletes"),
+        ("topic compact t --accept-loss", "processor p reads"),
+        ("group reset g --topic t --to earliest", "from offset 3 to 0"),
+        ("queue reset q --to latest", "Reset queue q"),
+        ("queue delete q", "Delete queue q"),
+        ("inlet delete i", "Delete inlet i"),
+        ("processor reset p --to earliest", "Reset processor p"),
+        ("processor delete p", "Delete processor p"),
+        ("schema delete t-value", "topic t uses this subject"),
+        ("transaction abort 1-1-1", "Abort transaction"),
+        ("cluster remove 2", "Remove node 2"),
+        ("cluster elect --unclean", "lose those records"),
+        ("store forget --accept-loss", "Abandon"),
+    ] {
+        let error = answer(&server, &words(line), "n\n").failed(1);
+        assert!(error.contains(expected) && error.ends_with("[y/N]\nerror: nothing has changed\n"), "{line}: {error}");
+    }
+    let error = answer(&server, &["sql", "DROP STREAM s DELETE TOPIC"], "n\n").failed(1);
+    assert!(error.contains("[y/N]"), "{error}");
+    assert_eq!(server.levada(&["consume", "t"]).ok().lines().count(), 3);
+
+    // If one of these commands asked, the answer would stop it.
+    for line in ["topic alter t --config retention.ms=-1", "topic truncate t --before 0:1 -y", "inlet delete i --yes"] {
+        answer(&server, &words(line), "n\n").ok();
+    }
+    assert_eq!(answer(&server, &words("processor delete p"), "y\n").ok(), "deleted processor p\n");
+
+    // Without a terminal, only the commands that were released with a question need --yes.
+    assert!(server.levada(&words("queue delete q")).failed(2).contains("--yes"));
+    assert_eq!(server.levada(&words("topic delete copy")).ok(), "deleted topic copy\n");
+}
