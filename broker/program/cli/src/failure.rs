@@ -44,17 +44,8 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
         Some(client_error) => {
             // Its text includes its causes. Its own lines are indented; any other line break is quoted from a user.
             let text = format!("error: {}{client_error}", context(error));
-            let mut lines = text.split("\n  ");
-            let summary = lines.next().unwrap_or_default();
-            note(summary);
-            let has_one_field = client_error.problem().is_some_and(|problem| problem.errors.len() == 1);
-            for line in lines {
-                match line.split_once(": ").filter(|(_, reason)| has_one_field && summary.contains(*reason)) {
-                    None => note(format!("  {line}")),
-                    // The summary has the reason, but a field deep in a definition is hard to find without its pointer.
-                    Some((pointer, _)) if pointer.matches('/').count() > 1 => note(format!("  at {pointer}")),
-                    Some(_) => {}
-                }
+            for (index, line) in text.split("\n  ").enumerate() {
+                note(format!("{}{line}", if index == 0 { "" } else { "  " }));
             }
         }
         None => format!("error: {error:#}").lines().for_each(note),

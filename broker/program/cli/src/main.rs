@@ -151,10 +151,13 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let cli = match outline::command_line().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let matches = match outline::command_line().try_get_matches() {
+        Ok(matches) => matches,
+        Err(error) => return report_usage(error),
+    };
+    let cli = match Cli::from_arg_matches(&matches) {
         Ok(cli) => cli,
-        Err(error) => return report_usage(error, &arguments),
+        Err(error) => return report_usage(error),
     };
     if let Command::CompileModule(command) = &cli.command {
         return command.run();
@@ -167,7 +170,7 @@ fn main() -> ExitCode {
     let result = runtime.block_on(run(cli));
     let meant = match &result {
         Ok(_) => None,
-        Err(error) => runtime.block_on(typos::meant_name(error, &connection, &arguments)),
+        Err(error) => runtime.block_on(typos::meant_name(error, &connection, &matches)),
     };
     // A thread may still wait for standard input. It has no work that must be finished.
     runtime.shutdown_background();
@@ -179,10 +182,11 @@ fn main() -> ExitCode {
 }
 
 /// Prints a mistake in the command line, or the help or version that it asks for.
-fn report_usage(mut error: clap::Error, arguments: &[String]) -> ExitCode {
-    habits::add_tip(&mut error, arguments);
+fn report_usage(mut error: clap::Error) -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    habits::add_tip(&mut error, &arguments);
     let message = error.to_string();
-    let safe = mirror::url::without_passwords(&message, arguments);
+    let safe = mirror::url::without_passwords(&message, &arguments);
     if !error.use_stderr() || (safe == message && error.kind() != ErrorKind::ValueValidation) {
         error.exit();
     }

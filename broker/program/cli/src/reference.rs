@@ -63,7 +63,7 @@ fn the_page_of_topic_settings_is_up_to_date() {
     page.heading("Changes that lose data");
     page.paragraph(
         "The following changes make the broker delete records, rows or values, so `levada apply` makes them only with \
-         `--accept-loss`. No other change to a setting deletes data.",
+         `--accept-loss`. In a terminal, `levada topic alter` asks first. No other change to a setting deletes data.",
     );
     page.table(
         ["setting", "data is lost if"],

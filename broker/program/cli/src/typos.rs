@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use clap::ArgMatches;
 use levada_api::ErrorCode;
 use levada_client::{Client, ClientError};
 use levada_model::closest;
@@ -13,20 +14,13 @@ use crate::failure::problem_of;
 /// A suggestion is not worth a longer wait.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// If a command has failed because an object in its `arguments` does not exist: the name that the user probably meant.
-pub(crate) async fn meant_name(error: &anyhow::Error, connection: &Connection, arguments: &[String]) -> Option<String> {
-    let problem = problem_of(error)?;
-    let lookup = async {
-        let kind = Kind::missing(problem.code)?;
-        let names = kind.names(&connection.client().await.ok()?).await.ok()?;
-        // The name can also be a part of an argument, as in `--topic=orders` and `orders:0`.
-        let typed: Vec<&str> = arguments.iter().flat_map(|argument| argument.split(['=', ':'])).collect();
-        // No field of the problem has the name, and its detail also repeats words such as `topic`.
-        let cause = problem.detail.split(';').next()?;
-        let missing = cause.rsplit([' ', '"']).find(|word| typed.contains(word))?;
-        nearest(missing, &names)
-    };
-    tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()?
+/// If a command has failed because an object that it names does not exist: the name that the user probably meant.
+pub(crate) async fn meant_name(error: &anyhow::Error, connection: &Connection, matches: &ArgMatches) -> Option<String> {
+    let kind = Kind::missing(problem_of(error)?.code)?;
+    let lookup = async { kind.names(&connection.client().await.ok()?).await.ok() };
+    let names = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()??;
+    let missing = kind.typed_names(matches).into_iter().find(|typed| !names.iter().any(|name| name == typed))?;
+    nearest(missing, &names)
 }
 
 /// Another topic whose name is nearly this one.
@@ -58,6 +52,32 @@ impl Kind {
             ErrorCode::MirrorNotFound => Some(Self::Mirror),
             _ => None,
         }
+    }
+
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Topic => "topic",
+            Self::Group => "group",
+            Self::Queue => "queue",
+            Self::Processor => "processor",
+            Self::Module => "module",
+            Self::Inlet => "inlet",
+            Self::Mirror => "mirror",
+        }
+    }
+
+    /// The names of this kind on the command line: in `--topic` or `TOPICS`, or in the `NAME` of `levada topic`.
+    fn typed_names(self, mut matches: &ArgMatches) -> Vec<&str> {
+        let mut ids = vec![self.noun().to_owned(), format!("{}s", self.noun())];
+        if matches.subcommand_name() == Some(self.noun()) {
+            ids.push("name".to_owned());
+        }
+        while let Some((_, inner)) = matches.subcommand() {
+            matches = inner;
+        }
+        let values = ids.iter().filter_map(|id| matches.try_get_raw(id).ok().flatten()).flatten();
+        // A topic can be followed by partitions, as in `orders:0`.
+        values.filter_map(|value| value.to_str()?.split(':').next()).collect()
     }
 
     async fn names(self, client: &Client) -> Result<Vec<String>, ClientError> {

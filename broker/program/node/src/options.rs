@@ -224,7 +224,11 @@ impl NodeOptions {
         self.check_memory()?;
         self.server.check()?;
         if let (Auth::Off, Some(flag)) = (self.auth, self.issuer_flag()) {
-            return Err(OptionError::new("--auth", "off", format!("{flag} needs a login; leave out one of the two")));
+            return Err(OptionError::new(
+                "--auth",
+                "off",
+                format!("{flag} requires authentication; leave out one of the two"),
+            ));
         }
         self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
         self.check_owner_groups()?;

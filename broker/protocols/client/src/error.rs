@@ -164,7 +164,9 @@ fn describe(problem: &Problem) -> String {
         // The detail names a setting, such as retention.ms, without its pointer.
         let field = error.pointer.rsplit('/').next().unwrap_or_default();
         let is_named = problem.detail.contains(&error.pointer) || field.contains('.') && problem.detail.contains(field);
-        if is_named && problem.detail.contains(&error.detail) {
+        // The only wrong field needs no pointer, unless it is nested.
+        let is_obvious = problem.errors.len() == 1 && error.pointer.matches('/').count() == 1;
+        if (is_named || is_obvious) && problem.detail.contains(&error.detail) {
             continue;
         }
         let pointer = if error.pointer.is_empty() { "the body" } else { &error.pointer };

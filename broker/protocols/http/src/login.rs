@@ -29,7 +29,7 @@ use crate::options::{OptionError, ServerOptions, is_loopback_host};
 const PROXY_HEADERS: [HeaderName; 4] =
     [header::FORWARDED, header::VIA, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
 
-const AUTH_OFF: &str = "this broker listens on a network without a login, so everyone who can connect may read and delete all \
+const AUTH_OFF: &str = "this broker listens on a network without authentication, so everyone who can connect may read and delete all \
                         data; start it without --auth=off";
 const BEHIND_PROXY: &str = "this broker has no login and seems to be behind a proxy, so everyone who reaches the proxy may read \
                             and delete all data; start it with --auth=on";

@@ -311,6 +311,6 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
         let who = parts.extensions.get().cloned().map(Self);
-        who.ok_or_else(|| Problem::new(ErrorCode::Unauthenticated, "this needs a login").into())
+        who.ok_or_else(|| Problem::new(ErrorCode::Unauthenticated, "authentication is required").into())
     }
 }

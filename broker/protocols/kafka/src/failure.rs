@@ -44,7 +44,7 @@ pub(crate) enum ConnectionError {
     Handshake(io::Error),
     #[error("the client's certificate is rejected: {0}")]
     Certificate(LoginError),
-    #[error("the client sent {request} without a login; set security.protocol={protocol}, and give it a token")]
+    #[error("the client sent {request} without authenticating; set security.protocol={protocol}, and give it a token")]
     NoLogin { request: &'static str, protocol: &'static str },
     #[error("the client did not log in within the time of --body-timeout-ms")]
     LoginTooSlow,

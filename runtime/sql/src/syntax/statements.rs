@@ -186,6 +186,14 @@ impl Statement {
         matches!(&self.kind, StatementKind::Select(query) if query.emit.is_some())
     }
 
+    /// The stream or table whose data the statement deletes, with `DELETE` or with `DROP … DELETE TOPIC`.
+    pub fn deletes_from(&self) -> Option<&Name> {
+        match &self.kind {
+            StatementKind::Delete { name, .. } | StatementKind::Drop { name, delete_topic: true, .. } => Some(name),
+            _ => None,
+        }
+    }
+
     /// The statement after `EXPLAIN`.
     pub fn explained(&self) -> Option<&Self> {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }

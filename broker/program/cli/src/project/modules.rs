@@ -46,7 +46,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, plan: &mut Plan<'a>) -> anyh
         if let Some(trial) = rollback.filter(|trial| Some(trial.version) == version) {
             change
                 .notes
-                .push(format!("the file is version {}, which its trial has rolled back: mend the file", trial.version));
+                .push(format!("the file is version {}, which its trial has rolled back: fix the file", trial.version));
         } else if old.is_none_or(|old| Some(old.active_version) != version) {
             let mut files = Vec::new();
             for path in wanted.versions.iter().chain([&wanted.file]) {

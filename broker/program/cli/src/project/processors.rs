@@ -114,9 +114,9 @@ fn report_failure(processor: &Processor, plan: &mut Plan<'_>) {
     if let Some(change) = change.filter(|change| change.action == ChangeAction::Keep && change.unresolved.is_empty()) {
         let reason = processor.failure.as_ref().map(|failure| format!(": {}", failure.reason)).unwrap_or_default();
         let remedy = if change.kind == "materialized view" {
-            "it tries again by itself, so only mend the cause".to_owned()
+            "it tries again by itself, so only fix the cause".to_owned()
         } else {
-            format!("mend the cause, and use `levada processor resume {name}`")
+            format!("fix the cause, and use `levada processor resume {name}`")
         };
         change.unresolved.push(format!("it has failed{reason}; {remedy}"));
     }

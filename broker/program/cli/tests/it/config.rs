@@ -305,7 +305,7 @@ fn wrong_values_are_usage_errors() {
         (["--cluster-secret-file", "/nowhere"], "--cluster-secret-file"),
         (["--admin-token-file", "/dev/null"], "--admin-token-file: expected a token"),
         (["--admin-group", ""], "--admin-group"),
-        (["--admin-group=ops", "--auth=off"], "--admin-group needs a login"),
+        (["--admin-group=ops", "--auth=off"], "--admin-group requires authentication"),
         (["--admin-group=ops", "--join=127.0.0.1:8081"], "give all nodes --join-secret-file"),
         (["--max-connections", "0"], "--max-connections"),
         (["--memory-bytes", "512"], "--memory-bytes"),

@@ -266,7 +266,7 @@ impl Gate {
                 Err(problem)
             }
             None => {
-                let detail = "this needs a login: send the header Authorization: Bearer TOKEN; a token in the URL does not count";
+                let detail = "authentication is required: send the header Authorization: Bearer TOKEN; a token in the URL does not count";
                 Err(Problem::new(ErrorCode::Unauthenticated, detail))
             }
         }

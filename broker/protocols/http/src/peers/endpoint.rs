@@ -136,7 +136,7 @@ impl PeerEndpoint {
         match (&self.secret, head.headers.get(header::AUTHORIZATION)) {
             (Some(secret), Some(sent)) if secret.matches(sent) => Ok(()),
             (None, None) if self.engine.get().is_some_and(Engine::needs_login) => Err(
-                "this node needs a login: start a new node with the file of `levada cluster invite`, or all nodes with --join-secret-file",
+                "this node requires authentication: start a new node with the file of `levada cluster invite`, or all nodes with --join-secret-file",
             ),
             (None, None) if is_local => Ok(()),
             (None, None) => {

@@ -13,12 +13,13 @@ use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_api::{
     AlterTopic, CreateTopic, ErrorCode, Partition, PartitionerFallbacks, Problem, RejectedWrites, Topic, TopicList,
-    TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, WarningDetail, echo,
+    TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, WarningDetail,
 };
 use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{
-    ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig, TopicId, TopicName,
+    ConfigError, ConfigKey, Feature, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicConfig,
+    TopicId, TopicName,
 };
 use levada_processors::Freshness;
 use serde_json::Value;
@@ -171,7 +172,7 @@ fn with_reset(
 ) -> Result<BTreeMap<String, Option<Value>>, Problem> {
     for (index, name) in reset.into_iter().enumerate() {
         let (code, detail) = if !ConfigKey::is_known(&name) {
-            (ErrorCode::UnknownConfig, format!("unknown topic setting {:?}", echo(&name)))
+            (ErrorCode::UnknownConfig, ConfigError::unknown_topic_setting(&name).to_string())
         } else if config.insert(name.clone(), None).is_some() {
             (ErrorCode::InvalidField, format!("{name} is changed twice in this request"))
         } else {

@@ -63,7 +63,7 @@ pub(crate) fn run() {
     }
     assert!(
         risen.is_empty(),
-        "the instructions of {} rose by more than a tenth, or have no committed count: mend the cause, or accept them \
+        "the instructions of {} rose by more than a tenth, or have no committed count: fix the cause, or accept them \
          with LEVADA_BLESS=1",
         risen.join(", ")
     );

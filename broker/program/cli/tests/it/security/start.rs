@@ -116,7 +116,7 @@ async fn the_keys_of_jwts_turn_the_login_on_and_wrong_settings_stop_the_start() 
         (JWT_FLAGS.replace("=levada", "="), "for --jwt-audience"),
         (format!("{JWT_FLAGS} --jwt-algorithms=none"), "for --jwt-algorithms: expected one of RS256"),
         (format!("{JWT_FLAGS} --jwt-algorithms=RS256"), "no public key for signatures with RS256"),
-        (format!("{JWT_FLAGS} --auth=off"), "--jwt-keys needs a login"),
+        (format!("{JWT_FLAGS} --auth=off"), "--jwt-keys requires authentication"),
         ("--oidc-client-id=levada".to_owned(), "needs both --oidc-issuer and --oidc-client-id"),
         (format!("{oidc} --oidc-client-secret-file=empty"), "for --oidc-client-secret-file: it is empty"),
         ("--public-url=levada.example".to_owned(), "for --public-url"),
