@@ -5,6 +5,8 @@ In broker/docs/internals/measurements.md, each block of commands is followed by 
 the rows that a page has are renewed: those of these tables, and of broker/docs/operate/performance.md. To add a row, copy it from the
 output in target/measurements. A table without rows gets all rows of its commands that Performance does not have.
 
+Performance rewords the rows for users: see `reword`. To add a row there, copy it from the output and apply the same wording.
+
 The README states some rows of Performance as sentences. To change their wording, edit `describe_results`.
 """
 
@@ -33,6 +35,53 @@ LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}(?:\.\d+)?\b")
 FIGURES = re.compile(r" ?\d.*")
 NUMBER = re.compile(r"\d+(?:[,.]\d+)*")
 
+# Phrases in the benchmarks' output, and the wording that Performance uses instead. They are replaced in this order, in every cell.
+# If you change a wording, also change the rows of Performance and `describe_results`, because rows are found by their labels.
+WORDINGS = {
+    # Kafka's protocol
+    "writes of": "writes in batches of",
+    "until all is on the disk, `page-cache`": "without fsync, plus a final flush to disk",
+    "`kafka-producer-perf-test`, defaults": "`kafka-producer-perf-test` with its default options",
+    "records from the disk": "records from disk",
+    "records a fetch": "records per fetch",
+    "records a receive": "records per request",
+    "p50 of the latency": "write latency (p50)",
+    "p99 of the latency": "write latency (p99)",
+    # Failover
+    "from kill -9 of a leader to the next acknowledgement": "the node leads a partition",
+    "from kill -9 of a leader that is also the controller to the next acknowledgement": "the node leads a partition and is the controller",
+    "partitions: from kill -9 of a node to all elections and the next acknowledgement": "partitions, until each has a leader again",
+    "from kill -9 of the node of a count with": "the node runs a processor with",
+    "keys to the next row, with a standby": "keys and standby copies",
+    # HTTP and WebSockets
+    "produce to push": "write-to-subscriber latency",
+    ", 1 subscribers": ", 1 subscriber",
+    "one 1 KiB JSON record a request": "one JSON record of 1 KiB per request",
+    "B a request": "B per request",
+    "placed by a module": "partitioned by a module",
+    "connections": "concurrent connections",
+    # Live queries and fan-out
+    "hits, orders in a table": "page views, with orders in a table",
+    "from a write to the page": "latency from a write to the dashboard",
+    "one topic to 4,000 event streams": "4,000 subscribers that each receive every record",
+    "viewers of their own records": "subscribers that each receive only their own records",
+    "CPU time for each": "CPU time per",
+    "p50 from a produce to its delivery": "latency (p50) from a write to its delivery",
+    # SQL
+    "SQL: COUNT and SUM of": "`COUNT` and `SUM` grouped into",
+    "SQL: join": "join",
+    "/s of CPU time": " per CPU second",
+    # Durability, baselines and ranges
+    ", `fsync`": ", with fsync",
+    ", fsync": ", with fsync",
+    ", `page-cache`": ", without fsync",
+    ", page-cache": ", without fsync",
+    "Kafka that syncs": "Kafka with fsync",
+    "plain writes with fdatasync": "file writes with fdatasync",
+    "polling PostgreSQL each second": "PostgreSQL polled every second",
+    "one turn": "single run",
+}
+
 Row = list[str]
 
 
@@ -55,11 +104,11 @@ def main() -> None:
         sys.exit(f"{FURTHER_ROWS}: a block of commands has no table after it")
     results = {command: measure(program, command, folder) for block in blocks for command in block.splitlines()}
     if failed := [command for command, rows in results.items() if not rows]:
-        sys.exit("\n".join(["these commands have failed: mend them, and run again with --resume", *failed]))
+        sys.exit("\n".join(["these commands have failed: fix them, and run again with --resume", *failed]))
     tables = {block: [row for command in block.splitlines() for row in results[command]] for block in blocks}
     rows = [row for table in tables.values() for row in table]
 
-    main_page, main_rows = renew_main_rows(rows)
+    main_page, main_rows = renew_main_rows([reword(row) for row in rows])
     readme = renew_readme(main_rows)
     FURTHER_ROWS.write_text(renew_further_rows(page, tables, main_rows))
     MAIN_ROWS.write_text(SETTING.sub(describe_setting(program), main_page))
@@ -97,6 +146,14 @@ def read_table(output: str) -> list[Row] | None:
     return to_rows(table["rows"]) if table else None
 
 
+def reword(row: Row) -> Row:
+    """Returns a row of a benchmark in the words of Performance."""
+    for phrase, wording in WORDINGS.items():
+        row = [cell.replace(phrase, wording) for cell in row]
+    workload, *results = row
+    return [workload[0].upper() + workload[1:], *results]
+
+
 def renew_main_rows(measured: list[Row]) -> tuple[str, list[Row]]:
     """Returns the text of Performance with the new figures, and the measured rows that it has."""
     used = []
@@ -118,10 +175,10 @@ def renew_readme(main_rows: list[Row]) -> str:
 
 
 def describe_results(main_rows: list[Row]) -> str:
-    synced, kafka_synced = find_figures(main_rows, "writes of 1,000 records, `fsync`", "Kafka that syncs")
-    cached, kafka_cached = find_figures(main_rows, "writes of 1,000 records, `page-cache`", "Kafka")
-    latency, kafka_latency = find_figures(main_rows, "p50 of the latency at 500 records/s, `fsync`", "Kafka that syncs")
-    failover, _ = find_figures(main_rows, "from kill -9 of a leader to the next acknowledgement", "")
+    synced, kafka_synced = find_figures(main_rows, "Writes in batches of 1,000 records, with fsync", "Kafka with fsync")
+    cached, kafka_cached = find_figures(main_rows, "Writes in batches of 1,000 records, without fsync", "Kafka")
+    latency, kafka_latency = find_figures(main_rows, "Write latency (p50) at 500 records/s, with fsync", "Kafka with fsync")
+    failover, _ = find_figures(main_rows, "The node leads a partition", "")
     return f"""\
 - **Throughput:** one node writes {synced} records/s with fsync, against {kafka_synced} for Kafka with the same guarantee.
 - **Latency:** at 500 records/s, the median write takes {latency} with fsync, against {kafka_latency} for Kafka with fsync.
@@ -149,7 +206,7 @@ def renew_further_rows(text: str, tables: dict[str, list[Row]], main_rows: list[
         if table["rows"]:
             renewed = [find_row(FURTHER_ROWS, old, measured) for old in to_rows(table["rows"])]
         else:
-            renewed = [row for row in measured if row not in main_rows]
+            renewed = [row for row in measured if reword(row) not in main_rows]
         return table["head"] + to_text(renewed)
 
     return COMMANDS_AND_TABLE.sub(renew_table, text)
