@@ -18,19 +18,45 @@ function filterOf({ layoutSelectors }) {
 /** Swagger UI's own filter compares only the names of tags. */
 function filterSections(sections, filter) {
   return sections
-    .map((section, tag) =>
-      section.update('operations', (operations) =>
-        operations.filter((operation) => {
-          const summary = operation.getIn(['operation', 'summary']);
-          return matches([tag, operation.get('method'), operation.get('path'), summary].join(' '), filter);
-        }),
-      ),
-    )
-    .filter((section, tag) => {
-      if (sections.getIn([tag, 'operations']).size > 0) return section.get('operations').size > 0;
-      // The section of the error codes has only a description.
-      return matches(`${tag} ${section.getIn(['tagDetails', 'description'])}`, filter);
-    });
+    .map((section, tag) => {
+      if (section.get('operations').isEmpty()) return filterErrorCodes(section, tag, filter);
+      const found = section.get('operations').filter((operation) => {
+        const summary = operation.getIn(['operation', 'summary']);
+        return matches([tag, operation.get('method'), operation.get('path'), summary].join(' '), filter);
+      });
+      return found.isEmpty() ? undefined : section.set('operations', found);
+    })
+    .filter(Boolean);
+}
+
+/** The section of the error codes has no operations. Its description is a table with a row for each code. */
+function filterErrorCodes(section, tag, filter) {
+  const lines = section.getIn(['tagDetails', 'description'], '').split('\n');
+  const kept = lines.filter((line) => !isErrorRow(line) || matches(`${tag} ${line.split('|')[1]}`, filter));
+  return kept.some(isErrorRow) ? section.setIn(['tagDetails', 'description'], kept.join('\n')) : undefined;
+}
+
+function isErrorRow(line) {
+  return line.startsWith('| `');
+}
+
+/** A copy of the document with only one path or component, and the components that it refers to. */
+function excerpt({ paths, components, ...rest }, [section, key, name]) {
+  const copy = { ...rest, paths: {}, components: { securitySchemes: components.securitySchemes } };
+  if (section === 'paths') copyReferenced((copy.paths[key] = paths[key]));
+  else if (name) copyComponent(key, name);
+  return copy;
+
+  function copyComponent(kind, name) {
+    copy.components[kind] ??= {};
+    if (!copy.components[kind][name]) copyReferenced((copy.components[kind][name] = components[kind][name]));
+  }
+
+  function copyReferenced(value) {
+    for (const [, kind, name] of JSON.stringify(value).matchAll(/"#\/components\/(\w+)\/([\w.-]+)/g)) {
+      copyComponent(kind, name);
+    }
+  }
 }
 
 function FilterField(system) {
@@ -45,14 +71,29 @@ function FilterField(system) {
 }
 
 function levadaPlugin(system) {
+  const { resolveSubtree } = system.fn;
+  let openApi;
   return {
-    fn: { opsFilter: filterSections },
+    fn: {
+      opsFilter: filterSections,
+      // The original converts all of the document that it gets. That takes seconds, at the start and for each operation.
+      resolveSubtree: (_, path, options) => resolveSubtree(excerpt(openApi, path), path, options),
+    },
+    wrapComponents: {
+      operations: (Operations) => (props) =>
+        system.specSelectors.taggedOperations().isEmpty()
+          ? system.React.createElement('p', {}, 'No operation matches the filter.')
+          : system.React.createElement(Operations, props),
+    },
     components: { FilterContainer: () => FilterField(system) },
     statePlugins: {
       spec: {
         wrapActions: {
           // The original reads the document with a YAML parser, which is much slower.
-          parseToJson: () => (text) => system.specActions.updateJsonSpec(JSON.parse(text)),
+          parseToJson: () => (text) => {
+            openApi = JSON.parse(text);
+            system.specActions.updateJsonSpec(openApi);
+          },
         },
         wrapSelectors: {
           selectSchemas: (select) => () => {
