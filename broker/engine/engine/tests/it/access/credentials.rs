@@ -19,7 +19,10 @@ fn present(engine: &Engine, presented: Presented<'_>) -> Result<Principal, Login
 fn the_first_token_turns_the_login_on_and_works_until_it_expires() {
     simulate(1, async {
         let (node, bench) = open(&["t"]).await;
-        assert_denied(node.create_token(&Principal::anonymous(), new_token("a", None)).await, "requires authentication");
+        assert_denied(
+            node.create_token(&Principal::anonymous(), new_token("a", None)).await,
+            "requires authentication",
+        );
         assert!(!node.needs_login());
         let (_, secret) = token(&node, "a", Some(1_000)).await;
         assert_denied(send(&node, &Principal::anonymous(), "t", "v").await, "requires authentication");
