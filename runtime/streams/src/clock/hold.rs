@@ -34,6 +34,9 @@ pub const HOLD: Duration = Duration::from_secs(1);
 pub const HOLD_STEP: Duration = Duration::from_millis(200);
 /// A partition that holds stream time back by more than this is reported.
 const BEHIND_MS_MIN: i64 = 60 * 60 * 1_000;
+/// A partition is not reported during this time after it has been silent. A single old record in a quiet partition
+/// holds stream time back only for [`HOLD`], which is no reason for a warning.
+const BRIEF_ACTIVITY: Duration = Duration::from_secs(3);
 
 /// What a regroup task finds when it begins to hold records.
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +112,8 @@ struct SourceTime {
     history_end: Offset,
     /// The latest time of the records that were taken.
     latest: Option<Timestamp>,
+    /// The age at which the source's last silence ended.
+    active_since: Duration,
     /// The age from which the source counts as silent.
     active_until: Duration,
 }
@@ -131,8 +136,12 @@ impl<Time: ClockTime> TaskClock<Time> {
     /// Begins to hold records for the operator tasks of a regroup task.
     pub fn begin_hold(&mut self, start: HoldStart<'_>, now: Time) {
         let HoldStart { history_ends, has_history, windows, task_count, processed } = start;
-        let sources =
-            history_ends.iter().map(|end| SourceTime { history_end: *end, latest: None, active_until: Duration::ZERO });
+        let sources = history_ends.iter().map(|end| SourceTime {
+            history_end: *end,
+            latest: None,
+            active_since: Duration::ZERO,
+            active_until: Duration::ZERO,
+        });
         let held = processed.map(|time| time.min(Timestamp(TIME_MS_MAX)));
         self.hold = Hold {
             seen_at: Some(now),
@@ -220,6 +229,9 @@ impl<Time: ClockTime> TaskClock<Time> {
         let Some(source) = self.hold.sources.get_mut(source) else { return };
         source.latest = source.latest.max(dropped);
         if next > source.history_end {
+            if self.hold.age >= source.active_until {
+                source.active_since = self.hold.age;
+            }
             source.active_until = self.hold.age + HOLD;
         }
     }
@@ -385,6 +397,8 @@ impl<Time: ClockTime> Hold<Time> {
     /// one.
     fn far_behind(&self, (time, source): (Timestamp, usize)) -> Option<(usize, i64)> {
         let behind_ms = self.releasable.0.saturating_sub(time.0);
-        (self.sources[source].latest.is_some() && behind_ms > BEHIND_MS_MIN).then_some((source, behind_ms))
+        let SourceTime { latest, active_since, active_until, .. } = self.sources[source];
+        let is_briefly_active = self.age < active_until.min(active_since + BRIEF_ACTIVITY);
+        (latest.is_some() && !is_briefly_active && behind_ms > BEHIND_MS_MIN).then_some((source, behind_ms))
     }
 }

@@ -107,9 +107,10 @@ fn a_source_that_is_behind_limits_the_release_until_it_is_silent() {
     clock.note_record(1, Offset(0), Timestamp(5), TASK);
     clock.note_activity(1, Offset(1), None);
     let limited = release(&clock, &[Unread::Nothing; 2]);
-    assert_eq!((limited.time, limited.behind), (up_to(5), Some((1, 2 * HOUR_MS - 5))));
+    assert_eq!((limited.time, limited.behind), (up_to(5), None), "one old record is no reason for a warning");
     watch(&mut clock, HOLD, 2 * HOLD);
-    assert_eq!(release(&clock, &[Unread::Nothing, Unread::Unknown]).time, up_to(5));
+    let stuck = release(&clock, &[Unread::Nothing, Unread::Unknown]);
+    assert_eq!((stuck.time, stuck.behind), (up_to(5), Some((1, 2 * HOUR_MS - 5))));
     assert_eq!(release(&clock, &[Unread::Nothing, Unread::From(Timestamp(70))]).time, up_to(70));
     assert_eq!(release(&clock, &[Unread::Nothing; 2]).time, up_to(TIME_MS_MAX));
 }
