@@ -8,17 +8,26 @@ use levada_npm_build as npm;
 
 /// The root of the repository, from this crate.
 const ROOT: &str = "../../..";
-/// The pages in `plugins/docs` that the editor of scripts shows.
-const MANUAL: [&str; 5] = ["scripts", "editor", "values", "aggregators", "stateful"];
+/// The index of the manual. It links to every page for users.
+const MANUAL_INDEX: &str = "broker/docs/README.md";
+/// The folders whose pages and diagrams the dashboard shows. `web/src/pages/manual/pages.ts` has the same list.
+const MANUAL_FOLDERS: [&str; 6] = [
+    "broker/docs/start",
+    "broker/docs/concepts",
+    "broker/docs/use",
+    "broker/docs/operate",
+    "broker/docs/reference",
+    "plugins/docs",
+];
+/// The pages of the manual outside those folders.
+const MANUAL_READMES: [&str; 4] = [MANUAL_INDEX, "README.md", "plugins/README.md", "openapi/clients/README.md"];
 
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     let mut files = build("web", &out, "the dashboard was not built, so the broker has a plain page instead");
     if !files.is_empty() {
-        files.extend(
-            MANUAL.map(|page| (format!("/manual/{page}.md"), in_repository(&format!("plugins/docs/{page}.md")))),
-        );
+        files.extend(list_manual().iter().map(|path| (format!("/manual/{path}"), in_repository(path))));
     }
     let rows: Vec<_> = files.iter().map(|(path, file)| format!("({path:?}, include_bytes!({file:?})),\n")).collect();
     fs::write(out.join("files.rs"), format!("&[\n{}]\n", rows.concat())).expect("the output folder is writable");
@@ -49,6 +58,23 @@ fn build(folder: &str, out: &Path, lack: &str) -> Vec<(String, PathBuf)> {
         println!("cargo::warning=to try again, run `touch {folder}/package.json` and repeat this command");
         Vec::new()
     })
+}
+
+/// The paths of the manual's files in the repository.
+fn list_manual() -> Vec<String> {
+    // Adding or removing a page changes the index. Watching the folders would run npm after every edit of a page.
+    println!("cargo::rerun-if-changed={ROOT}/{MANUAL_INDEX}");
+    let mut paths = MANUAL_READMES.map(String::from).to_vec();
+    for folder in MANUAL_FOLDERS {
+        for entry in fs::read_dir(in_repository(folder)).expect("the repository has the manual") {
+            let file = entry.expect("the manual is readable");
+            if file.path().extension().is_some_and(|extension| extension == "md" || extension == "svg") {
+                paths.push(format!("{folder}/{}", file.file_name().to_string_lossy()));
+            }
+        }
+    }
+    paths.sort();
+    paths
 }
 
 fn in_repository(path: &str) -> PathBuf {

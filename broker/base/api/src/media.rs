@@ -19,6 +19,8 @@ pub const PROBLEM: &str = "application/problem+json";
 pub const SCHEMA_REGISTRY: &str = "application/vnd.schemaregistry.v1+json";
 /// A WebAssembly module or component.
 pub const WASM: &str = "application/wasm";
+/// The first bytes of every body of the type [`WASM`].
+pub const WASM_MAGIC: &[u8] = b"\0asm";
 /// A script (RFC 9239).
 pub const JAVASCRIPT: &str = "text/javascript";
 /// SQL statements (RFC 6922).

@@ -1,13 +1,15 @@
 //! The one rule for commands that destroy data. On a terminal, such a command says what is lost and what depends on
 //! it, and asks; `--yes` skips the question. Not here: the search for the dependents of a topic (`dependents.rs`).
 
-use std::io::{self, IsTerminal as _};
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
 
 use anyhow::ensure;
 use clap::Args;
 
 use crate::failure::Usage;
-use crate::output::note;
+use crate::output::{note, one_line};
 
 /// Most details that a question prints, so that its first lines stay on the screen.
 const DETAILS_MAX: usize = 20;
@@ -38,9 +40,9 @@ impl Confirmation {
             return Ok(());
         }
         let Some(Question { details, text }) = question.await? else { return Ok(()) };
-        details.iter().take(DETAILS_MAX).for_each(|detail| note(format!("- {detail}")));
+        details.iter().take(DETAILS_MAX).for_each(|detail| show(&format!("- {detail}")));
         if details.len() > DETAILS_MAX {
-            note(format!("- and {} more", details.len() - DETAILS_MAX));
+            show(&format!("- and {} more", details.len() - DETAILS_MAX));
         }
         ensure!(confirm(&text)?, "nothing has changed");
         Ok(())
@@ -69,8 +71,20 @@ impl Question {
 
 /// Asks a question, and reads the answer from standard input, which must be a terminal. The default is no.
 pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
-    note(format!("{question} [y/N]"));
+    show(&format!("{question} [y/N]"));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Prints a line of a question. If standard error is redirected, the line also goes to the terminal, so that the
+/// command does not seem to hang.
+fn show(line: &str) {
+    note(line);
+    if !io::stderr().is_terminal()
+        && let Ok(terminal) = io::stdin().as_fd().try_clone_to_owned()
+    {
+        // A terminal that was opened only for reading rejects this.
+        drop(writeln!(File::from(terminal), "{}", one_line(line.as_bytes())));
+    }
 }

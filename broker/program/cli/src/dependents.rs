@@ -21,8 +21,7 @@ struct Declaration {
     topic: String,
 }
 
-/// One sentence for each object that uses the topic, among those that the principal may see. A kind of object that
-/// cannot be listed gets a sentence too, so that an empty result means that nothing was found.
+/// One sentence for each object that uses the topic, among those that the principal may see.
 pub(crate) async fn of_topic(client: &Client, topic: &str) -> Vec<String> {
     let kinds = [
         ("queries and processors", processors(client, topic).await),
@@ -31,10 +30,20 @@ pub(crate) async fn of_topic(client: &Client, topic: &str) -> Vec<String> {
         ("inlets", inlets(client, topic).await),
         ("consumer groups", Box::pin(groups(client, topic)).await),
     ];
-    let sentences = kinds.into_iter().flat_map(|(kind, found)| {
-        found.unwrap_or_else(|error| vec![format!("cannot check which {kind} use topic {topic}: {error}")])
-    });
-    sentences.collect()
+    kinds.into_iter().flat_map(|(kind, found)| sentences(kind, found, Some)).collect()
+}
+
+/// One sentence for each listed object that `describe` finds to be a dependent. If the objects of this kind could not
+/// be listed, the result says so. An empty result therefore means that nothing was found.
+pub(crate) fn sentences<T>(
+    kind: &str,
+    listed: Result<Vec<T>, ClientError>,
+    describe: impl FnMut(T) -> Option<String>,
+) -> Vec<String> {
+    match listed {
+        Ok(objects) => objects.into_iter().filter_map(describe).collect(),
+        Err(error) => vec![format!("cannot check the {kind}: {error}")],
+    }
 }
 
 /// The objects that use the sink of a processor, except for the processor itself.

@@ -86,13 +86,8 @@ const TIPS: &[(&str, &[&str], &str)] = &[
 
 /// Replaces clap's tips with a better one, if there is any. `arguments` begins with the name of the binary.
 pub(crate) fn add_tip(error: &mut clap::Error, arguments: &[String]) {
-    // Hardly anyone wants to pass an unknown flag as a value.
-    if let Some(ContextValue::StyledStrs(mut tips)) = error.remove(ContextKind::Suggested) {
-        tips.retain(|tip| !tip.to_string().starts_with("to pass "));
-        if !tips.is_empty() {
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-        }
-    }
+    // clap's own tip explains how to pass an unknown flag as a value, which hardly anyone wants.
+    error.remove(ContextKind::Suggested);
     let context = match error.kind() {
         ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
         ErrorKind::UnknownArgument => ContextKind::InvalidArg,

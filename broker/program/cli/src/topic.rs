@@ -256,6 +256,10 @@ fn alteration_text(before: &Topic, after: &Topic) -> String {
         changes.push(format!("partitions: {} -> {}", before.partition_count, after.partition_count));
     }
     changes.extend(settings::changes(&all_settings(before), &all_settings(after)));
+    if changes.is_empty() {
+        // A setting can also be set to the value of its default, or be reset from that value.
+        changes = settings::changes(&before.config, &after.config);
+    }
     let mut text = settings::report(&format!("topic {}", after.name), &changes);
     let new_notes = after.schema_notes.iter().filter(|note| !before.schema_notes.contains(*note));
     text.extend(after.warning.iter().chain(new_notes).map(|note| format!("\n{}", one_line(note.as_bytes()))));

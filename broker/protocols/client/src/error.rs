@@ -164,13 +164,16 @@ fn describe(problem: &Problem) -> String {
         // The detail names a setting, such as retention.ms, without its pointer.
         let field = error.pointer.rsplit('/').next().unwrap_or_default();
         let is_named = problem.detail.contains(&error.pointer) || field.contains('.') && problem.detail.contains(field);
-        // The only wrong field needs no pointer, unless it is nested.
-        let is_obvious = problem.errors.len() == 1 && error.pointer.matches('/').count() == 1;
-        if (is_named || is_obvious) && problem.detail.contains(&error.detail) {
+        let is_repeated = problem.detail.contains(&error.detail);
+        if is_named && is_repeated {
             continue;
         }
         let pointer = if error.pointer.is_empty() { "the body" } else { &error.pointer };
-        text.push_str(&format!("\n  {pointer}: {}", error.detail));
+        if is_repeated && problem.errors.len() == 1 {
+            text.push_str(&format!("\n  at {pointer}"));
+        } else {
+            text.push_str(&format!("\n  {pointer}: {}", error.detail));
+        }
     }
     if problem.errors.len() > FIELDS_SHOWN_MAX {
         text.push_str(&format!("\n  and {} more", problem.errors.len() - FIELDS_SHOWN_MAX));

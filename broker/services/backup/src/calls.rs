@@ -200,7 +200,7 @@ fn explain(health: &StoreHealth, failed_uploads: &[FailedUpload]) -> Option<Stri
             count => format!("{count} objects are"),
         };
         return Some(format!(
-            "{objects} missing or damaged, so the backups are not whole; a repair uploads again what the disks have"
+            "{objects} missing or damaged, so the backups are incomplete; a repair uploads again what the disks have"
         ));
     }
     if let Some(FailedUpload { topic, partition, node, error }) = failed_uploads.first() {

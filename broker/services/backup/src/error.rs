@@ -162,5 +162,5 @@ fn explain_damage(backup: BackupId, bad: &[BadObject]) -> String {
         "Put them back from a copy of the store, or restore the rest with --skip-damaged. If the old cluster still runs, \
          `levada store verify --repair` uploads again what its disks have."
     };
-    format!("the backup {backup} is not whole, so nothing was restored. These objects are bad:\n{lines}\n{remedy}")
+    format!("the backup {backup} is incomplete, so nothing was restored. These objects are bad:\n{lines}\n{remedy}")
 }

@@ -99,7 +99,7 @@ impl Health {
         let mut after = before.clone();
         after.apply(&change);
         for bad in after.bad.iter().filter(|bad| !before.is_bad(bad.key())) {
-            tracing::error!(object = %bad, "the store is not whole; run `levada store verify --repair`");
+            tracing::error!(object = %bad, "object storage is incomplete; run `levada store verify --repair`");
         }
         if !self.engine.image().nodes.has(Feature::StoreHealth) {
             *self.local.lock() = Some((store.id(), after));

@@ -186,10 +186,11 @@ impl Statement {
         matches!(&self.kind, StatementKind::Select(query) if query.emit.is_some())
     }
 
-    /// The stream or table whose data the statement deletes, with `DELETE` or with `DROP … DELETE TOPIC`.
+    /// The stream or table that loses data through `DELETE`, `DROP … DELETE TOPIC` or `REBUILD … ACCEPT LOSS OF`.
     pub fn deletes_from(&self) -> Option<&Name> {
         match &self.kind {
             StatementKind::Delete { name, .. } | StatementKind::Drop { name, delete_topic: true, .. } => Some(name),
+            StatementKind::Rebuild(rebuild) => rebuild.accepted_losses.first(),
             _ => None,
         }
     }

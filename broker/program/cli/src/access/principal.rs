@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::subject;
 use crate::confirmation::{Confirmation, Question};
+use crate::dependents::sentences;
 use crate::output::{Printer, table};
 
 #[derive(Debug, Subcommand)]
@@ -65,18 +66,17 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
 }
 
 async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
-    // A group has no tokens, and owns nothing.
-    let tokens = client.tokens(Some(name)).await.unwrap_or_default();
-    let mut details: Vec<_> = tokens.iter().map(|token| format!("{name} has the token {}", token.id)).collect();
-    let mut processors = client.processors().await.unwrap_or_default();
-    processors.retain(|processor| processor.owner == name);
-    details.extend(processors.iter().map(|processor| format!("processor {} runs as {name}", processor.name)));
-    let mut inlets = client.inlets().await.unwrap_or_default();
-    inlets.retain(|inlet| inlet.owner == name);
-    details.extend(inlets.iter().map(|inlet| format!("inlet {} writes as {name}", inlet.name)));
-    let mut mirrors = client.mirrors().await.unwrap_or_default();
-    mirrors.retain(|mirror| mirror.owner == name);
-    details.extend(mirrors.iter().map(|mirror| format!("mirror {} writes as {name}", mirror.name)));
+    let tokens = client.tokens(Some(name)).await;
+    let mut details = sentences("tokens", tokens, |token| Some(format!("{name} has the token {}", token.id)));
+    details.extend(sentences("processors", client.processors().await, |processor| {
+        (processor.owner == name).then(|| format!("processor {} runs as {name}", processor.name))
+    }));
+    details.extend(sentences("inlets", client.inlets().await, |inlet| {
+        (inlet.owner == name).then(|| format!("inlet {} writes as {name}", inlet.name))
+    }));
+    details.extend(sentences("mirrors", client.mirrors().await, |mirror| {
+        (mirror.owner == name).then(|| format!("mirror {} writes as {name}", mirror.name))
+    }));
     Ok(Some(Question::new(format!("Delete {name} with its tokens, grants and quotas?"), details)))
 }
 

@@ -26,7 +26,7 @@ impl ModuleFile {
         let name = path.display();
         let bytes = fs::read(path).with_context(|| format!("cannot read {name}"))?;
         let extension = path.extension().and_then(OsStr::to_str).unwrap_or_default().to_ascii_lowercase();
-        if extension == "wasm" || bytes.starts_with(b"\0asm") {
+        if extension == "wasm" || bytes.starts_with(levada_api::media::WASM_MAGIC) {
             return Ok(Self::Wasm(bytes));
         }
         if ["ts", "py", "rs", "go"].contains(&extension.as_str()) {

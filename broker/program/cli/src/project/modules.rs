@@ -150,7 +150,7 @@ fn read(entry: &Entry<'_>, path: &str) -> anyhow::Result<ModuleFile> {
 async fn read_checked(client: &Client, entry: &Entry<'_>, path: &str) -> anyhow::Result<ModuleFile> {
     let file = read(entry, path)?;
     let text = match &file {
-        ModuleFile::Wasm(bytes) if bytes.starts_with(b"\0asm") => return Ok(file),
+        ModuleFile::Wasm(bytes) if bytes.starts_with(levada_api::media::WASM_MAGIC) => return Ok(file),
         ModuleFile::Wasm(_) => {
             return Err(entry.error("/file", format_args!("{path} is no WebAssembly: build it again")));
         }

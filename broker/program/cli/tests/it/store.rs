@@ -125,7 +125,7 @@ fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped
     assert!(server.levada(&["store", "verify"]).ok().contains("--read also finds changed bytes"));
     for command in [&["store", "verify", "--read"][..], &["store", "backup"]] {
         let printed = server.levada(command);
-        assert!(printed.out.contains("not whole") && printed.out.contains(name), "{printed:?}");
+        assert!(printed.out.contains("is incomplete") && printed.out.contains(name), "{printed:?}");
         printed.failed(1);
     }
     let text = server.levada(&["store", "describe"]).ok();

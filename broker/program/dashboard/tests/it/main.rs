@@ -74,7 +74,7 @@ fn the_dashboard_and_the_interpreter_are_embedded_exactly_if_this_machine_has_th
     let search_path = env::var_os("PATH").unwrap_or_default();
     let has_tools = Build { package: ".".into(), copy: ".".into(), search_path }.check_tools().is_ok();
     assert_eq!(INTERPRETER.is_some(), has_tools, "see the warnings of the build");
-    for wanted in ["/index.html", "/assets/", "/examples/", "/client/levada.js"] {
+    for wanted in ["/index.html", "/assets/", "/examples/", "/client/levada.js", "/manual/broker/docs/README.md"] {
         let is_embedded = FILES.iter().any(|(path, _)| path.starts_with(wanted));
         assert_eq!(is_embedded, has_tools, "{wanted}: see the warnings of the build");
     }

@@ -1,7 +1,6 @@
 //! `/docs`: the API reference, which is Swagger UI in the look of the dashboard. It works offline.
 //!
-//! Swagger UI's files are unpacked from the archive of its release for each request. Not here: the OpenAPI document
-//! (`openapi`).
+//! Not here: the OpenAPI document (`openapi`).
 
 use std::io::Read;
 
@@ -13,8 +12,6 @@ use flate2::bufread::DeflateDecoder;
 use http::header;
 use levada_model::Principal;
 use levada_threads::{CpuWork, run_for};
-use rawzip::{CompressionMethod, ZipArchive};
-use utoipa_swagger_ui_vendored::SWAGGER_UI_VENDORED as ARCHIVE;
 
 use super::pages::media_type;
 use crate::connection::no_route;
@@ -26,8 +23,13 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
     img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 
-/// The page's own files, which hide those of the archive. The example pages of the dashboard also load `frame.css`,
-/// `theme.js` and the icon.
+/// The files of Swagger UI, compressed with Deflate. The build script provides them.
+const SWAGGER_FILES: WebFiles = &[
+    ("swagger-ui-bundle.js", include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui-bundle.js"))),
+    ("swagger-ui.css", include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui.css"))),
+];
+
+/// The page's own files. The example pages of the dashboard also load `frame.css`, `theme.js` and the icon.
 const OWN_FILES: WebFiles = &[
     ("index.html", include_bytes!("docs/index.html")),
     ("frame.css", include_bytes!("docs/frame.css")),
@@ -54,25 +56,15 @@ async fn respond(Path(name): Path<String>) -> Response {
     if let Some(&(_, content)) = OWN_FILES.iter().find(|(own_name, _)| *own_name == name) {
         return (headers, content).into_response();
     }
-    match run_for(&Principal::anonymous(), CpuWork::Parse, ARCHIVE.len(), move || unpack(&name)).await {
-        Some(content) => (headers, content).into_response(),
-        None => no_route().await,
-    }
+    let Some(&(_, compressed)) = SWAGGER_FILES.iter().find(|(swagger_name, _)| *swagger_name == name) else {
+        return no_route().await;
+    };
+    let content = run_for(&Principal::anonymous(), CpuWork::Parse, compressed.len(), || decompress(compressed)).await;
+    (headers, content).into_response()
 }
 
-/// A file of the folder `swagger-ui-VERSION/dist`.
-fn unpack(name: &str) -> Option<Vec<u8>> {
-    let archive = ZipArchive::from_slice(ARCHIVE).ok()?;
-    let wanted = format!("dist/{name}");
-    let file = archive.entries().map_while(Result::ok).find(|file| {
-        let path = str::from_utf8(file.file_path().as_bytes()).unwrap_or_default();
-        path.split_once('/').is_some_and(|(_, path)| path == wanted)
-    })?;
-    let packed = archive.get_entry(file.wayfinder()).ok()?.data();
-    if file.compression_method() == CompressionMethod::STORE {
-        return Some(packed.to_vec());
-    }
+fn decompress(compressed: &[u8]) -> Vec<u8> {
     let mut content = Vec::new();
-    DeflateDecoder::new(packed).read_to_end(&mut content).ok()?;
-    Some(content)
+    DeflateDecoder::new(compressed).read_to_end(&mut content).expect("the build script copies valid files");
+    content
 }

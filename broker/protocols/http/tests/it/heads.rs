@@ -101,7 +101,8 @@ async fn the_documentation_works_without_a_network() {
     }
     let initializer = harness.get("/docs/swagger-initializer.js").await.expect(200);
     assert!(String::from_utf8(initializer.body.to_vec()).expect("text").contains("/openapi.json"));
-    assert!(harness.get("/docs/favicon-16x16.png").await.expect(200).body.starts_with(b"\x89PNG"));
+    assert!(harness.get("/docs/swagger-ui.css").await.expect(200).body.starts_with(b".swagger-ui"));
+    harness.get("/docs/other.js").await.expect(404);
     assert_eq!(harness.get("/docs").await.expect(303).header("location"), "/docs/");
     assert!(String::from_utf8(harness.get("/").await.expect(200).body.to_vec()).expect("text").contains("/docs"));
 }

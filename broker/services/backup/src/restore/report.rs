@@ -288,7 +288,7 @@ impl Display for RestoreReport {
                 writeln!(f, "Restored the backup {backup} of the store {store_id} as node 1 of the new cluster {id}.")?
             }
             None => {
-                let state = if self.bad_objects.is_empty() { "has all its objects" } else { "is not whole" };
+                let state = if self.bad_objects.is_empty() { "has all its objects" } else { "is incomplete" };
                 writeln!(
                     f,
                     "The backup {backup} of the store {store_id} {state}. This was a dry run: nothing was changed."

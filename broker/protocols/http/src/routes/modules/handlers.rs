@@ -3,7 +3,7 @@
 use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use levada_api::media::{JAVASCRIPT, WASM};
+use levada_api::media::{JAVASCRIPT, WASM, WASM_MAGIC};
 use levada_api::{AlterModule, ErrorCode, Module, ModuleList, PutModule};
 use levada_model::ModuleName;
 use levada_model::limits::MODULE_TRIAL_MS_MAX;
@@ -14,9 +14,6 @@ use crate::problems::modules::problem;
 use crate::request::{JsonBody, ModuleBody, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
 use crate::state::{AppState, Caller, OpenEngine};
-
-/// The first bytes of every WebAssembly module and component.
-const WASM_MAGIC: &[u8] = b"\0asm";
 
 /// Upload a version of a module
 ///
