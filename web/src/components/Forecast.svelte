@@ -9,7 +9,9 @@
 </script>
 
 {#if short}
-  <span class={loses ? 'wait loss' : 'mid'} title={reader.forecast?.text}>{describeForecast(reader)}</span>
+  <span class={['short', loses ? 'wait loss' : 'mid']} title={reader.forecast?.text}>
+    {describeForecast(reader)}
+  </span>
 {:else if loses}
   <div>
     <Notice title="Records are at risk">
@@ -24,6 +26,10 @@
 <style>
   div {
     margin-top: 16px;
+  }
+  .short {
+    display: inline-block;
+    min-width: 56px;
   }
   .loss {
     font-weight: 560;

@@ -10,7 +10,7 @@ test('the page shows who watches what, and how a costly query becomes cheap', as
     CREATE TABLE orders (id STRING PRIMARY KEY, shop INT); INSERT INTO orders VALUES ('a', 7)`;
   await broker.request('POST', '/v1/sql', { sql }, { Accept: 'application/json' });
   await page.goto('/ui/viewers');
-  await expect(page.getByText('No query runs')).toBeVisible();
+  await expect(page.getByText('No queries are running')).toBeVisible();
 
   const leave = new AbortController();
   const responses: Response[] = [];

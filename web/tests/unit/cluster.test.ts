@@ -76,7 +76,7 @@ levada_group_loss_in_seconds{group="a"} +Inf`;
 test.each([
   ['levada_http_requests_total', 'HTTP requests'],
   ['levada_sql_memory_bytes_max', 'SQL memory limit'],
-  ['levada_store_checked_timestamp_seconds', 'Object storage checked'],
+  ['levada_store_checked_timestamp_seconds', 'Last object storage check'],
 ])('the metric %s has the label %s', (name, label) => {
   expect(labelOf(name)).toBe(label);
 });

@@ -90,7 +90,7 @@
     {:else}
       <section>
         <Scroller label="Groups">
-          <table>
+          <table class="wraps">
             <thead>
               <tr>
                 <th>Group</th><th class="opt">Topics</th><th class="num opt">Members</th><th class="num">

@@ -45,7 +45,7 @@
         <p class="wait">Node {node} does not answer, so its deliveries are missing.</p>
       {/each}
       <Scroller label="Inlets">
-        <table>
+        <table class="wraps">
           <thead>
             <tr>
               <th>Inlet</th><th>Topic</th><th>Last delivery</th><th class="opt">Last success</th>

@@ -44,7 +44,7 @@
   {:else}
     <section>
       <Scroller label="Mirrors">
-        <table>
+        <table class="wraps">
           <thead>
             <tr>
               <th>Mirror</th><th>State</th><th class="num opt">Tables</th><th class="num">Lag</th>

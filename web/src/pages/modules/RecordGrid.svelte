@@ -16,7 +16,7 @@
   const SCALES = { added: 0.86, removed: 0.74, failed: 0.9, changed: 0.72, passed: 0.72, dropped: 0.26 };
   const TARGET_HEIGHT = 130;
   /** The series colours that resemble no state. */
-  const OUTPUT_COLOURS = [4, 6, 5, 7, 8];
+  const OUTPUT_COLOURS = [6, 4, 5, 7, 8];
 
   let width = $state(0);
   const labels = $derived({
@@ -42,7 +42,8 @@
   }
 
   function labelOf({ kind, outputs }: CellGroup): string {
-    return outputs ? `to ${outputs}` : labels[kind];
+    if (outputs) return `to ${outputs}`;
+    return kind === 'changed' && groups.some(({ outputs }) => outputs) ? 'to the sink' : labels[kind];
   }
 
   function colourOf(group: CellGroup): string | undefined {

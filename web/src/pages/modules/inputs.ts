@@ -2,7 +2,7 @@
 
 import { api, rawBody, unwrap, type Schemas } from '../../api/client';
 import { listTopics } from '../../api/lists';
-import { readTopic } from '../../api/topics';
+import { countOffsets, readTopic } from '../../api/topics';
 import { textAt, unquote } from '../../records/json';
 import { parseKeepingValues } from '../../records/response';
 import { session } from '../../state/session.svelte';
@@ -86,7 +86,11 @@ export async function readUsage(module: Pick<Schemas['Module'], 'name' | 'used_b
   const readable = (await listTopics()).filter((topic) => !topic.internal && session.mayRead(topic));
   const topics = readable.map(({ name }) => name);
   const use = module.used_by.find(({ kind }) => kind !== 'assignor' && kind !== 'script');
-  if (!use) return { topics, topic: topics[0] };
+  if (!use)
+    return {
+      topics,
+      topic: readable.find(({ partitions }) => countOffsets(partitions) > 0)?.name ?? topics[0],
+    };
   if (use.kind !== 'processor') {
     const body = await unwrap(
       api.GET('/v1/topics/{topic}', { params: { path: { topic: use.name } }, parseAs: 'text' }),

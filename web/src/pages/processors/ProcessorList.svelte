@@ -50,7 +50,7 @@
     {:else}
       <section>
         <Scroller label="Processors">
-          <table>
+          <table class="wraps">
             <thead>
               <tr>
                 <th>Processor</th><th class="opt">Reads</th><th class="opt">Computes</th><th class="opt">

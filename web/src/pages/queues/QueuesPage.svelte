@@ -61,7 +61,7 @@
   {:else}
     <section>
       <Scroller label="Queues">
-        <table>
+        <table class="wraps">
           <thead>
             <tr>
               <th>Queue</th><th class="opt">Topics</th><th class="num">Lag</th>

@@ -25,6 +25,12 @@ const LABEL_RULES: [RegExp, string][] = [
   [/cpu seconds$/, 'CPU time'],
   [/( timestamp)? seconds$/, ''],
   [/( bytes)? max$/, ' limit'],
+  [/memory bytes$/, 'memory'],
+  [/^clock doubted/, 'unexplained clock jump'],
+  [/^reads held/, 'unsent read'],
+  [/^store checked/, 'last object storage check'],
+  [/^store swept/, 'last garbage collection'],
+  [/^store sweep/, 'garbage collection'],
   [/^store/, 'object storage'],
   [/^table/, 'Iceberg table'],
   [/^sync/, 'fsync'],
@@ -51,7 +57,7 @@ export function parseMetrics(text: string): Metric[] {
 /** A short label for a metric: `levada_http_requests_total` is "HTTP requests". */
 export function labelOf(name: string): string {
   return LABEL_RULES.reduce((text, [from, to]) => text.replace(from, to), name.replaceAll('_', ' '))
-    .replace(/^(http|isr|sql|tls)\b/, (acronym) => acronym.toUpperCase())
+    .replace(/\b(http|isr|sql|tls|wal)\b/, (acronym) => acronym.toUpperCase())
     .replace(/^./, (first) => first.toUpperCase());
 }
 

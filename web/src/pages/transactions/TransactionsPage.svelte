@@ -86,7 +86,7 @@
     {:else}
       <section>
         <Scroller label="Transactions">
-          <table>
+          <table class="wraps">
             <thead>
               <tr>
                 <th>Owner</th><th>State</th><th class="opt">Topics</th><th class="opt">

@@ -166,7 +166,7 @@
     min-width: 24px;
   }
   .moved {
-    background: var(--wait-fill);
+    background: var(--change-fill);
   }
   .meter {
     display: grid;

@@ -104,7 +104,7 @@
               <td title={plural(Math.round(records), 'record')}>{share(records)}</td>{/if}
             <td class="clip">
               {#if moves}<span class="dim">{formatSome(today.map(String))} →</span>{/if}
-              <b class={{ wait: moves }}>{formatSome(chosen.map(String))}</b>
+              <b class={{ change: moves }}>{formatSome(chosen.map(String))}</b>
               {#if !moves}<span class="dim">as today</span>{/if}
             </td>
           </tr>
