@@ -66,7 +66,8 @@ pub(super) async fn run(command: PrincipalCommand, client: &Client, printer: &mu
 }
 
 async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
-    let tokens = client.tokens(Some(name)).await;
+    // A group has no tokens.
+    let tokens = if name.starts_with("group:") { Ok(Vec::new()) } else { client.tokens(Some(name)).await };
     let mut details = sentences("tokens", tokens, |token| Some(format!("{name} has the token {}", token.id)));
     details.extend(sentences("processors", client.processors().await, |processor| {
         (processor.owner == name).then(|| format!("processor {} runs as {name}", processor.name))
