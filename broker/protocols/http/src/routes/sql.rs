@@ -55,16 +55,17 @@ pub(super) fn routes() -> ApiRouter {
 struct FieldParams {
     /// A JSON array with a value for each `?`
     params: Option<String>,
-    /// Where to begin to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`
+    /// Where to start reading streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`
     from: Option<String>,
-    /// After this time without records, stream time follows the clock, so that windows close
+    /// The idle timeout. After this many milliseconds without records, stream time follows the wall clock, so that
+    /// windows close
     #[param(minimum = 1)]
     idle_ms: Option<u64>,
-    /// How long to wait for the processors that write the sources; default 5000, maximum 60000
+    /// How long to wait for the processors that write to the query's sources to catch up; default 5000, maximum 60000
     wait_ms: Option<u64>,
-    /// Send at most one change for each key in this time; default 0
+    /// Throttle the output to at most one change per key in this many milliseconds; default 0
     interval_ms: Option<u64>,
-    /// The `cursor` of a `progress` line, to continue there
+    /// The `cursor` from a `progress` line. The query resumes from that position
     cursor: Option<String>,
 }
 
@@ -73,7 +74,7 @@ struct FieldParams {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 struct CsvParams {
-    /// CSV only: return the rows also if the result may lack records or values
+    /// CSV only: return the rows even if the result may be missing records or values
     allow_incomplete: Option<bool>,
 }
 
@@ -86,28 +87,32 @@ enum Form {
 
 /// Run SQL statements
 ///
-/// All statements are parsed first, and then run in order. Only the last one may return rows. An error after an earlier
-/// statement has the `effect` `partial`. An error in the text has `line`, `column` and `length`.
+/// The broker parses all statements first, and then runs them in order. Only the last statement may return rows. If a
+/// statement fails after an earlier one has run, the error's `effect` is `partial`. An error in the SQL has the fields
+/// `line`, `column` and `length`.
 ///
-/// The response begins when the last statement is planned. It has a `done` for each statement without rows, and then
-/// the lines of the result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs until its `LIMIT`,
-/// or until the client closes the connection. By default each line is a line of NDJSON. With
-/// `Accept: application/json`, they are in one object. With `Accept: text/event-stream`, they are events as for
-/// `GET /v1/sql`. `Accept: text/csv` is the same as there too.
+/// The response begins once the last statement is planned. It has a `done` line for each statement that returns no
+/// rows, followed by the lines of the result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs
+/// until it reaches its `LIMIT`, or until the client closes the connection.
 ///
-/// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for
-/// `GET /v1/sql`.
+/// By default, the lines are sent as NDJSON. With `Accept: application/json`, they are collected in one object.
+/// `Accept: text/event-stream` and `Accept: text/csv` work as for `GET /v1/sql`.
 ///
-/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and
-/// `interval_ms`.
+/// You can also send the bare SQL as the body, with the media type `application/sql`. The other fields then become
+/// query parameters, as for `GET /v1/sql`.
+///
+/// The bearer of a ticket (a scoped, short-lived token) can run one of the ticket's named queries, using the JSON
+/// fields `name`, `params`, `cursor` and `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
     params(
         CsvParams,
-        ("Idempotency-Key" = Option<String>, Header, description = "Only for `UPDATE`: change the row once, also if the request is sent again. The key is refused if the statement selects several rows, or the request has another change", min_length = 1, max_length = 255),
+        ("Idempotency-Key" = Option<String>, Header, description = "Only for `UPDATE`: change the row only once, even \
+            if the request is retried. The key is refused if the statement selects several rows, or if the request \
+            contains another change", min_length = 1, max_length = 255),
     ),
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
-        (status = 200, description = "The lines", content(
+        (status = 200, description = "The lines of the result", content(
             (SqlResult = "application/json"),
             (SqlLineFields = "application/x-ndjson"),
             (String = "text/event-stream"),
@@ -166,42 +171,47 @@ async fn run_sql(
     respond(&state, &backend, &who, &headers, form, lines).await
 }
 
-/// Run a query
+/// Run a read-only SQL query
 ///
-/// It takes one `SELECT`, and never changes anything. So a web page can send it with `EventSource`, and with a ticket
-/// for its topics. The lines are those of `POST /v1/sql`.
+/// This operation accepts one `SELECT` and never changes anything, so a web page can call it with `EventSource`, using
+/// a ticket (a scoped, short-lived token) for the query's topics. The response has the same lines as that of
+/// `POST /v1/sql`.
 ///
-/// With `name`, it runs that query of the request's ticket. `params` then has only the values that the ticket leaves to
-/// the page, and the lines say nothing about other rows: they lack `read`, `lag` and `skipped`, and warnings and most
-/// errors have a fixed text.
+/// With `name`, the broker runs the query of that name from the request's ticket. `params` then contains only the
+/// values that the ticket lets the page choose. The response reveals nothing about other rows: its lines omit `read`,
+/// `lag` and `skipped`, and warnings and most errors have a fixed message.
 ///
-/// With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and
-/// `problem`, which is the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over
-/// `from` and `cursor`. Without a cursor the query begins again, and `resumed` of `columns` is false. The `end`, and a
-/// `problem` that is not `retryable`, have the id `end`. The end of a login or of a ticket keeps the last cursor.
+/// With `Accept: text/event-stream`, each line is sent as an unnamed Server-Sent Event. The named events are
+/// `heartbeat` and `problem`, which ends the stream. A `progress` line has its cursor as the event's `id`.
+/// `Last-Event-ID` resumes from that cursor, and takes precedence over `from` and `cursor`. Without a cursor, the query
+/// starts over, and the `columns` line has `resumed` set to false. The `end` line and any `problem` that is not
+/// `retryable` have the id `end`. If the stream ends because the credential or ticket has ended, the id remains the
+/// last cursor.
 ///
-/// With `Accept: text/csv`, the response has a header and the rows of a query that runs once. A result that may lack
-/// records or values gets `incomplete-result`. After the first MiB of rows, any failure closes the connection before
-/// the end of the body.
+/// With `Accept: text/csv`, the response has a header row and the rows of a one-time (pull) query. If the result may be
+/// missing records or values, the request fails with `incomplete-result`. After the first MiB of rows, the broker
+/// reports any failure by closing the connection before the end of the body.
 #[utoipa::path(get, path = "/v1/sql", operation_id = "run_query", tag = "SQL",
     params(
-        ("sql" = Option<String>, Query, description = "The query. It is required, unless there is a `name`"),
+        ("sql" = Option<String>, Query, description = "The query. Required unless you send `name`"),
         ("name" = Option<String>, Query, description = "The name of a query in the ticket. Not with `sql`, `from`, `idle_ms` or `wait_ms`"),
         FieldParams,
         CsvParams,
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
     responses(
-        (status = 200, description = "The lines", content(
+        (status = 200, description = "The lines of the result", content(
             (SqlResult = "application/json"),
             (SqlLineFields = "application/x-ndjson"),
             (String = "text/event-stream"),
             (String = "text/csv"),
         )),
-        (status = 204, description = "`Last-Event-ID` is `end`. A browser then stops to connect again"),
+        (status = 204, description = "`Last-Event-ID` is `end`. This status tells a browser to stop reconnecting"),
         (status = 400, description = "`sql-syntax`, `invalid-cursor`, or the request is malformed"),
-        (status = 404, description = "`topic-not-found`, `module-not-found`: what a declaration names was deleted"),
-        (status = 422, description = "`invalid-sql`, also for a statement that is no query; `sql-too-large`, `incomplete-result`"),
+        (status = 404, description = "`topic-not-found`, `module-not-found`: the topic or module behind a declared \
+            name has been deleted"),
+        (status = 422, description = "`invalid-sql`, which includes any statement that is not a query; \
+            `sql-too-large`, `incomplete-result`"),
     ))]
 async fn run_query(
     State(state): State<AppState>,

@@ -25,21 +25,24 @@ use crate::response::{Json, ProblemResponse, raw_json};
 use crate::routes::throttle::ReadQuota;
 use crate::state::{Caller, OpenProcessors};
 
-/// Try a version of a module
+/// Test a module version (dry run)
 ///
-/// Runs it on the records of the request, or on stored records of a topic; an assignor on members and topics. It runs
-/// as in production, but in its own instance, which counts instructions. Nothing is stored. With `compare_with` another
-/// version gets the same records.
+/// Runs the module on the records in the request, or on stored records from a topic. An assignor runs on members and
+/// topics instead. The module runs as it would in production, but in a separate instance that counts instructions.
+/// Nothing is stored. With `compare_with`, another version processes the same records.
 ///
-/// The world `stateful` has no dry run of its own, and gets `invalid-field`. Use the dry run of a processor.
+/// A stateful module (the world `stateful`) cannot be tested here, and gets `invalid-field`. Use
+/// `POST /v1/processors/{processor}/dry-run` instead.
 #[utoipa::path(post, path = "/v1/modules/{module}/dry-run", operation_id = "dry_run_module", tag = "Modules",
     params(("module" = String, Path, description = "The module's name")),
     request_body = DryRunModule,
     responses(
-        (status = 200, description = "The outputs; `failed` has the records on which the module failed", body = ModuleDryRun),
+        (status = 200, description = "The outputs; `failed` lists the records on which the module failed", body = ModuleDryRun),
         (status = 404, description = "`module-not-found`: the module or version does not exist; `topic-not-found`"),
         (status = 409, description = "`modules-off`"),
-        (status = 422, description = "`invalid-field`; `invalid-module`: the script has an error; `invalid-module-config`: the module does not have this world, or does not accept the config"),
+        (status = 422, description = "`invalid-field`; `invalid-module`: the script has an error; \
+            `invalid-module-config`: the module does not implement this kind of module (world), or does not accept the \
+            config"),
     ))]
 pub(super) async fn dry_run(
     OpenProcessors(processors): OpenProcessors,

@@ -18,14 +18,16 @@ use crate::state::{AppState, Caller, OpenEngine};
 /// The first bytes of every WebAssembly module and component.
 const WASM_MAGIC: &[u8] = b"\0asm";
 
-/// Upload a version of a module
+/// Upload a module version: WebAssembly or JavaScript
 ///
-/// The body is a WebAssembly component, a core module as the SDKs build it, or a script in JavaScript. The first
-/// version becomes active at once, later ones when they are activated. The same bytes are the same version. A module
-/// that is rejected changes nothing.
+/// A module is your own code that runs in the broker, such as a transform, a partitioner or an assignor. The body is a
+/// WebAssembly component, a core module as the SDKs build it, or a JavaScript script.
+///
+/// The first version becomes active immediately. A later version becomes active only when you activate it. Uploading
+/// the same bytes again does not create a new version. A rejected upload changes nothing.
 #[utoipa::path(put, path = "/v1/modules/{module}", operation_id = "put_module", tag = "Modules",
     params(
-        ("module" = String, Path, description = "The module's name; the same rule as for topics"),
+        ("module" = String, Path, description = "The module's name, which follows the same rules as a topic name"),
         ("activate" = Option<bool>, Query, description = "Make this version the active one"),
     ),
     request_body(
@@ -36,12 +38,13 @@ const WASM_MAGIC: &[u8] = b"\0asm";
         ),
         description = "The module, as `application/wasm` or `application/octet-stream`; a script as `text/javascript`"),
     responses(
-        (status = 200, description = "The module has a version with these bytes already", body = PutModule),
-        (status = 201, description = "The new version, which is on the disk", body = PutModule),
+        (status = 200, description = "The module already has a version with these bytes", body = PutModule),
+        (status = 201, description = "The new version, which is stored durably", body = PutModule),
         (status = 409, description = "`modules-full`: the maximum number of modules or versions is reached; `modules-off`; \
             `processor-state-conflict`: the version cannot take over the state or the rules of a processor"),
-        (status = 422, description = "`invalid-module`, with the reason; `compile-timeout`; `invalid-module-config`: the version cannot be \
-            activated, because a topic, group or processor that uses the module has another world or config"),
+        (status = 422, description = "`invalid-module`, with the reason; `compile-timeout`; `invalid-module-config`: \
+            the version cannot be activated, because a topic, group or processor that uses the module needs another \
+            kind of module (world), or has a config that this version does not accept"),
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
@@ -96,7 +99,7 @@ pub(super) async fn list(
     Ok(Json(ModuleList { modules, next_cursor }))
 }
 
-/// Describe a module: its versions and uses
+/// Describe a module: its versions and where it is used
 #[utoipa::path(get, path = "/v1/modules/{module}", operation_id = "describe_module", tag = "Modules",
     params(("module" = String, Path, description = "The module's name")),
     responses(
@@ -114,13 +117,14 @@ pub(super) async fn describe(
 
 /// Change the time limits of a module
 ///
-/// They apply to all versions and uses of the module, from the next call on.
+/// The limits apply to all versions and uses of the module, starting with the next call.
 #[utoipa::path(patch, path = "/v1/modules/{module}", operation_id = "alter_module", tag = "Modules", request_body = AlterModule,
     params(("module" = String, Path, description = "The module's name")),
     responses(
         (status = 200, description = "The changed module", body = Module),
         (status = 404, description = "`module-not-found`"),
-        (status = 422, description = "`invalid-field`: a limit is below 10, or above the maximum of the operator"),
+        (status = 422, description = "`invalid-field`: a limit is below 10, or above the maximum that the operator has \
+            configured"),
     ))]
 pub(super) async fn alter(
     OpenEngine(engine): OpenEngine,
@@ -132,24 +136,28 @@ pub(super) async fn alter(
     Ok(Json(module(engine.limit_module(&who, &name, change.record_ms, change.start_ms).await.map_err(problem)?)))
 }
 
-/// Make a version the active one
+/// Activate a module version: deploy, roll back, or start a canary (trial)
 ///
-/// Any version, also an earlier one. Topics, groups and processors that name the module without a version use it from
-/// the next call on. With `trial_ms`, the previous version repeats each call of a transform or a stateful module that
-/// fails, and becomes active again if it succeeds. An activation without `trial_ms` ends a running trial.
+/// You can activate any version, including an earlier one. Topics, groups and processors that refer to the module
+/// without a version number use the activated version from their next call on.
+///
+/// `trial_ms` starts a trial, which is a canary period with automatic rollback for transforms and stateful modules. If
+/// a call to the new version fails, the broker retries it with the previous version. If that retry succeeds, the
+/// previous version becomes active again. An activation without `trial_ms` ends a running trial.
 #[utoipa::path(post, path = "/v1/modules/{module}/versions/{version}/activate", operation_id = "activate_module", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
         ("version" = u32, Path, description = "The version"),
-        ("trial_ms" = Option<u64>, Query, minimum = 1, maximum = 86_400_000, description = "The length of a trial, at most a day"),
+        ("trial_ms" = Option<u64>, Query, minimum = 1, maximum = 86_400_000, description = "The length of the canary \
+            period (trial) in milliseconds, at most one day"),
     ),
     responses(
-        (status = 200, description = "The version is active, and this is on the disk", body = Module),
+        (status = 200, description = "The version is active, and the change is stored durably", body = Module),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
         (status = 409, description = "`processor-state-conflict`: the version cannot take over the state or the rules of a processor; \
             `trial-not-possible`, with the reason"),
-        (status = 422, description = "`invalid-module-config`: a topic, group or processor that uses the module has another \
-            world or config"),
+        (status = 422, description = "`invalid-module-config`: a topic, group or processor that uses the module needs \
+            another kind of module (world), or has a config that this version does not accept"),
     ))]
 pub(super) async fn activate(
     OpenEngine(engine): OpenEngine,
@@ -173,7 +181,7 @@ pub(super) async fn activate(
 #[utoipa::path(delete, path = "/v1/modules/{module}", operation_id = "delete_module", tag = "Modules",
     params(("module" = String, Path, description = "The module's name")),
     responses(
-        (status = 204, description = "The module is deleted, also from the disk"),
+        (status = 204, description = "The module is deleted durably"),
         (status = 404, description = "`module-not-found`"),
         (status = 409, description = "`module-in-use`, with `used_by`"),
     ))]
@@ -187,17 +195,17 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Delete a version
+/// Delete a module version
 ///
-/// The version must not be active, and no use, running trial, function or script may need it. The module never gives
-/// its number again.
+/// You cannot delete the active version, or a version that is still needed by a use of the module, a running canary
+/// (trial), a SQL function or a script. The version's number is never reused.
 #[utoipa::path(delete, path = "/v1/modules/{module}/versions/{version}", operation_id = "delete_module_version", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
         ("version" = u32, Path, description = "The version"),
     ),
     responses(
-        (status = 204, description = "The version is deleted, also from the disk"),
+        (status = 204, description = "The version is deleted durably"),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
         (status = 409, description = "`module-in-use`, with the reason or with `used_by`"),
     ))]
@@ -211,14 +219,14 @@ pub(super) async fn delete_version(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Download a version: the uploaded bytes
+/// Download a module version exactly as it was uploaded
 #[utoipa::path(get, path = "/v1/modules/{module}/versions/{version}/wasm", operation_id = "download_module", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
         ("version" = u32, Path, description = "The version"),
     ),
     responses(
-        (status = 200, description = "The bytes; of a script, its text in UTF-8", content(
+        (status = 200, description = "The uploaded bytes. For a script, these are its source code in UTF-8", content(
             (inline(Binary) = "application/wasm"),
             (inline(Binary) = "text/plain"),
         )),

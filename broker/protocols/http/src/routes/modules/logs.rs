@@ -23,16 +23,19 @@ use crate::state::{AppState, Caller, OpenBackend};
 
 /// Read a module's log
 ///
-/// The broker keeps the newest 1000 lines of each version in memory until it restarts. With `Accept: text/event-stream`
-/// the response does not end, and continues with the log of another version when that becomes active. Its lines are
-/// events without a name (`data`: the line, `id`: its position, for `Last-Event-ID`). The other events are `dropped`
-/// (lines that were removed), `heartbeat` and `problem` (the last event).
+/// The broker keeps the newest 1,000 lines of each version in memory, and loses them on a restart.
+///
+/// With `Accept: text/event-stream`, the response is an endless stream, which switches to another version's log when
+/// that version becomes active. Each line is an unnamed event whose `data` is the line and whose `id` is its position,
+/// for use in `Last-Event-ID`. The named events are `dropped` (lines that were removed), `heartbeat` and `problem`,
+/// which ends the stream.
 #[utoipa::path(get, path = "/v1/modules/{module}/logs", operation_id = "read_module_logs", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
         ("version" = Option<u32>, Query, description = "The version; default: the active one", minimum = 1),
         ("from" = Option<u64>, Query, description = "The number of the first line; default 0; not for an event stream"),
-        ("limit" = Option<u64>, Query, description = "Most lines; default 1000, maximum 1000; not for an event stream", minimum = 1),
+        ("limit" = Option<u64>, Query, description = "The maximum number of lines; default 1000, maximum 1000; not for \
+            an event stream", minimum = 1),
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
     responses(
@@ -42,7 +45,7 @@ use crate::state::{AppState, Caller, OpenBackend};
         )),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
         (status = 409, description = "`modules-off`"),
-        (status = 422, description = "`integer-too-large`: beyond 2^53 - 1"),
+        (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,
@@ -69,7 +72,7 @@ pub(super) async fn logs(
 
 /// Read a module's statistics
 ///
-/// They are about one version, since it was loaded.
+/// The statistics cover one version, from the time when that version was loaded.
 #[utoipa::path(get, path = "/v1/modules/{module}/stats", operation_id = "read_module_stats", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),

@@ -9,7 +9,7 @@ use crate::state::OpenEngine;
 
 /// List the templates for new modules
 #[utoipa::path(get, path = "/v1/module-templates", operation_id = "list_module_templates", tag = "Modules",
-    responses((status = 200, description = "The templates of all worlds and languages", body = ModuleTemplateList)))]
+    responses((status = 200, description = "The templates for all module kinds (worlds) and languages", body = ModuleTemplateList)))]
 pub(super) async fn list(_: OpenEngine, _: NoParams) -> Json<ModuleTemplateList> {
     let templates = World::ALL.into_iter().flat_map(|world| Language::ALL.map(|language| template(world, language)));
     Json(ModuleTemplateList { templates: templates.collect() })

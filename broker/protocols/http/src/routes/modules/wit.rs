@@ -52,17 +52,17 @@ pub(super) fn routes() -> ApiRouter {
     ApiRouter::default().route(operation!(package)).route(operation!(file))
 }
 
-/// Read the contract of modules
+/// Read the WIT interface that modules implement
 ///
-/// As text: the whole WIT package `levada:plugin` in one file, for `wit-bindgen` and similar tools
-/// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes
-/// and test vectors for them.
+/// As text, the response is the whole WIT package `levada:plugin` in one file, for `wit-bindgen` and similar tools
+/// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`, it contains the individual files,
+/// including the byte layouts and their test vectors.
 ///
-/// Stateful modules have a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and the
-/// text of `/v1/wit` as `deps/plugin.wit` in that folder. `/v1/wit/records.wit` has the newest worlds, and depends on
-/// both packages.
+/// Stateful modules use a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and save
+/// the text of `/v1/wit` as `deps/plugin.wit` in that folder. `/v1/wit/records.wit` defines the newest WIT worlds
+/// (module kinds), and depends on both packages.
 #[utoipa::path(get, path = "/v1/wit", operation_id = "read_wit", tag = "Modules",
-    responses((status = 200, description = "The contract", content(
+    responses((status = 200, description = "The WIT package", content(
         (String = "text/plain"),
         (WitPackage = "application/json"),
     ))))]
@@ -77,12 +77,12 @@ async fn package(_: OpenEngine, _: NoParams, headers: HeaderMap) -> Result<Respo
     Ok(Json(WitPackage { package: PACKAGE.to_owned(), files, stateful_files, contract_files }).into_response())
 }
 
-/// Read one file of the contract
+/// Read one file of the WIT interface for modules
 #[utoipa::path(get, path = "/v1/wit/{file}", operation_id = "read_wit_file", tag = "Modules",
     params(("file" = String, Path, description = "The name of the file, such as `types.wit` or `layouts.md`")),
     responses(
         (status = 200, description = "The file", body = String, content_type = "text/plain"),
-        (status = 404, description = "`not-found`: the contract has no such file"),
+        (status = 404, description = "`not-found`: the interface has no such file"),
     ))]
 async fn file(_: OpenEngine, FilePath(requested): FilePath, _: NoParams) -> Result<Response, ProblemResponse> {
     let found =

@@ -18,14 +18,14 @@ pub(super) const NAMES: [[&str; 2]; 2] = [["key_schema", "key_message"], ["value
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "`read` takes the parameters from the request")]
 pub(super) struct EncodingParams {
-    /// Encode each value with this schema: `latest` of the subject `TOPIC-value`, or an id. A record's
-    /// `value_schema_id` comes first
+    /// Encode each value with this schema: either a schema id, or `latest` for the latest version of the subject
+    /// `TOPIC-value`. A record's own `value_schema_id` takes precedence
     value_schema: Option<String>,
-    /// The full name of the values' Protobuf message; default: the schema's first one
+    /// The full name of the Protobuf message type of the values; default: the first message in the schema
     value_message: Option<String>,
-    /// The same for keys, with the subject `TOPIC-key`
+    /// Like `value_schema`, but for keys and the subject `TOPIC-key`
     key_schema: Option<String>,
-    /// The same for keys
+    /// Like `value_message`, but for keys
     key_message: Option<String>,
 }
 

@@ -9,12 +9,14 @@ use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
 
-/// Get a producer id
+/// Create an idempotent or transactional producer
 ///
-/// A producer can number its records (headers Producer-Id, Producer-Epoch and Producer-Sequence). Then each request is
-/// stored once, also if the producer sends it several times. A producer with a transactional id can begin transactions.
-/// This request fences all earlier producers with that transactional id, and aborts their open transaction before it
-/// returns.
+/// Returns a producer id and epoch. An idempotent producer numbers its records with the headers `Producer-Id`,
+/// `Producer-Epoch` and `Producer-Sequence`. The broker then stores each request only once, even if the producer
+/// retries it.
+///
+/// A producer with a transactional id can also begin transactions. Before this request returns, it fences all earlier
+/// producers with that transactional id, and aborts their open transaction.
 #[utoipa::path(
     post,
     path = "/v1/producers",
@@ -22,10 +24,13 @@ use crate::state::{Caller, OpenEngine};
     tag = "Produce",
     request_body = ProducerRequest,
     responses(
-        (status = 200, description = "An id that was never assigned before; with a transactional id, the producer of its next transaction", body = Producer),
+        (status = 200, description = "A producer id that has never been assigned before. With a transactional id, the \
+            producer id and epoch for its next transaction", body = Producer),
         (status = 400, description = "The body is not JSON"),
         (status = 415, description = "The body has another media type"),
-        (status = 422, description = "`invalid-field`: the transactional id breaks its rule or is one of the broker's own, or the time-out is not in its range or has no id; `transactional-ids-full`: the broker remembers no more ids; it forgets an unused one after 7 days"),
+        (status = 422, description = "`invalid-field`: the transactional id is invalid or reserved for the broker, or \
+            the timeout is out of range or was sent without a transactional id; `transactional-ids-full`: the broker \
+            cannot store any more transactional ids (an unused id expires after 7 days)"),
     )
 )]
 pub(super) async fn create_producer(

@@ -22,11 +22,12 @@ use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
-/// Store a body as one record
+/// Produce the raw request body as one record
 ///
-/// The body is the value of the record; an empty body is an empty value. Its Content-Type is stored as the record's
-/// header `content-type`, and each request header `Record-Header-NAME` as the record's header NAME, in lower case. The
-/// headers `ce-NAME` of a binary CloudEvent are stored as `ce_NAME`, as in its Kafka binding.
+/// The body becomes the record's value, and an empty body becomes an empty value. The request's `Content-Type` is
+/// stored as the record header `content-type`. Each request header `Record-Header-NAME` is stored as the record header
+/// `NAME`, in lower case. The `ce-NAME` headers of a binary-mode CloudEvent are stored as `ce_NAME`, as in the Kafka
+/// binding of CloudEvents.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/raw",
@@ -35,30 +36,36 @@ use crate::state::{AppState, Caller, OpenEngine};
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The record's key. If it is absent, the record has no key"),
-        ("keep_headers" = Option<String>, Query, description = "Headers of the request to store with the record, separated by commas, like `stripe-signature`"),
+        ("keep_headers" = Option<String>, Query, description = "Request headers to store with the record, separated by \
+            commas, like `stripe-signature`"),
         ("partition" = Option<u32>, Query, description = "The partition. If it is absent, the partitioner chooses one"),
-        ("timestamp" = Option<u64>, Query, description = "The record's time, in milliseconds since 1970 or as a date; default: now"),
+        ("timestamp" = Option<u64>, Query, description = "The record's timestamp, in milliseconds since 1970 or as a \
+            date; default: now"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         EncodingParams,
-        ("Idempotency-Key" = Option<String>, Header, description = "Store the record once, also if the request is sent again. The broker remembers a key for a day, and the newest 100,000 keys of each partition (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
-        ("Producer-Id" = Option<u64>, Header, description = "Store the record once, by the producer's sequence. It needs `Producer-Epoch` and `Producer-Sequence`"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Store the record only once, even if the request is \
+            retried. The broker remembers a key for a day, and the newest 100,000 keys of each partition (topic \
+            setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
+        ("Producer-Id" = Option<u64>, Header, description = "Store the record only once, using the producer's sequence \
+            numbers. Requires `Producer-Epoch` and `Producer-Sequence`"),
         ("Producer-Epoch" = Option<u64>, Header, description = "The epoch that came with the producer id"),
-        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence of the record"),
+        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence number of the record"),
         ("Transaction" = Option<String>, Header, description = "Store the record in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe"),
         ("Expected-Offset" = Option<u64>, Header, description = "Store the record only if this is the partition's next offset"),
     ),
     request_body(content((inline(Binary) = "application/octet-stream"), (inline(Binary) = "*/*")), description = "The value, of any media type"),
     responses(
-        (status = 200, description = "The record is stored, or was before (see `duplicate` and `Idempotent-Replayed`)", body = RawAnswer),
+        (status = 200, description = "The record is stored, by this request or an earlier one (see `duplicate` and \
+            `Idempotent-Replayed`)", body = RawAnswer),
         (status = 202, description = "The record is accepted, with `acks=none`", body = RawAnswer),
         (status = 400, description = "A parameter or header is malformed"),
-        (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
+        (status = 403, description = "The topic is internal, or the producer has been fenced by a newer epoch"),
         (status = 404, description = "The topic or the transaction does not exist"),
         (status = 409, description = "The sequence is out of order, the partition is retiring, or the transaction has ended"),
         (status = 412, description = "The expected offset is not the next offset"),
         (status = 413, description = "The body is larger than the limit of the topic or the server"),
         (status = 415, description = "The Content-Encoding is not supported"),
-        (status = 422, description = "The record breaks a rule, or another request has used the idempotency key"),
+        (status = 422, description = "The record is invalid, or a different request has used the idempotency key"),
         (status = 503, description = "The broker cannot write now"),
     )
 )]

@@ -43,18 +43,23 @@ struct RecordList<T> {
     records: Vec<T>,
 }
 
-/// Store records
+/// Produce records
 ///
-/// `application/json`: stores all records of the body, or none if one of them is invalid. `application/x-ndjson`: one
-/// record in each line, a stream of any length, with one result for each line; an invalid line is rejected alone, and
-/// the last line of the response has the totals. Read the response while you send, or reduce it with `results`: the
-/// broker stops reading if the client does not read. If a body with a Content-Length has fewer than 10,000 lines and
-/// none is stored, the response is a problem. `application/jsonl` and `application/ndjson` are the same.
-/// `application/vnd.levada.record-batch`: Kafka v2 batches, stored as they are. A web page may send its JSON as
-/// `text/plain`, as `navigator.sendBeacon` does.
+/// The `Content-Type` selects the format of the body:
 ///
-/// Records as a read returns them are accepted too; their topic, partition and offset are ignored. For plain values,
-/// see `/v1/topics/{topic}/values`.
+/// - `application/json`: The broker stores all records, or none if any of them is invalid. A web page may send this
+///   JSON as `text/plain`, as `navigator.sendBeacon` does.
+/// - `application/x-ndjson`, `application/jsonl` or `application/ndjson`: The body is a stream of any length, with one
+///   record per line. An invalid line is rejected without affecting the others.
+/// - `application/vnd.levada.record-batch`: The body contains Kafka v2 record batches, which are stored as they are.
+///
+/// For NDJSON, the response has one result per line, and ends with a line of totals. Read the response while you send,
+/// or shorten it with `results`, because the broker stops reading the request if the client does not read the response.
+/// If the request has a `Content-Length` and fewer than 10,000 lines, and none of them is stored, the response is an
+/// error (a problem) instead.
+///
+/// You can send records exactly as a read returned them. The broker ignores their topic, partition and offset. To send
+/// plain values without a record envelope, use `POST /v1/topics/{topic}/values`.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/records",
@@ -63,15 +68,23 @@ struct RecordList<T> {
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
-        ("results" = inline(Option<ResultsWord>), Query, description = "NDJSON only: the lines that get a result: `all` (the default), `refused` or `none`"),
-        ("partition" = Option<u32>, Query, description = "Record batches only, and required there: the partition"),
+        ("results" = inline(Option<ResultsWord>), Query, description = "NDJSON only: which lines get a result: `all` \
+            (the default), `refused` or `none`"),
+        ("partition" = Option<u32>, Query, description = "The partition. Required for record batches, and only for them"),
         OnErrorParams,
         EncodingParams,
-        ("Idempotency-Key" = Option<String>, Header, description = "JSON only: store the records once, also if the request is sent again. The broker remembers a key for a day, and the newest 100,000 keys of each partition (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
-        ("Producer-Id" = Option<u64>, Header, description = "JSON only: store the records once, by the producer's sequence. It needs `Producer-Epoch` and `Producer-Sequence`, and all records must name the same partition"),
+        ("Idempotency-Key" = Option<String>, Header, description = "JSON only: store the records only once, even if \
+            the request is retried. The broker remembers a key for a day, and the newest 100,000 keys of each \
+            partition (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
+        ("Producer-Id" = Option<u64>, Header, description = "JSON only: store the records only once, using the \
+            producer's sequence numbers. Requires `Producer-Epoch` and `Producer-Sequence`, and all records must name \
+            the same partition"),
         ("Producer-Epoch" = Option<u64>, Header, description = "The epoch that came with the producer id", maximum = 32767),
-        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence of the first record", maximum = 2147483647),
-        ("Transaction" = Option<String>, Header, description = "Store the records in this transaction: readers see them when it is committed. Not with `Idempotency-Key`. With JSON, `Producer-Sequence` makes a retry safe; it counts from 0 in each partition and transaction. Record batches contain the producer id and epoch of the transaction"),
+        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence number of the first record", maximum = 2147483647),
+        ("Transaction" = Option<String>, Header, description = "Store the records in this transaction: readers see \
+            them when it is committed. Not with `Idempotency-Key`. With JSON, `Producer-Sequence` makes a retry safe; \
+            it starts at 0 in each partition and transaction. Record batches contain the producer id and epoch of the \
+            transaction"),
         ("Expected-Offset" = Option<u64>, Header, description = "JSON and record batches: store the records only if this is the partition's next offset"),
     ),
     request_body(content(
@@ -80,21 +93,25 @@ struct RecordList<T> {
         (inline(Binary) = "application/vnd.levada.record-batch"),
     )),
     responses(
-        (status = 200, description = "The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`). NDJSON: see the last line", content(
+        (status = 200, description = "The records are stored, by this request or an earlier one (see `duplicate` and \
+            `Idempotent-Replayed`). NDJSON: see the last line", content(
             (ProduceAnswer = "application/json"),
             (LineAnswer = "application/x-ndjson"),
         )),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "`on_error=skip` has skipped some records. Or some partitions stored their records and others failed: see `partial`", body = ProduceAnswer),
+        (status = 207, description = "Either `on_error=skip` has skipped some records, or only some partitions stored \
+            their records (see `partial`)", body = ProduceAnswer),
         (status = 400, description = "The body, a parameter or a header is malformed"),
-        (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
+        (status = 403, description = "The topic is internal, or the producer has been fenced by a newer epoch"),
         (status = 404, description = "The topic or the transaction does not exist"),
         (status = 409, description = "The sequence is out of order, a partition is retiring, or the transaction has ended"),
         (status = 412, description = "The expected offset is not the next offset"),
         (status = 413, description = "A record or the body is larger than its limit"),
         (status = 415, description = "The body has another media type; `Accept-Post` lists the accepted ones"),
-        (status = 422, description = "A record breaks a rule; nothing was stored"),
-        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry with the key stores only the rest"),
+        (status = 422, description = "A record is invalid; nothing was stored"),
+        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key`, you \
+            also get this status if only some partitions fail. In that case, `effect` is `partial`, `records` has the \
+            result of each record, and a retry with the same key stores only the remaining records"),
     )
 )]
 pub(super) async fn produce_records(

@@ -32,12 +32,14 @@ pub(crate) enum OnError {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "`OnError::read` and `Partial::read` take the parameters from the request")]
 pub(super) struct OnErrorParams {
-    /// `fail` (the default) stores nothing if a record is invalid. `skip` stores the other records. `dead-letter` also
-    /// stores the invalid ones in `TOPIC.dead-letter`, and at `/values` also a body that cannot be read. Not with
-    /// `Producer-Sequence` or `Expected-Offset`, and at `/records` only for JSON
+    /// What to do if a record is invalid. `fail` (the default) stores nothing. `skip` stores the valid records.
+    /// `dead-letter` stores the valid records, and writes the invalid ones to `TOPIC.dead-letter`; at `/values`, it
+    /// does the same with an unreadable body. Cannot be combined with `Producer-Sequence` or `Expected-Offset`. At
+    /// `/records`, it is available only for JSON
     on_error: Option<String>,
-    /// If only some partitions store their records: `report` gives 207, and `fail` gives 503. The default is `fail`
-    /// with `on_error=dead-letter`, and an `Idempotency-Key` always gives 503. Not for NDJSON at `/records`
+    /// The status to return if only some partitions store their records: `report` returns 207, and `fail` returns 503.
+    /// With `on_error=dead-letter`, the default is `fail`. With an `Idempotency-Key`, the status is always 503. Not
+    /// available for NDJSON at `/records`
     partial: Option<String>,
 }
 

@@ -35,24 +35,27 @@ pub(crate) use portions::Values;
 pub(crate) use reader::ValuesReader;
 use reading::ReadingParams;
 
-/// Store plain values
+/// Produce plain values from JSON, CSV or text
 ///
-/// For webhooks, log shippers and files: each value of the body is stored as one record. If one is invalid, none is
-/// stored, and the problem names its line. A body has at most 100,000 values. With `on_error=dead-letter` it can have
-/// more, and a body that cannot be read becomes one dead letter. Without `format` its Content-Type decides:
+/// Use this operation for webhooks, log shippers and files. Each value in the body is stored as one record. If any
+/// value is invalid, none is stored, and the error names the line. A body can contain at most 100,000 values. With
+/// `on_error=dead-letter`, it can contain more, and an unreadable body becomes a single dead letter.
 ///
-/// - `application/json`, any `+json`, `application/octet-stream`, a form (as curl sends it) or none: one JSON value or
-///   several in a row; an array gives its elements. A form with the one field `payload` has them in this field.
-/// - `application/x-ndjson`, `application/jsonl`: the same, but an array is one value.
-/// - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
-/// - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
+/// Unless you set `format`, the `Content-Type` determines how the body is split into values:
 ///
-/// With `format=whole` the body is one value, byte for byte. If a schema encodes the rows of a table, its fields give
-/// the types of the cells.
+/// - `application/json`, any `+json` type, `application/octet-stream`, a form (as curl sends by default) or no type:
+///   The body is one JSON value, or several in a row. Each element of an array becomes a value. If the body is a form
+///   whose only field is `payload`, the JSON is read from that field.
+/// - `application/x-ndjson`, `application/jsonl`: As above, except that an array is a single value.
+/// - `text/csv`, `text/tab-separated-values`: Each row becomes a JSON object. If a schema encodes the rows, its fields
+///   determine the types of the cells.
+/// - `text/plain`: Each line becomes a text value, unless the body begins with a JSON object or an array of objects.
 ///
-/// A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with
-/// each record, as for a raw body. The data of a binary CloudEvent are one value, unless `format` or `values_pointer`
-/// is given.
+/// With `format=whole`, the body is stored as one value, byte for byte.
+///
+/// The broker detects a byte order mark, UTF-16, gzip and zstd. The request headers `Record-Header-NAME` and `ce-NAME`
+/// are stored with each record, as for `POST /v1/topics/{topic}/raw`. The data of a binary-mode CloudEvent is stored as
+/// one value, unless you set `format` or `values_pointer`.
 #[utoipa::path(
     post,
     path = "/v1/topics/{topic}/values",
@@ -61,16 +64,19 @@ use reading::ReadingParams;
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ReadingParams,
-        ("keep_headers" = Option<String>, Query, description = "Headers of the request to store with each record, separated by commas, like `x-github-event`"),
+        ("keep_headers" = Option<String>, Query, description = "Request headers to store with each record, separated \
+            by commas, like `x-github-event`"),
         ("key" = Option<String>, Query, description = "The key of all records. Not with `key_pointer`"),
         ("partition" = Option<u32>, Query, description = "The partition of all records. If it is absent, the partitioner chooses"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         OnErrorParams,
         EncodingParams,
-        ("Idempotency-Key" = Option<String>, Header, description = "Store the records once, also if the request is sent again", min_length = 1, max_length = 255),
-        ("Producer-Id" = Option<u64>, Header, description = "Store the records once, by the producer's sequence. It needs `Producer-Epoch`, `Producer-Sequence` and `partition`"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Store the records only once, even if the request \
+            is retried", min_length = 1, max_length = 255),
+        ("Producer-Id" = Option<u64>, Header, description = "Store the records only once, using the producer's \
+            sequence numbers. Requires `Producer-Epoch`, `Producer-Sequence` and `partition`"),
         ("Producer-Epoch" = Option<u64>, Header, description = "The epoch that came with the producer id"),
-        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence of the first record"),
+        ("Producer-Sequence" = Option<u64>, Header, description = "The sequence number of the first record"),
         ("Transaction" = Option<String>, Header, description = "Store the records in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe"),
         ("Expected-Offset" = Option<u64>, Header, description = "Store the records only if this is the partition's next offset"),
     ),
@@ -81,18 +87,23 @@ use reading::ReadingParams;
         (String = "text/plain"),
     )),
     responses(
-        (status = 200, description = "The records are stored, or were before (see `duplicate` and `Idempotent-Replayed`)", body = ProduceAnswer),
+        (status = 200, description = "The records are stored, by this request or an earlier one (see `duplicate` and \
+            `Idempotent-Replayed`)", body = ProduceAnswer),
         (status = 202, description = "The records are accepted, with `acks=none`", body = ProduceAnswer),
-        (status = 207, description = "`on_error=skip` has skipped some records. Or some partitions stored their records and others failed: see `partial`", body = ProduceAnswer),
+        (status = 207, description = "Either `on_error=skip` has skipped some records, or only some partitions stored \
+            their records (see `partial`)", body = ProduceAnswer),
         (status = 400, description = "A parameter or header is malformed"),
-        (status = 403, description = "The topic is one of the broker's own, or a newer epoch of the producer has written"),
+        (status = 403, description = "The topic is internal, or the producer has been fenced by a newer epoch"),
         (status = 404, description = "The topic or the transaction does not exist"),
         (status = 409, description = "The sequence is out of order, a partition is retiring, or the transaction has ended"),
         (status = 412, description = "The expected offset is not the next offset"),
         (status = 413, description = "A value or the body is larger than its limit"),
-        (status = 415, description = "The body has a media type or an encoding that has no values"),
-        (status = 422, description = "A value cannot be read or breaks a rule (see `line`), or there is none; nothing was stored"),
-        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key` also if only some partitions cannot: then `effect` is `partial`, `records` has the result of each record, and a retry with the key stores only the rest"),
+        (status = 415, description = "The broker cannot read values from the body's media type or encoding"),
+        (status = 422, description = "A value is unreadable or invalid (see `line`), or the body contains no values; \
+            nothing was stored"),
+        (status = 503, description = "The broker cannot write now. With `partial=fail` or an `Idempotency-Key`, you \
+            also get this status if only some partitions fail. In that case, `effect` is `partial`, `records` has the \
+            result of each record, and a retry with the same key stores only the remaining records"),
     )
 )]
 pub(super) async fn produce_values(

@@ -7,11 +7,12 @@ use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenBackend};
 
-/// Apply files of SQL
+/// Apply SQL files declaratively
 ///
-/// Plans all statements together, and compares them with the stored definitions. New ones are created. A changed query
-/// is rebuilt with all queries that depend on it; the response does not wait for that. Nothing changes unless all
-/// statements are valid. An error in a file has `line` and `column`, and the pointer to that file in `errors`.
+/// The broker plans all statements together, and compares them with the stored definitions. It creates the new
+/// definitions, and rebuilds each changed query along with all queries that depend on it. The request does not wait for
+/// the rebuild. Nothing changes unless all statements are valid. An error in a file has the fields `line` and `column`,
+/// and `errors` points to that file.
 #[utoipa::path(post, path = "/v1/sql/apply", operation_id = "apply_sql", tag = "SQL",
     request_body = ApplySql,
     responses(

@@ -10,11 +10,12 @@ use crate::response::{Json, ProblemResponse};
 use crate::routes::throttle::ReadQuota;
 use crate::state::{Caller, OpenBackend};
 
-/// Try a schema
+/// Test a schema against stored records and queries (dry run)
 ///
-/// Shows what a schema would do as the next version of the subject: whether it is compatible, which stored records it
-/// cannot encode, and which columns of declarations, queries and Iceberg tables it would break. Nothing is stored, and
-/// the subject need not exist. A subject that ends with `-key` is tried on the keys.
+/// Shows what would happen if the schema became the subject's next version: whether it is compatible, which stored
+/// records it cannot encode, and which columns of SQL declarations, queries and Iceberg tables it would break. Nothing
+/// is stored, and the subject does not have to exist. If the subject's name ends in `-key`, the schema is tested
+/// against the record keys.
 #[utoipa::path(post, path = "/v1/subjects/{subject}/dry-run", operation_id = "dry_run_schema", tag = "Schemas",
     params(
         ("subject" = String, Path, description = "The name of a subject"),

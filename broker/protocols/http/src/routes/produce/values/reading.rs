@@ -25,19 +25,21 @@ const FORM: &str = "application/x-www-form-urlencoded";
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 pub(super) struct ReadingParams {
-    /// `json` (an array is one value), `array` (an array gives its elements), `csv`, `text`, `form` (an HTML form as
-    /// one object) or `whole` (the body is one value); by default the Content-Type decides
+    /// `json` (an array is one value), `array` (each element of an array is a value), `csv`, `text`, `form` (an HTML
+    /// form as one object) or `whole` (the body is one value); by default the Content-Type decides
     format: Option<String>,
-    /// A JSON pointer to the array with the values, like `/batch`. `*` is each element of an array on the way
+    /// A JSON pointer to the array that contains the values, like `/batch`. A `*` in the pointer matches every element
+    /// of an array
     values_pointer: Option<String>,
-    /// JSON pointers to members around the values of `values_pointer`, like `/context`, separated by commas. Each
-    /// record gets them as headers
+    /// Comma-separated JSON pointers to fields outside the values that `values_pointer` selects, like `/context`. Each
+    /// record gets these fields as headers
     keep_members: Option<String>,
     /// A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys
     key_pointer: Option<String>,
-    /// A JSON pointer to the time in each value: a date or a number. If it is absent, the records get the current time
+    /// A JSON pointer to the timestamp in each value, which is a date or a number. If it is absent, the records get the
+    /// current time
     time_pointer: Option<String>,
-    /// The unit of a time that is a number: `s`, `ms`, `us` or `ns`
+    /// The unit of a numeric timestamp: `s`, `ms`, `us` or `ns`
     time_unit: Option<String>,
     /// The encoding of the text, like `windows-1252`; by default the `charset` of the Content-Type, or else UTF-8 or
     /// UTF-16
@@ -46,14 +48,14 @@ pub(super) struct ReadingParams {
     delimiter: Option<String>,
     /// CSV: the decimal mark of numbers, `point` or `comma`
     decimal: Option<String>,
-    /// CSV: `double` (the default), or `none` if double quotes are text, as in many files with tabs
+    /// CSV: `double` (the default), or `none` if double quotes are ordinary characters, as in many tab-separated files
     quoting: Option<String>,
-    /// CSV: the line with the names of the columns, from 1; by default it is detected
+    /// CSV: the number of the line with the column names, starting at 1; by default it is detected
     #[param(minimum = 1)]
     header_line: Option<u64>,
     /// CSV without a header: the names of the columns, separated by commas
     columns: Option<String>,
-    /// CSV: columns whose fields stay text, separated by commas
+    /// CSV: the columns whose cells are always kept as strings, separated by commas
     text_columns: Option<String>,
 }
 
