@@ -42,7 +42,7 @@ impl Confirmation {
         if details.len() > DETAILS_MAX {
             note(format!("- and {} more", details.len() - DETAILS_MAX));
         }
-        ensure!(confirm(&text)?, "nothing has changed");
+        ensure!(confirm(&text)?, "cancelled; nothing has changed");
         Ok(())
     }
 

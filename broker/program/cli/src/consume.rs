@@ -24,6 +24,7 @@ use crate::failure::Usage;
 use crate::input::{json_argument, position, separator};
 use crate::output::{Format, Printer, note};
 use crate::signals::Shutdown;
+use crate::units::duration_ms;
 
 /// How long the broker waits for a record while a partition or a group is followed.
 const WAIT_MS: u64 = 30_000;
@@ -55,7 +56,7 @@ pub(crate) struct ConsumeCommand {
     /// `time:-2h` (two hours ago). Without --group, you can also give a cursor, or `tail:N` or `-N` for the last N
     /// records of each partition. With --partition, you can give an offset. [default: earliest; latest with --follow
     /// and without --group]
-    #[arg(long, short = 'o', alias = "offset", allow_negative_numbers = true, value_parser = start_position)]
+    #[arg(long, short = 'o', alias = "offset", allow_hyphen_values = true, value_parser = start_position)]
     from: Option<String>,
     /// The same as `--from earliest`.
     #[arg(long, conflicts_with = "from")]
@@ -141,6 +142,9 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
     // No topic name has this character. In `kcat` and `rpk`, a format follows `-f`.
     if topics.iter().any(|topic| topic.contains('%')) {
         return Err(Usage("-f is short for --follow; give a format with --template".to_owned()).into());
+    }
+    if follow && group.name().is_none() && matches!(topics.as_slice(), [_, last] if last.ends_with("json")) {
+        return Err(Usage("-f is short for --follow; for JSON, use --output json".to_owned()).into());
     }
     if (key_separator.is_some() || template.is_some()) && printer.format() != Format::Text {
         let flag = if template.is_some() { "--template" } else { "--key-separator" };
@@ -294,14 +298,21 @@ impl TopicReader<'_> {
     }
 }
 
-/// Parses a [`position`], or `-N` for the last N records, as in `kcat` and `rpk`.
+/// Parses a [`position`], or `-N` for the last N records, as in `kcat` and `rpk`, or `-1h` for one hour ago.
 fn start_position(text: &str) -> Result<String, String> {
     match text.strip_prefix('-').and_then(|count| count.parse::<u64>().ok()) {
         Some(count) => Ok(format!("tail:{count}")),
         None if matches!(text, "json" | "ndjson") => Err(format!("-o is short for --from; use --output {text}")),
-        None if text == "stored" => Err("to continue at the committed offsets, use --group".to_owned()),
+        None if text == "stored" => Err("omit this flag: a --group continues at its committed offsets".to_owned()),
+        None if is_duration(text) => Err(format!("to start that long ago, use --from time:-{text}")),
+        None if text.strip_prefix('-').is_some_and(is_duration) => position(&format!("time:{text}")),
+        None if text.starts_with('-') => Err("expected a position, such as earliest".to_owned()),
         None => position(text),
     }
+}
+
+fn is_duration(text: &str) -> bool {
+    text.starts_with(char::is_numeric) && duration_ms(text).is_ok()
 }
 
 fn until(text: &str) -> Result<Until, String> {

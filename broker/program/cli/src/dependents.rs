@@ -3,13 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::{Processor, ProcessorDocument, SqlLine, SqlRequest};
+use levada_api::{Processor, ProcessorDocument, SqlLine, SqlRequest, Topic};
 use levada_client::{Client, ClientError};
+use levada_model::QueueConfig;
+use levada_sql::syntax::{Name, parse_statements};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::group::is_internal;
 use crate::output::counted;
 use crate::processor::{rules_topics_of, topics_of};
+use crate::project::losses;
 
 /// Most consumer groups whose offsets are fetched. Each group takes one request.
 const GROUPS_MAX: usize = 200;
@@ -21,12 +25,57 @@ struct Declaration {
     topic: String,
 }
 
+/// A row of `SHOW VIEWS`.
+#[derive(Deserialize)]
+struct View {
+    name: String,
+    statement: String,
+}
+
+/// What is lost with a topic, and the objects that use the topic.
+pub(crate) async fn of_deletion(client: &Client, topic: &Topic) -> Vec<String> {
+    let name = &topic.name;
+    let mut sentences: Vec<_> = losses::of_deletion(topic).iter().map(|loss| format!("topic {name}: {loss}")).collect();
+    sentences.extend(topic.mirror.iter().map(|mirror| format!("mirror {mirror} writes to topic {name}")));
+    sentences.extend(of_topic(client, name).await);
+    sentences
+}
+
+/// The topic of a stream or table, or `None` if the name is not declared.
+pub(crate) async fn declared_topic(client: &Client, name: &Name) -> Result<Option<Topic>, ClientError> {
+    let mut declared: Vec<Declaration> = rows(client, "SHOW STREAMS").await?;
+    declared.extend(rows::<Declaration>(client, "SHOW TABLES").await?);
+    match name.find(declared.iter().map(|declaration| declaration.name.as_str())) {
+        Ok(Some(index)) => Ok(Some(client.topic(&declared[index].topic).await?)),
+        Ok(None) | Err(_) => Ok(None),
+    }
+}
+
+/// What is lost with the persistent queries that have this name or write to it, and the objects that use their results.
+pub(crate) async fn of_queries(client: &Client, name: &Name) -> Result<Vec<String>, ClientError> {
+    let processors = client.processors().await?;
+    let mut sentences = Vec::new();
+    for processor in &processors {
+        if let Some(query) = &processor.query
+            && query.stages.last() == Some(&processor.name)
+            && (refers_to(name, &processor.name) || refers_to(name, &query.writes))
+        {
+            let stages = processors.iter().filter(|stage| query.stages.contains(&stage.name));
+            let entries: u64 = stages.flat_map(|stage| &stage.tasks).map(|task| task.state_entries).sum();
+            let size = if entries > 0 { format!(", which has {}", counted(entries, "entry")) } else { String::new() };
+            sentences.push(format!("query {} is deleted with its positions and its state{size}", processor.name));
+            sentences.extend(of_processor(client, processor).await);
+        }
+    }
+    Ok(sentences)
+}
+
 /// One sentence for each object that uses the topic, among those that the principal may see. A kind of object that
 /// cannot be listed gets a sentence too, so that an empty result means that nothing was found.
 pub(crate) async fn of_topic(client: &Client, topic: &str) -> Vec<String> {
     let kinds = [
         ("queries and processors", processors(client, topic).await),
-        ("streams and tables", Box::pin(declarations(client, topic)).await),
+        ("streams, tables and views", Box::pin(declarations(client, topic)).await),
         ("queues", queues(client, topic).await),
         ("inlets", inlets(client, topic).await),
         ("consumer groups", Box::pin(groups(client, topic)).await),
@@ -98,25 +147,56 @@ fn label(processor: &Processor) -> String {
 
 async fn declarations(client: &Client, topic: &str) -> Result<Vec<String>, ClientError> {
     let mut sentences = Vec::new();
+    let mut names = Vec::new();
     for (kind, statement) in [("stream", "SHOW STREAMS"), ("table", "SHOW TABLES")] {
-        let request = SqlRequest { sql: statement.to_owned(), ..SqlRequest::default() };
-        let mut response = client.sql(&request).await?;
-        while let Some(line) = response.next().await? {
-            if let SqlLine::Row { row, .. } = line
-                && let Ok(declaration) = serde_json::from_str::<Declaration>(row.get())
-                && declaration.topic == topic
-            {
+        for declaration in rows::<Declaration>(client, statement).await? {
+            if declaration.topic == topic {
                 sentences.push(format!("{kind} {} is declared on topic {topic}", declaration.name));
+                names.push(declaration.name);
             }
+        }
+    }
+    // A view can also read a topic that has no declaration.
+    names.push(topic.to_owned());
+    for view in rows::<View>(client, "SHOW VIEWS").await? {
+        let Ok(statements) = parse_statements(&view.statement) else { continue };
+        let outlines = statements.iter().filter_map(|statement| statement.outline().ok());
+        let mut sources = outlines.flat_map(|outline| outline.reads);
+        if let Some(source) = sources.find(|source| names.iter().any(|name| refers_to(source, name))) {
+            sentences.push(format!("view {} reads {}", view.name, source.text));
         }
     }
     Ok(sentences)
 }
 
+/// Runs a `SHOW` statement.
+async fn rows<T: DeserializeOwned>(client: &Client, statement: &str) -> Result<Vec<T>, ClientError> {
+    let request = SqlRequest { sql: statement.to_owned(), ..SqlRequest::default() };
+    let mut response = client.sql(&request).await?;
+    let mut rows = Vec::new();
+    while let Some(line) = response.next().await? {
+        if let SqlLine::Row { row, .. } = line {
+            rows.extend(serde_json::from_str::<T>(row.get()).ok());
+        }
+    }
+    Ok(rows)
+}
+
+fn refers_to(name: &Name, object: &str) -> bool {
+    name.text == object || name.is(object)
+}
+
 async fn queues(client: &Client, topic: &str) -> Result<Vec<String>, ClientError> {
-    let mut queues = client.queues().await?;
-    queues.retain(|queue| queue.topic.iter().chain(&queue.topics).any(|name| name == topic));
-    Ok(queues.iter().map(|queue| format!("queue {} delivers the records of topic {topic}", queue.name)).collect())
+    let mut sentences = Vec::new();
+    for queue in client.queues().await? {
+        if queue.topic.iter().chain(&queue.topics).any(|name| name == topic) {
+            sentences.push(format!("queue {} delivers the records of topic {topic}", queue.name));
+        }
+        if queue.config.get(QueueConfig::DEAD_LETTER_TOPIC).is_some_and(|name| name.as_str() == Some(topic)) {
+            sentences.push(format!("queue {} writes its dead letters to topic {topic}", queue.name));
+        }
+    }
+    Ok(sentences)
 }
 
 async fn inlets(client: &Client, topic: &str) -> Result<Vec<String>, ClientError> {

@@ -14,7 +14,7 @@ use levada_model::GroupName;
 use serde_json::json;
 
 use crate::confirmation::{Confirmation, Question};
-use crate::output::{Printer, counted, table};
+use crate::output::{Printer, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
@@ -76,13 +76,13 @@ pub(crate) fn is_internal(summary: &GroupSummary) -> bool {
 
 async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
     let group = client.group(name).await?;
-    let topics: BTreeSet<_> = group.offsets.iter().map(|offset| &offset.topic).collect();
-    let mut details: Vec<_> =
-        topics.iter().map(|topic| format!("the group has committed offsets in topic {topic}")).collect();
+    // The broker rejects the request.
     if !group.members.is_empty() {
-        details.push(format!("the group has {}", counted(group.members.len() as u64, "member")));
+        return Ok(None);
     }
-    let text = format!("Delete group {name} and its committed offsets? New members will start at their --from.");
+    let topics: BTreeSet<_> = group.offsets.iter().map(|offset| &offset.topic).collect();
+    let details = topics.iter().map(|topic| format!("the group has committed offsets in topic {topic}")).collect();
+    let text = format!("Delete group {name} and its committed offsets? Its consumers lose their progress.");
     Ok(Some(Question::new(text, details)))
 }
 

@@ -35,7 +35,7 @@ const COMMANDS: &[(&[&str], &[&str])] = &[
 const FLAGS: &[(&[&str], &str)] = &[
     (&["--json", "--format", "-j", "-J", "-o"], "output"),
     (&["--force", "--no-confirm", "-f"], "yes"),
-    (&["--add-config", "--set", "--retention", "--max-age", "--compact"], "config"),
+    (&["--add-config", "--set"], "config"),
     (&["--delete-config", "--delete"], "reset"),
     (&["--to-earliest", "--to-latest", "--to-offset", "--to-datetime", "--shift-by", "--by-duration"], "to"),
     (&["--since", "--start", "--last", "--all", "--new", "--tail", "--offset", "--from-beginning", "-o"], "from"),
@@ -47,7 +47,17 @@ const FLAGS: &[(&[&str], &str)] = &[
 
 const URL_TIP: &str =
     "give the broker's HTTP address with --url or LEVADA_URL, such as --url http://127.0.0.1:8080, not its Kafka port";
-const TEMPLATE_TIP: &str = "--template chooses what is printed, as in --template '%p:%o %k %v'";
+const TEMPLATE_TIP: &str = "use --output json for JSON, or choose what is printed with --template '%p:%o %k %v'";
+const RETENTION_TIP: &str = "use the setting retention.ms with a unit, as in -c retention.ms=24h or -c retention.ms=7d";
+const PARTITIONER_TIP: &str = "a partitioner is a module: use -c partitioner=module:NAME";
+
+/// Names that users try as settings of a topic, and the tip.
+const SETTINGS: &[(&[&str], &str)] = &[
+    (&["retention.hours", "retention.minutes", "retention.days"], RETENTION_TIP),
+    (&["log.retention.hours", "log.retention.minutes", "log.retention.ms"], RETENTION_TIP),
+    (&["partitioner.class"], PARTITIONER_TIP),
+    (&["partitions", "num.partitions"], "use --partitions"),
+];
 
 /// A top-level command (empty for all commands), other tools' flags, and the tip. These rows take precedence.
 const TIPS: &[(&str, &[&str], &str)] = &[
@@ -70,6 +80,11 @@ const TIPS: &[(&str, &[&str], &str)] = &[
         &["--property", "--reader-property"],
         "--key-separator splits each line into a key and a value, and --header adds a header",
     ),
+    ("consume", &["--last", "--tail"], "--from tail:N reads the last N records of each partition"),
+    ("consume", &["--since"], "use --from with a date, or --from time:-1h to start one hour ago"),
+    ("produce", &["--key-field", "--key-column"], "use a JSON pointer, as in --key-pointer /user"),
+    ("produce", &["--timestamp", "--time-field"], "take the timestamp from a field, as in --time-pointer /date"),
+    ("produce", &["-Z"], "--tombstones stores an empty value as a tombstone"),
     ("produce", &["-f"], "--file names the input, and --format says what it contains"),
     (
         "produce",
@@ -78,6 +93,13 @@ const TIPS: &[(&str, &[&str], &str)] = &[
     ),
     ("topic", &["--if-exists"], "there is no --if-exists; a missing topic gives exit code 1 and topic-not-found"),
     ("topic", &["--offset"], "`levada topic truncate TOPIC --before PARTITION:OFFSET` deletes old records"),
+    ("topic", &["--partitioner"], PARTITIONER_TIP),
+    ("topic", &["--retention", "--retention-ms", "--max-age"], RETENTION_TIP),
+    ("topic", &["--compact"], "use -c cleanup.policy=compact"),
+    ("group", &["--to-earliest", "--to-latest"], "use --to earliest or --to latest"),
+    ("group", &["--to-offset", "--to-datetime"], "give the value to --to, as in --to 100 or --to 2026-01-31T12:00:00Z"),
+    ("group", &["--shift-by"], "give --to a number with a sign, as in --to -10 or --to +10"),
+    ("group", &["--by-duration"], "use --to time:-1h to go back to one hour ago"),
     ("group", &["--execute"], "`levada group reset` changes the offsets unless you add --dry-run"),
     ("group", &["--all-topics"], "repeat --topic for each topic; `levada group describe GROUP` lists them"),
     ("group", &["--all-groups"], "`levada group list` lists all groups"),
@@ -111,6 +133,11 @@ pub(crate) fn add_tip(error: &mut clap::Error, arguments: &[String]) {
     }
 }
 
+/// The tip for a name that is not a setting of topics.
+pub(crate) fn setting_tip(name: &str) -> Option<&'static str> {
+    SETTINGS.iter().find(|(names, _)| names.contains(&name)).map(|(_, tip)| *tip)
+}
+
 /// The innermost command before the mistake.
 struct ReachedCommand<'a> {
     command: &'a Command,
@@ -136,6 +163,13 @@ impl<'a> ReachedCommand<'a> {
             "produce" => Some("records come from standard input or --file: `echo 1 | levada produce TOPIC`".to_owned()),
             "sql" => Some("give the statements as one argument in quotes, or with --file".to_owned()),
             "levada" if typed == "version" => Some("use `levada --version`".to_owned()),
+            "levada" if typed == "configs" => Some(
+                "`levada topic describe` shows a topic's settings, and `levada topic alter` changes them".to_owned(),
+            ),
+            "create" | "alter" if typed.contains('=') && self.flags().any(|flag| flag.get_long() == Some("config")) => {
+                Some("put --config before each NAME=VALUE".to_owned())
+            }
+            "create" | "delete" => Some("this command takes one name; run it once for each name".to_owned()),
             _ => self.subcommand_tip(typed),
         }
     }

@@ -103,7 +103,10 @@ async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option
     let inlet = client.inlet(name).await?;
     let mut details = vec![format!("senders post to {}", inlet.url)];
     details.extend(dependents::of_topic(client, &inlet.document.topic).await);
-    Ok(Some(Question::new(format!("Delete inlet {name}, with its secret and its ids?"), details)))
+    Ok(Some(Question::new(
+        format!("Delete inlet {name} with its secret, and forget which events it has received?"),
+        details,
+    )))
 }
 
 impl Set {

@@ -201,6 +201,8 @@ async fn deletion_question(client: &Client, name: &str, number: Option<u32>) -> 
     let module = client.module(name).await?;
     let text = match number {
         Some(number) => format!("Delete version {number} of module {name}?"),
+        // The broker rejects the request.
+        None if !module.used_by.is_empty() => return Ok(None),
         None => format!("Delete module {name} with {}?", counted(module.versions.len() as u64, "version")),
     };
     let users =

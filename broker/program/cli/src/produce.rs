@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::input::{Item, RecordArgs};
 use crate::output::{Printer, counted, is_interactive, note};
-use crate::typos::similar_topic;
+use crate::typos::{Kind, note_created};
 use crate::units::milliseconds;
 
 /// Most lines that wait between the reader and the producer.
@@ -184,9 +184,7 @@ pub(crate) async fn run(
     bar.finish_and_clear();
     let refused = if summary.refused == 0 { String::new() } else { format!(", {} rejected", summary.refused) };
     if was_missing && (summary.stored > 0 || client.topic(&command.topic).await.is_ok()) {
-        let similar = similar_topic(&client, &command.topic).await;
-        let question = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        note(format!("created topic {}{question}", command.topic));
+        note_created(&client, Kind::Topic, &command.topic).await;
     }
     printer.result(&summary, format!("{} stored{refused} ({})", summary.stored, counted(requests, "request")))?;
     if let Some((line, error)) = fatal {
@@ -291,6 +289,12 @@ fn schema_choice(text: &str) -> Result<SchemaChoice, &'static str> {
 fn header(text: &str) -> Result<(String, Option<Bytes>), String> {
     let with_equals = text.split_once('=').filter(|(name, _)| !name.contains(": "));
     let with_colon = text.split_once(':').map(|(name, value)| (name, value.trim_start()));
+    if let Some((stored, _)) = with_equals
+        && let Some((meant, _)) = stored.split_once(':')
+        && !meant.is_empty()
+    {
+        note(format!("warning: the header is stored with the name {stored}; to name it {meant}, write {meant}=VALUE"));
+    }
     match with_equals.or(with_colon) {
         Some(("", _)) => Err("a header needs a name".to_owned()),
         Some((name, value)) => Ok((name.to_owned(), Some(Bytes::from(value.to_owned())))),

@@ -269,6 +269,7 @@ fn partitions(queue: &Queue) -> String {
 /// unit.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    settings::check_spelling(name, value)?;
     let takes_json = QueueConfig::keys().iter().any(|key| key.name == name && !key.default_value().is_string());
     let json = if takes_json { serde_json::from_str(value).ok() } else { None };
     Ok((name.to_owned(), settings::to_stored_form(name, json.unwrap_or_else(|| Value::from(value)))))

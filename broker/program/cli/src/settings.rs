@@ -7,7 +7,7 @@ use levada_model::KafkaSetting;
 use serde_json::Value;
 
 use crate::output::{one_line, plain};
-use crate::units::{duration_ms, size_bytes};
+use crate::units::{duration_ms, milliseconds, size_bytes};
 
 /// Converts a value to the form that the brokers of all releases accept. A duration or a size with a unit becomes a
 /// number, and the value of a setting that only Kafka has becomes a string. An invalid value is left for the broker to
@@ -25,6 +25,26 @@ pub(crate) fn to_stored_form(name: &str, value: Value) -> Value {
         Value::String(value.to_string())
     } else {
         value
+    }
+}
+
+/// Rejects two mistakes in `--config` that the broker cannot explain: an unknown unit, and several settings in one
+/// flag. The broker would reject each of these values too.
+pub(crate) fn check_spelling(name: &str, value: &str) -> Result<(), String> {
+    if KafkaSetting::named(name).is_some() {
+        return Ok(());
+    }
+    let suffix = name.rsplit_once('.').map(|(_, suffix)| suffix);
+    // Other settings can hold any text or JSON.
+    let is_plain = matches!(suffix, None | Some("ms" | "bytes" | "policy" | "type" | "factor" | "replicas" | "limit"));
+    if is_plain && value.split_once(',').is_some_and(|(_, rest)| rest.contains('=')) {
+        return Err("repeat --config for each setting, as in -c NAME=VALUE -c NAME=VALUE".to_owned());
+    }
+    let has_unit = value.starts_with(char::is_numeric) && value.ends_with(char::is_alphabetic);
+    match suffix {
+        Some("ms") if has_unit => milliseconds(value).map(drop).map_err(str::to_owned),
+        Some("bytes") if has_unit => size_bytes(value).map(drop).map_err(str::to_owned),
+        _ => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{ArgGroup, Args, Subcommand};
@@ -24,7 +25,7 @@ use crate::produce::{self, ProduceCommand};
 use crate::project::losses;
 use crate::table::note_dropped_columns;
 use crate::units::milliseconds;
-use crate::{dependents, settings};
+use crate::{dependents, habits, settings};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -103,7 +104,8 @@ pub(crate) struct Compact {
 pub(crate) struct Alter {
     /// Name of the topic.
     name: String,
-    /// The new number of partitions. Surplus partitions accept no more records, and are deleted once they are empty.
+    /// The new number of partitions, which can be higher or lower. New records of a key can then go to another
+    /// partition. Surplus partitions accept no more records, and are deleted once they are empty.
     #[arg(long, short)]
     partitions: Option<u32>,
     /// A setting to change. Durations and sizes can have a unit, such as `7d` or `64MiB`. Can be repeated.
@@ -230,20 +232,33 @@ async fn alteration_question(client: &Client, topic: &Topic, change: &AlterTopic
 
 async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option<Question>> {
     let topic = client.topic(name).await?;
-    let mut details: Vec<_> = losses::of_deletion(&topic).iter().map(|loss| format!("topic {name}: {loss}")).collect();
-    details.extend(topic.mirror.iter().map(|mirror| format!("mirror {mirror} writes to topic {name}")));
-    details.extend(dependents::of_topic(client, name).await);
+    // The broker rejects the request.
+    if topic.internal {
+        return Ok(None);
+    }
+    let details = dependents::of_deletion(client, &topic).await;
     Ok(Some(Question::new(format!("Delete topic {name} and all its records?"), details)))
 }
 
 async fn truncation_question(client: &Client, name: &str, cuts: &[TruncateBefore]) -> anyhow::Result<Option<Question>> {
     let topic = client.topic(name).await?;
+    // The broker rejects the request.
+    if topic.internal {
+        return Ok(None);
+    }
     let mut details = Vec::new();
-    for partition in &topic.partitions {
-        if let Some(cut) = cuts.iter().find(|cut| cut.partition == partition.partition) {
-            let count = cut.before.min(partition.high_watermark).saturating_sub(partition.log_start_offset);
-            details.push(format!("partition {} loses up to {}", cut.partition, counted(count, "record")));
-        }
+    for cut in cuts {
+        let (number, before) = (cut.partition, cut.before);
+        let partition = topic.partitions.iter().find(|partition| partition.partition == number);
+        let partition = partition.with_context(|| format!("topic {name} has no partition {number}"))?;
+        let end = partition.high_watermark;
+        // This is not left to the broker, because new records could make the offset valid without a question.
+        ensure!(
+            before <= end || partition.unavailable.is_some(),
+            "offset {before} of partition {number} is beyond its end {end}"
+        );
+        let count = before.saturating_sub(partition.log_start_offset);
+        details.push(format!("partition {number} loses up to {}", counted(count, "record")));
     }
     details.extend(dependents::of_topic(client, name).await);
     Ok(Some(Question::new(format!("Delete these records of topic {name}?"), details)))
@@ -435,6 +450,10 @@ fn compacted_text(compacted: &CompactedTopic) -> String {
 /// a boolean. Durations and sizes can have a unit. The config of a module and the schema of a table can be `@FILE`.
 fn setting(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    if let Some(tip) = habits::setting_tip(name) {
+        return Err(format!("topics have no such setting; {tip}"));
+    }
+    settings::check_spelling(name, value)?;
     if (name.ends_with(".config") || name == "iceberg.schema") && value.starts_with(['{', '@']) {
         return Ok((name.to_owned(), json_argument(value)?));
     }

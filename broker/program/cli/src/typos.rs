@@ -10,6 +10,7 @@ use levada_model::closest;
 
 use crate::connection::Connection;
 use crate::failure::problem_of;
+use crate::output::note;
 
 /// A suggestion is not worth a longer wait.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,14 +24,16 @@ pub(crate) async fn meant_name(error: &anyhow::Error, connection: &Connection, m
     nearest(missing, &names)
 }
 
-/// Another topic whose name is nearly this one.
-pub(crate) async fn similar_topic(client: &Client, topic: &str) -> Option<String> {
-    let names = tokio::time::timeout(LOOKUP_TIMEOUT, Kind::Topic.names(client)).await.ok()?.ok()?;
-    nearest(topic, &names)
+/// Says that a command has created an object as a side effect, and names another one that the user may have meant.
+pub(crate) async fn note_created(client: &Client, kind: Kind, name: &str) {
+    let names = tokio::time::timeout(LOOKUP_TIMEOUT, kind.names(client)).await.ok().and_then(Result::ok);
+    let similar = nearest(name, &names.unwrap_or_default());
+    let question = similar.map(|similar| format!("; did you mean {similar}?")).unwrap_or_default();
+    note(format!("created {} {name}{question}", kind.noun()));
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+pub(crate) enum Kind {
     Topic,
     Group,
     Queue,

@@ -194,6 +194,19 @@ impl Statement {
         }
     }
 
+    /// The stream, table or persistent query that the statement removes, with `DROP` or with `TERMINATE`.
+    pub fn removes(&self) -> Option<&Name> {
+        match &self.kind {
+            StatementKind::Control { action: ControlAction::Terminate, name }
+            | StatementKind::Drop {
+                kind: ObjectKind::Stream | ObjectKind::Table | ObjectKind::MaterializedView,
+                name,
+                ..
+            } => Some(name),
+            _ => None,
+        }
+    }
+
     /// The statement after `EXPLAIN`.
     pub fn explained(&self) -> Option<&Self> {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }

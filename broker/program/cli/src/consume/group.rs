@@ -53,8 +53,8 @@ pub(crate) struct GroupArgs {
     /// The config of an assignor module, as JSON or `@FILE`.
     #[arg(long, value_name = "JSON", requires = "group", value_parser = json_argument::<AssignorConfig>)]
     assignor_config: Option<AssignorConfig>,
-    /// How long the group keeps this member without a request, in milliseconds or with a unit such as `30s`. [default:
-    /// 45000]
+    /// If this member sends no request for this long, the group removes the member and reassigns its partitions. Give
+    /// milliseconds, or a unit such as `30s`. [default: 45000]
     #[arg(long, value_name = "MS", value_parser = milliseconds, requires = "group")]
     session_timeout_ms: Option<u64>,
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use levada_api::{GroupOffset, OffsetPlace, SetGroupOffset};
+use levada_api::{ErrorCode, GroupOffset, OffsetPlace, SetGroupOffset};
 use levada_client::Client;
 use serde::Serialize;
 use serde_json::Value;
@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::confirmation::{Confirmation, Question};
 use crate::input::position;
 use crate::output::{Printer, table};
+use crate::typos::{Kind, note_created};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -106,7 +107,11 @@ pub(super) async fn run(reset: Reset, client: &Client, printer: &mut Printer) ->
     if !reset.dry_run {
         reset.confirmation.ask(question(client, &reset.group, &offsets, &committed)).await?;
     }
+    let is_new = !reset.dry_run && committed.is_empty() && is_missing(client, &reset.group).await;
     let offsets = client.set_group_offsets(&reset.group, offsets, reset.dry_run).await?;
+    if is_new {
+        note_created(client, Kind::Group, &reset.group).await;
+    }
     let offsets = offsets.into_iter().map(|offset| {
         let before = committed.get(&(offset.topic.clone(), offset.partition)).copied();
         ChangedOffset { offset, before }
@@ -114,6 +119,11 @@ pub(super) async fn run(reset: Reset, client: &Client, printer: &mut Printer) ->
     let result = ResetResult { group: reset.group, dry_run: reset.dry_run, offsets: offsets.collect() };
     let text = text(&result);
     Ok(printer.result(&result, text)?)
+}
+
+async fn is_missing(client: &Client, group: &str) -> bool {
+    let described = client.group(group).await;
+    described.is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::GroupNotFound))
 }
 
 /// There is no question if the reset overwrites no committed offset.

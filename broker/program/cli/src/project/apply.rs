@@ -39,8 +39,8 @@ pub(crate) struct ApplyCommand {
     /// Only print the plan, and exit with code 1 if anything differs.
     #[arg(long)]
     check: bool,
-    /// Accept that consumers receive records again, and do not ask before deleting definitions. A loss of rows still
-    /// requires --accept-loss.
+    /// Do not ask before a change that deletes definitions, or that makes consumers receive records a second time. A
+    /// change that loses rows still requires --accept-loss.
     #[arg(long, short)]
     yes: bool,
     /// Accept that this result, topic or processor loses rows. Can be repeated.
@@ -177,7 +177,7 @@ impl ApplyCommand {
             bail!("nothing has changed, because the plan needs a confirmation: add {}", flags.join(" "));
         }
         for (_, question) in open {
-            ensure!(confirm(&question)?, "nothing has changed");
+            ensure!(confirm(&question)?, "cancelled; nothing has changed");
         }
         Ok(())
     }

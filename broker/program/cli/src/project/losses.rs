@@ -8,7 +8,7 @@ use levada_client::Client;
 use levada_model::{Clock as _, SettingLoss, SystemClock, TopicConfig};
 
 use super::topics::default_retention;
-use crate::output::counted;
+use crate::output::{counted, plain};
 
 /// What a topic loses through a change. Empty if the topic has no data, and if the settings are invalid, which the
 /// broker reports.
@@ -31,39 +31,54 @@ pub(crate) async fn of_alteration(client: &Client, topic: &Topic, change: &Alter
     }
     let mut losses = Vec::new();
     if let Some(count) = change.partitions.filter(|count| *count != topic.partition_count) {
-        losses.extend(of_partitions(topic, count, old.cleanup.compact).map(|loss| format!("partitions: {loss}")));
+        let loss = of_partitions(topic, count, old.cleanup.compact);
+        losses.extend(loss.map(|loss| format!("partitions: {} -> {count}: {loss}", topic.partition_count)));
     }
     for name in change.config.keys().chain(&change.reset) {
         if let Some(loss) = old.loss_by(name, &new) {
-            losses.push(format!("{name}: {}", of_setting(client, topic, loss).await));
+            let [before, after] = [&topic.effective_config, &settings]
+                .map(|values| values.get(name).map_or_else(|| "(default)".to_owned(), plain));
+            losses.push(format!("{name}: {before} -> {after}: {}", of_setting(client, topic, loss).await));
         }
     }
     Ok(losses)
 }
 
 pub(super) async fn of_setting(client: &Client, topic: &Topic, loss: SettingLoss) -> String {
-    let records = counted(record_count(&topic.partitions), "record");
+    let records = records_text(&topic.partitions);
     let rows = counted(table_rows(topic), "row");
     match loss {
         SettingLoss::OldRecords { retention_ms, retention_bytes } => {
             let mut excess = Vec::new();
-            if let Some(retention_ms) = retention_ms {
-                excess.push(format!("up to {} of its {records}", count_older(client, topic, retention_ms).await));
+            if let Some(retention_ms) = retention_ms
+                && let older @ 1.. = count_older(client, topic, retention_ms).await
+            {
+                excess.push(format!("up to {}", counted(older, "record")));
             }
             if let Some(limit) = retention_bytes {
                 let sizes = topic.partitions.iter().map(size_bytes);
                 let beyond: u64 = sizes.clone().map(|size| size.saturating_sub(limit)).sum();
-                excess.push(format!("about {beyond} of its {}", counted(sizes.sum(), "byte")));
+                if beyond > 0 {
+                    excess.push(format!("about {beyond} of its {}", counted(sizes.sum(), "byte")));
+                }
             }
-            format!("retention deletes {} now, and more later", excess.join(" and "))
+            if excess.is_empty() {
+                "retention deletes nothing yet, but will delete records sooner".to_owned()
+            } else {
+                format!("retention deletes {} now, and more later", excess.join(" and "))
+            }
         }
-        SettingLoss::ReplacedRecords => format!("of its {records}, compaction keeps only the newest one of each key"),
+        SettingLoss::ReplacedRecords => {
+            format!("it has {records}, and compaction keeps only the newest one of each key")
+        }
         SettingLoss::Tombstones => {
-            format!("the tombstones among its {records} expire sooner, so a reader that is behind can miss a deletion")
+            format!(
+                "it has {records}, and its tombstones expire sooner, so a reader that is behind can miss a deletion"
+            )
         }
         SettingLoss::ColdRecords => {
             let cold: u64 = topic.partitions.iter().map(cold_count).sum();
-            format!("it loses the {cold} of its {records} that only object storage has")
+            format!("it loses up to {} that only object storage has", counted(cold, "record"))
         }
         SettingLoss::Table => format!("its Iceberg table with {rows} is dropped, and the topic has {records}"),
         SettingLoss::OldTableRows => format!("its Iceberg table has {rows}, and loses the older ones"),
@@ -76,17 +91,14 @@ pub(super) async fn of_setting(client: &Client, topic: &Topic, loss: SettingLoss
 /// None if the new number of partitions loses nothing.
 pub(super) fn of_partitions(topic: &Topic, count: u32, is_compacted: bool) -> Option<String> {
     if is_compacted && has_records(topic) {
-        let records = counted(record_count(&topic.partitions), "record");
+        let records = records_text(&topic.partitions);
         return Some(format!(
-            "the keys of its {records} move to other partitions, so a consumer's copy can keep an old row or lose one"
+            "the keys of {records} move to other partitions, so a consumer's copy can keep an old row or lose one"
         ));
     }
     (count < topic.partition_count).then(|| {
         let surplus = topic.partitions.get(count as usize..).unwrap_or_default();
-        format!(
-            "the surplus partitions have {}, and are deleted when they are empty",
-            counted(record_count(surplus), "record")
-        )
+        format!("the surplus partitions have {}, and are deleted when they are empty", records_text(surplus))
     })
 }
 
@@ -94,12 +106,20 @@ pub(super) fn of_partitions(topic: &Topic, count: u32, is_compacted: bool) -> Op
 pub(crate) fn of_deletion(topic: &Topic) -> Vec<String> {
     let mut losses = Vec::new();
     if has_records(topic) {
-        losses.push(format!("it is deleted with {}", counted(record_count(&topic.partitions), "record")));
+        losses.push(format!("it is deleted with {}", records_text(&topic.partitions)));
     }
     if let rows @ 1.. = table_rows(topic) {
         losses.push(format!("its Iceberg table with {} is dropped", counted(rows, "row")));
     }
     losses
+}
+
+/// The number of records as an upper bound, such as `up to 3 records`.
+pub(crate) fn records_text(partitions: &[Partition]) -> String {
+    match record_count(partitions) {
+        0 => "0 records".to_owned(),
+        count => format!("up to {}", counted(count, "record")),
+    }
 }
 
 /// All records count if the broker cannot search the topic.

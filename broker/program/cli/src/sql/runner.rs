@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use levada_api::{Problem, SqlLine, SqlRequest};
 use levada_client::{Client, ClientError};
 use levada_sql::Position;
-use levada_sql::syntax::{Statement, StatementText, parse_statements, split_statements};
+use levada_sql::syntax::{Name, Statement, StatementText, parse_statements, split_statements};
 use serde_json::value::RawValue;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -19,6 +19,7 @@ use crate::confirmation::{Confirmation, Question};
 use crate::dependents;
 use crate::failure::Usage;
 use crate::output::{Output, note, one_line};
+use crate::project::losses;
 use crate::rebuild;
 
 /// How often the line of progress is drawn. Its time also continues while the broker sends nothing.
@@ -54,7 +55,11 @@ struct Piece<'t> {
     place: StatementText,
     is_set: bool,
     /// The stream or table whose records or rows the statement deletes.
-    deletes_from: Option<String>,
+    deletes_from: Option<Name>,
+    /// The stream, table or query that the statement drops or terminates.
+    removes: Option<Name>,
+    /// Whether the statement creates a stream, table, view or persistent query.
+    is_definition: bool,
 }
 
 impl Runner {
@@ -66,24 +71,23 @@ impl Runner {
         &self.client
     }
 
-    /// Asks before statements that delete a topic or rows.
+    /// Asks before statements that delete a topic, rows or a persistent query.
     pub(super) async fn confirm(&self, text: &str) -> anyhow::Result<()> {
         let question = async {
             let mut details = Vec::new();
-            let mut names = Vec::new();
+            let mut has_definitions = false;
             for place in split_statements(text) {
                 let piece = Piece::parse(text, place)?;
-                if let Some(name) = piece.deletes_from.clone() {
+                let losses = Box::pin(piece.losses(&self.client)).await;
+                let losses = losses.unwrap_or_else(|error| vec![format!("cannot check what is lost: {error}")]);
+                // An earlier statement can declare the name on a topic that already has records.
+                if !losses.is_empty() || (has_definitions && piece.deletes_from.is_some()) {
                     details.push(piece.text().split_whitespace().collect::<Vec<_>>().join(" "));
-                    names.push(name);
+                    details.extend(losses);
                 }
+                has_definitions |= piece.is_definition;
             }
-            if names.is_empty() {
-                return Ok(None);
-            }
-            let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            details.extend(dependents::of_declarations(&self.client, &names).await);
-            Ok(Some(Question::new("This deletes data. Continue?", details)))
+            Ok(if details.is_empty() { None } else { Some(Question::new("This deletes data. Continue?", details)) })
         };
         self.confirmation.ask(question).await
     }
@@ -169,11 +173,13 @@ impl Runner {
 
 impl<'t> Piece<'t> {
     fn parse(whole: &'t str, place: StatementText) -> anyhow::Result<Self> {
-        let piece = Self { whole, place, is_set: false, deletes_from: None };
+        let piece = Self { whole, place, is_set: false, deletes_from: None, removes: None, is_definition: false };
         match parse_statements(piece.text()) {
             Ok(statements) => Ok(Self {
                 is_set: statements.iter().any(Statement::is_set),
-                deletes_from: statements.iter().find_map(Statement::deletes_from).map(|name| name.text.clone()),
+                deletes_from: statements.iter().find_map(Statement::deletes_from).cloned(),
+                removes: statements.iter().find_map(Statement::removes).cloned(),
+                is_definition: statements.iter().any(|statement| statement.outline().is_ok()),
                 ..piece
             }),
             Err(error) => Err(match error.position(piece.text()) {
@@ -181,6 +187,27 @@ impl<'t> Piece<'t> {
                 None => anyhow!("line {}: {error}", piece.start().line),
             }),
         }
+    }
+
+    /// What the statement destroys, and what depends on that. Empty if the statement names nothing that exists.
+    async fn losses(&self, client: &Client) -> Result<Vec<String>, ClientError> {
+        let mut sentences = Vec::new();
+        if let Some(name) = &self.deletes_from
+            && let Some(topic) = dependents::declared_topic(client, name).await?
+        {
+            if self.removes.is_some() {
+                sentences = dependents::of_deletion(client, &topic).await;
+            } else {
+                sentences.push(format!("topic {} has {}", topic.name, losses::records_text(&topic.partitions)));
+                sentences.extend(dependents::of_topic(client, &topic.name).await);
+            }
+        }
+        if let Some(name) = &self.removes {
+            let mut of_queries = dependents::of_queries(client, name).await?;
+            of_queries.retain(|sentence| !sentences.contains(sentence));
+            sentences.extend(of_queries);
+        }
+        Ok(sentences)
     }
 
     fn text(&self) -> &'t str {

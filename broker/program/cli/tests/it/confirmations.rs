@@ -24,6 +24,8 @@ fn server_with_dependents() -> Server {
     let definition = r#"{"sources":[{"topic":"t"}],"sink":{"topic":"copy"},"steps":[]}"#;
     server.pipe(&words("processor put p - --create-topics"), definition).ok();
     server.levada(&["sql", "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t')"]).ok();
+    server.levada(&words("topic create t.dead-letter")).ok();
+    server.levada(&["sql", "CREATE VIEW v AS SELECT * FROM s; CREATE STREAM c AS SELECT * FROM s"]).ok();
     for line in ["queue create q --topic t", "inlet set i --topic t", "group reset g --topic t --to latest"] {
         server.levada(&words(line)).ok();
     }
@@ -33,13 +35,24 @@ fn server_with_dependents() -> Server {
 #[test]
 fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
     let server = server_with_dependents();
-    let error = answer(&server, &words("topic delete t"), "\n").failed(1);
-    for expected in ["3 records", "processor p reads", "stream s ", "queue q ", "inlet i ", "consumer group g "] {
-        assert!(error.contains(expected), "{expected}: {error}");
+    for command in [&["topic", "delete", "t"][..], &["sql", "DROP STREAM s DELETE TOPIC"][..]] {
+        let error = answer(&server, command, "\n").failed(1);
+        for expected in [
+            "up to 3 records",
+            "processor p reads",
+            "stream s ",
+            "view v ",
+            "queue q ",
+            "inlet i ",
+            "consumer group g ",
+        ] {
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
     }
     for (line, expected) in [
+        ("topic delete t.dead-letter", "queue q writes its dead letters"),
         ("topic truncate t --before 0:1", "loses up to 1 record\n"),
-        ("topic alter t --config retention.ms=1h", "retention.ms: retention deletes"),
+        ("topic alter t --config retention.ms=1h", " -> 3600000: retention deletes nothing yet"),
         ("topic compact t --accept-loss", "processor p reads"),
         ("group reset g --topic t --to earliest", "from offset 3 to 0"),
         ("queue reset q --to latest", "Reset queue q"),
@@ -54,10 +67,24 @@ fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
         ("store forget --accept-loss", "Abandon"),
     ] {
         let error = answer(&server, &words(line), "n\n").failed(1);
-        assert!(error.contains(expected) && error.ends_with("[y/N]\nerror: nothing has changed\n"), "{line}: {error}");
+        assert!(
+            error.contains(expected) && error.ends_with("[y/N]\nerror: cancelled; nothing has changed\n"),
+            "{line}: {error}"
+        );
     }
-    let error = answer(&server, &["sql", "DROP STREAM s DELETE TOPIC"], "n\n").failed(1);
-    assert!(error.contains("[y/N]"), "{error}");
+    for statement in ["TERMINATE c", "DROP STREAM C"] {
+        let error = answer(&server, &["sql", statement], "n\n").failed(1);
+        assert!(error.contains("query c is deleted") && error.contains("[y/N]"), "{error}");
+    }
+    // A command that must fail does not ask.
+    for command in [
+        vec!["sql", "DROP STREAM missing DELETE TOPIC"],
+        words("topic truncate t --before 7:1"),
+        words("topic truncate t --before 0:9"),
+    ] {
+        let error = answer(&server, &command, "n\n").failed(1);
+        assert!(!error.contains("[y/N]"), "{error}");
+    }
     assert_eq!(server.levada(&["consume", "t"]).ok().lines().count(), 3);
 
     // If one of these commands asked, the answer would stop it.

@@ -183,7 +183,7 @@ fn the_loss_of_an_iceberg_table_or_of_a_column_needs_a_confirmation_although_the
     project.server.pipe(&["produce", "trips"], "{\"km\":1}\n{\"km\":2}\n{\"km\":3}\n").ok();
     table_rows(|| project.levada("topic describe trips --output json").json(), 3, &[]);
     project.edit("project.toml", "iceberg.enable", "retention.ms = 86_400_000\niceberg.enable");
-    assert_has(&project.apply("--accept-loss trips"), "retention deletes up to 0 of its 3 records now");
+    assert_has(&project.apply("--accept-loss trips"), "retention deletes nothing yet");
     project.levada("topic truncate trips --before 0:3").ok();
     for (manifest, flags, loss) in [
         (table.replace("iceberg.enable = true", ""), "", "its Iceberg table with 3 rows is dropped"),
