@@ -44,7 +44,7 @@ impl Confirmation {
         if details.len() > DETAILS_MAX {
             show(&format!("- and {} more", details.len() - DETAILS_MAX));
         }
-        ensure!(confirm(&text)?, "nothing has changed");
+        ensure!(confirm(&text)?, "cancelled; nothing has changed");
         Ok(())
     }
 
