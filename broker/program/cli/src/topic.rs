@@ -247,8 +247,7 @@ async fn truncation_question(client: &Client, name: &str, cuts: &[TruncateBefore
         return Ok(None);
     }
     let mut details = Vec::new();
-    for cut in cuts {
-        let (number, before) = (cut.partition, cut.before);
+    for &TruncateBefore { partition: number, before } in cuts {
         let partition = topic.partitions.iter().find(|partition| partition.partition == number);
         let partition = partition.with_context(|| format!("topic {name} has no partition {number}"))?;
         let end = partition.high_watermark;

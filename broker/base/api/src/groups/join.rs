@@ -290,7 +290,7 @@ mod tests {
             assert_eq!(time["minimum"].as_f64(), Some(*range.start() as f64), "{name}");
             assert_eq!(time["maximum"].as_f64(), Some(*range.end() as f64), "{name}");
             let description = time["description"].as_str().expect("text");
-            assert!(description.ends_with(&format!("; {default} if it is absent.")), "{description}");
+            assert!(description.ends_with(&format!("Defaults to {default}.")), "{description}");
         }
     }
 }

@@ -196,7 +196,7 @@ fn a_local_cluster_rejects_a_repeated_address() {
 #[test]
 fn a_local_cluster_needs_one_kafka_address_for_each_node() {
     let too_few = levada(&["cluster", "local", "--kafka-listen=127.0.0.1:1"]);
-    assert!(too_few.failed(2).contains("expected one for each of the 3 nodes"));
+    assert!(too_few.failed(2).contains("has 1 address for 3 nodes"));
     let shared = levada(&["cluster", "local", "--listen=127.0.0.1:1", "--kafka-listen=127.0.0.1:1"]);
     assert!(shared.failed(2).contains("for --kafka-listen: each node needs its own address"));
 }

@@ -62,7 +62,7 @@ async fn state_reads_several_pages() {
     broker.aggregate("p", 1, json!({})).await;
     broker.wait_for_no_lag("p").await;
     let printed = broker.server.levada(&["processor", "state", "p", "--max=1100", "--output=json"]);
-    assert!(printed.err.contains("more than 1100 entries"), "{}", printed.err);
+    assert!(printed.err.contains("stops after 1100 entries"), "{}", printed.err);
     let entries = printed.json();
     let keys: Vec<_> = entries.as_array().expect("a list").iter().map(|entry| entry["key"].clone()).collect();
     assert_eq!(keys, (0..1100).map(|number| format!("{number:05}")).collect::<Vec<_>>());
