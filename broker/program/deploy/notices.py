@@ -46,14 +46,14 @@ def main() -> None:
 
 
 def crates() -> Iterator[Library]:
-    # The binary also contains the example modules, and the files of Swagger UI that a build script copies.
-    examples = [manifest.parent.name for manifest in ROOT.glob("plugins/examples/*/Cargo.toml")]
-    packages = [f"--package={name}" for name in ["levada-cli", "utoipa-swagger-ui-vendored", *examples]]
-    tree = output_of("cargo", "tree", "--locked", *packages, "--edges=normal,no-proc-macro", "--prefix=none")
+    # The binary also contains the example modules.
+    examples = [f"--package={manifest.parent.name}" for manifest in ROOT.glob("plugins/examples/*/Cargo.toml")]
+    tree = output_of("cargo", "tree", "--locked", "--package=levada-cli", *examples, "--edges=normal,no-proc-macro", "--prefix=none")
     used = {" ".join(line.split()[:2]) for line in tree.splitlines()}
     for package in json.loads(output_of("cargo", "metadata", "--locked", "--format-version=1"))["packages"]:
         title = f"{package['name']} v{package['version']}"
-        if title in used and package["source"]:
+        # A build script copies the files of Swagger UI into the binary.
+        if (title in used or package["name"] == "utoipa-swagger-ui-vendored") and package["source"]:
             origin = ", ".join(filter(None, [*package["authors"], package["repository"]]))
             yield Library(title, package["license"], origin, notices_in(Path(package["manifest_path"]).parent))
 

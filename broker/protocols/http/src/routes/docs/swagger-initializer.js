@@ -1,4 +1,5 @@
 // Starts Swagger UI with closed sections, in the order of the document's tags.
+/* global window, SwaggerUIBundle */
 
 /** Drawing all schemas takes seconds, so only those that match the filter are listed. */
 const SCHEMAS_MAX = 20;

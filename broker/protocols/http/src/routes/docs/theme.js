@@ -1,4 +1,5 @@
 // Follows the dashboard's theme: `?theme=` wins over the user's choice in the dashboard, and that over the system's.
+/* global document, location, matchMedia */
 {
   const systemIsDark = matchMedia('(prefers-color-scheme: dark)');
   const choice = new URLSearchParams(location.search).get('theme') ?? localStorage.getItem('levada.theme');
