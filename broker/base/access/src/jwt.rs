@@ -327,7 +327,7 @@ fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
 }
 
 fn text<'a>(key: &'a Value, name: &str) -> Result<&'a str, String> {
-    key[name].as_str().ok_or_else(|| format!("expected a text in the field {name}"))
+    key[name].as_str().ok_or_else(|| format!("expected a string in the field {name}"))
 }
 
 /// One text, or the texts of a list.

@@ -71,7 +71,7 @@ impl Mismatch {
 
     #[cold]
     pub(crate) fn repeated(name: &str) -> Self {
-        Self::new("the object has this member twice: remove one").within(name)
+        Self::new("the object has this field twice: remove one").within(name)
     }
 
     #[cold]

@@ -89,7 +89,7 @@ impl Time {
             Self::OfDay(unit) | Self::Instant(unit) | Self::Local(unit) => (unit.name(), "2026-01-31T12:00:00Z"),
         };
         let cause = format!("{} is read as {unit} since 1970, but looks like {}", shorten(number), doubt.name());
-        Mismatch::new(format!("{cause}: convert it, or write the time that you mean as a text like {example:?}"))
+        Mismatch::new(format!("{cause}: convert it, or write the time that you mean as a string like {example:?}"))
     }
 
     /// The input that fits, for a message.
@@ -97,11 +97,11 @@ impl Time {
         let fraction = "0".repeat(self.digits() as usize);
         let unit = self.unit_name();
         match self {
-            Self::Date => format!("a text like \"2026-01-31\", or a number of {unit} since 1970"),
-            Self::OfDay(_) => format!("a text like \"12:00:00.{fraction}\", or a number of {unit} since midnight"),
+            Self::Date => format!("a string like \"2026-01-31\", or a number of {unit} since 1970"),
+            Self::OfDay(_) => format!("a string like \"12:00:00.{fraction}\", or a number of {unit} since midnight"),
             Self::Instant(_) | Self::Local(_) => {
                 let zone = if matches!(self, Self::Instant(_)) { "Z" } else { "" };
-                format!("a text like \"2026-01-31T12:00:00.{fraction}{zone}\", or a number of {unit} since 1970")
+                format!("a string like \"2026-01-31T12:00:00.{fraction}{zone}\", or a number of {unit} since 1970")
             }
         }
     }

@@ -25,12 +25,14 @@ impl KeptMembers {
     /// # Errors
     /// What was expected.
     pub fn parse(list: &str, values_pointer: Option<&JsonPointer>) -> Result<Self, &'static str> {
-        let value_steps = steps_of(values_pointer.ok_or("a values_pointer too, around whose values the members are")?);
+        let value_steps = steps_of(
+            values_pointer.ok_or("a values_pointer too, because the kept fields are those around its values")?,
+        );
         let mut members: Vec<Member> = Vec::new();
         for text in list.split(',') {
             let pointer = text.trim().parse().map_err(|_| "JSON pointers like /context, separated by commas")?;
             let member = Member::new(&pointer, &value_steps)
-                .ok_or("members beside the path of values_pointer, such as /a/*/labels for /a/*/values")?;
+                .ok_or("fields beside the path of values_pointer, such as /a/*/labels for /a/*/values")?;
             match members.iter().find(|other| other.header.name == member.header.name) {
                 Some(other) if other.depth == member.depth && other.step == member.step => {}
                 Some(_) => return Err("pointers with different last names, which become the names of headers"),

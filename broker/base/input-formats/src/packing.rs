@@ -11,26 +11,27 @@ use crate::{ErrorKind, InputError};
 /// The largest window that the `zstd` program accepts without an option.
 const ZSTD_FILE_WINDOW_LOG_MAX: u32 = 27;
 
-const UNPACK: &str = "unpack it first";
+const UNPACK: &str = "decompress it first";
+const EXTRACT: &str = "extract its files first";
 const EXPORT: &str = "export it as CSV or JSON first";
 
 /// The position of a mark, the mark, the kind of file that has it, and the remedy.
 const OTHER_KINDS: &[(usize, &[u8], &str, &str)] = &[
-    (0, b"PK\x03\x04", "a zip archive or a spreadsheet (xlsx, ods)", "unpack it, or save the sheet as CSV"),
+    (0, b"PK\x03\x04", "a zip archive or a spreadsheet (xlsx, ods)", "extract its files, or save the sheet as CSV"),
     (0, b"\xd0\xcf\x11\xe0", "an Excel file (xls)", "save the sheet as CSV"),
     (0, b"PAR1\x15", "a Parquet file", EXPORT),
     (0, b"Obj\x01", "an Avro file", EXPORT),
     (0, b"ARROW1\0", "an Arrow file", EXPORT),
     (0, b"SQLite format 3\0", "an SQLite database", EXPORT),
     (0, b"%PDF-1.", "a PDF document", EXPORT),
-    (4, b"1AY&SY", "packed with bzip2", UNPACK),
-    (0, b"\xfd7zXZ\0", "packed with xz", UNPACK),
-    (0, b"\x04\x22\x4d\x18", "packed with LZ4", UNPACK),
-    (0, b"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", UNPACK),
-    (257, b"ustar\0", "a tar archive", UNPACK),
-    (257, b"ustar  \0", "a tar archive", UNPACK),
-    (0, b"\x1f\x8b\x08", "packed twice", UNPACK),
-    (0, b"\x28\xb5\x2f\xfd", "packed twice", UNPACK),
+    (4, b"1AY&SY", "compressed with bzip2", UNPACK),
+    (0, b"\xfd7zXZ\0", "compressed with xz", UNPACK),
+    (0, b"\x04\x22\x4d\x18", "compressed with LZ4", UNPACK),
+    (0, b"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", EXTRACT),
+    (257, b"ustar\0", "a tar archive", EXTRACT),
+    (257, b"ustar  \0", "a tar archive", EXTRACT),
+    (0, b"\x1f\x8b\x08", "compressed twice", UNPACK),
+    (0, b"\x28\xb5\x2f\xfd", "compressed twice", UNPACK),
     (0, b"\xff\xfe\0\0", "UTF-32", "save it as UTF-8"),
     (0, b"\0\0\xfe\xff", "UTF-32", "save it as UTF-8"),
 ];
@@ -81,13 +82,13 @@ impl<R: Read> Read for Unpacked<R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         let length = self.decoder.read(to).map_err(|error| match error.kind() {
             io::ErrorKind::Interrupted => error,
-            _ => {
-                io::Error::other(InputError::value(format!("cannot unpack the {} data: {error}", self.packing)).fatal())
-            }
+            _ => io::Error::other(
+                InputError::value(format!("cannot decompress the {} data: {error}", self.packing)).fatal(),
+            ),
         })?;
         self.bytes += length as u64;
         if self.bytes > self.bytes_max {
-            return Err(io::Error::other(InputError::too_large("the unpacked input", self.bytes_max)));
+            return Err(io::Error::other(InputError::too_large("the decompressed input", self.bytes_max)));
         }
         Ok(length)
     }

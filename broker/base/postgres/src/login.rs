@@ -326,7 +326,11 @@ impl Login<'_> {
 
     async fn expect(&mut self, expected: u32) -> Result<Vec<u8>, PostgresError> {
         let (code, data) = self.exchange().await?;
-        if code == expected { Ok(data) } else { Err(PostgresError::protocol("the login lacks a step")) }
+        if code == expected {
+            Ok(data)
+        } else {
+            Err(PostgresError::protocol("the server skipped a step of the authentication"))
+        }
     }
 
     fn password(&self) -> Result<&str, PostgresError> {
@@ -392,7 +396,7 @@ fn unbound() -> PostgresError {
 
 fn unknown_method() -> PostgresError {
     PostgresError::Login(
-        "the server asks for a kind of login that is not supported; use scram-sha-256 for this user in pg_hba.conf"
+        "the server asks for an authentication method that is not supported; use scram-sha-256 for this user in pg_hba.conf"
             .to_owned(),
     )
 }

@@ -77,7 +77,7 @@ impl Context {
             return Ok(());
         }
         Err(format!(
-            "store-required: topics use the store in the data directory of node {}, which other nodes do not reach; move its \
+            "store-required: topics use the object store in the data directory of node {}, which other nodes do not reach; move its \
              folder `store` to a shared directory or a bucket, and {SHARE_STORE}",
             self.node()
         ))
@@ -104,7 +104,7 @@ impl Context {
             .image()
             .store
             .clone()
-            .ok_or_else(|| "this node has not learned of the new store yet; try again".to_owned())
+            .ok_or_else(|| "this node has not learned of the new object store yet; try again".to_owned())
     }
 
     /// The first object comes before the id is in the metadata. So its absence always means a wrong URL or a lost

@@ -132,7 +132,7 @@ impl PartitionHandle {
     /// Logs the error, because streams wait without a message, and Kafka's responses have no place for one.
     fn warn(&self, error: ColdReadError) -> ColdReadError {
         if self.routes.store_warning.is_due() {
-            tracing::warn!(topic_id = %self.topic_id().0, %error, "a read from the store failed");
+            tracing::warn!(topic_id = %self.topic_id().0, %error, "a read from object storage failed");
         }
         error
     }

@@ -171,7 +171,9 @@ pub(crate) fn secret_argument(flag: &str, argument: &str) -> Result<SecretText, 
     // An empty value is what a failed command leaves.
     match std::env::var(variable) {
         Ok(value) if !value.trim().is_empty() => Ok(SecretText(value.trim().to_owned())),
-        _ => Err(Usage(format!("cannot use the variable {variable} for {flag}: it has no text; export it first"))),
+        _ => {
+            Err(Usage(format!("cannot use the variable {variable} for {flag}: it is unset or empty; export it first")))
+        }
     }
 }
 

@@ -79,7 +79,7 @@ async fn write_feed(client: &Client, pace: Duration, mut position: Option<FeedPo
 async fn put_examples(client: &Client) -> anyhow::Result<()> {
     anyhow::ensure!(
         !levada_examples::examples().is_empty(),
-        "this program was built without them; run `rustup target add wasm32-unknown-unknown`, and build or install it again"
+        "this binary was built without them; run `rustup target add wasm32-unknown-unknown`, and build or install it again"
     );
     // Each module takes a while to compile, so the processors wait only for their own.
     let (used, others): (Vec<_>, Vec<_>) =

@@ -94,7 +94,7 @@ impl Limits {
 /// # Errors
 /// The reason, if its folder, wasmtime or this program's own file cannot be used.
 pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHost>, String> {
-    let program = own_program().map_err(|error| format!("cannot find this program's own file: {error}"))?;
+    let program = own_program().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
     let mut arguments = vec![COMPILE_COMMAND.into()];
     // The broker of `levada module test` has no other clients to protect.
     if limits.is_for_dry_runs {

@@ -56,7 +56,7 @@ fn entries<'a>(flag: &'static str, list: Option<&'a str>) -> Result<Vec<Entry<'a
             None => (None, text),
         };
         let rule = if address.contains("://") {
-            "write NAME=ADDRESS:PORT; all listeners have the same TLS and login".to_owned()
+            "write NAME=ADDRESS:PORT; all listeners have the same TLS and authentication".to_owned()
         } else if name.as_deref().is_some_and(|name| !is_name(name)) {
             format!("expected a name of 1 to {KAFKA_LISTENER_NAME_BYTES_MAX} letters, digits, - and _ before the =")
         } else if !address.is_empty() && entries.iter().any(|other| other.name == name) {

@@ -31,8 +31,8 @@ const PROXY_HEADERS: [HeaderName; 4] =
 
 const AUTH_OFF: &str = "this broker listens on a network without authentication, so everyone who can connect may read and delete all \
                         data; start it without --auth=off";
-const BEHIND_PROXY: &str = "this broker has no login and seems to be behind a proxy, so everyone who reaches the proxy may read \
-                            and delete all data; start it with --auth=on";
+const BEHIND_PROXY: &str = "this broker does not require authentication and seems to be behind a proxy, so everyone \
+                            who reaches the proxy may read and delete all data; start it with --auth=on";
 const NO_TLS: &str = "this connection has no TLS, so others on the network can read tokens and records; start the broker with \
                       --tls-cert and --tls-key, or behind a proxy with --public-url https://…";
 

@@ -48,7 +48,7 @@ pub(crate) enum ConnectionError {
     NoLogin { request: &'static str, protocol: &'static str },
     #[error("the client did not log in within the time of --body-timeout-ms")]
     LoginTooSlow,
-    #[error("the login failed: {}", .0.for_operator())]
+    #[error("authentication failed: {}", .0.for_operator())]
     Login(#[from] LoginFailure),
     #[error(transparent)]
     LoginEnded(Denied),

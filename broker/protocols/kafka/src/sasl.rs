@@ -129,7 +129,7 @@ impl ScramChallenge {
 }
 
 fn text(message: &[u8]) -> Result<&str, SaslError> {
-    str::from_utf8(message).map_err(|_| SaslError::Malformed("a text in UTF-8"))
+    str::from_utf8(message).map_err(|_| SaslError::Malformed("a UTF-8 string"))
 }
 
 /// The authorization id in the header of GS2 (RFC 5801), and what follows the header.

@@ -21,12 +21,12 @@ pub enum BackupError {
     Store(#[from] StoreError),
     /// The cluster has never used a store.
     #[error(
-        "this cluster uses no store; start it with --store-url, or set remote.storage.enable or iceberg.enable on a topic"
+        "this cluster uses no object storage; start it with --store-url, or set remote.storage.enable or iceberg.enable on a topic"
     )]
     Unused,
     /// Another cluster uses the store.
     #[error(
-        "a restored cluster or a copy of a data directory uses this store, so this cluster no longer writes to it; if this \
+        "a restored cluster or a copy of a data directory uses this object store, so this cluster no longer writes to it; if this \
          cluster shall continue, stop the other one and run `levada store take-over`"
     )]
     TakenOver,
@@ -56,7 +56,7 @@ pub enum ClaimError {
     #[error("the object store lacks {0}")]
     Lacks(Box<BadObject>),
     /// Another claim came at the same time.
-    #[error("another restore or take-over of this store runs at the same time; try again when it has ended")]
+    #[error("another restore or take-over of this object store runs at the same time; try again when it has ended")]
     Contested,
 }
 
@@ -146,11 +146,11 @@ fn explain_choice(url: &str, requested: Option<StoreId>, found: &[StoreId]) -> S
     match requested {
         _ if found.is_empty() => {
             format!(
-                "there is no store at {url}; check that it is spelled as for `levada serve`, without the store's id"
+                "there is no object store at {url}; check that it is spelled as for `levada serve`, without the object store's id"
             )
         }
-        Some(id) => format!("there is no store {id} at {url}; it has {ids}"),
-        None => format!("there are several stores at {url}; select one with --store-id: {ids}"),
+        Some(id) => format!("there is no object store {id} at {url}; it has {ids}"),
+        None => format!("there are several object stores at {url}; select one with --store-id: {ids}"),
     }
 }
 
@@ -159,7 +159,7 @@ fn explain_damage(backup: BackupId, bad: &[BadObject]) -> String {
     let remedy = if bad.iter().any(|bad| bad.kind == ObjectKind::Backup) {
         "Select an earlier backup with --backup; `levada store backups` lists them."
     } else {
-        "Put them back from a copy of the store, or restore the rest with --skip-damaged. If the old cluster still runs, \
+        "Put them back from a copy of the object store, or restore the rest with --skip-damaged. If the old cluster still runs, \
          `levada store verify --repair` uploads again what its disks have."
     };
     format!("the backup {backup} is incomplete, so nothing was restored. These objects are bad:\n{lines}\n{remedy}")

@@ -45,7 +45,7 @@ pub(crate) async fn check_owner(engine: &EngineHandle, store: &Store) -> Result<
     engine.propose(&Principal::broker(), Command::ChangeStore(change)).await?;
     tracing::error!(
         object = %store.url_of(&foreign.key()),
-        "another cluster uses the store; this one stops uploads, tables, backups and sweeps until `levada store take-over`"
+        "another cluster uses the object store; this one stops uploads, tables, backups and sweeps until `levada store take-over`"
     );
     Err(BackupError::TakenOver)
 }
@@ -74,7 +74,7 @@ pub(crate) async fn take_over(engine: &EngineHandle, who: &Principal, store: &St
         Err(error @ ClaimError::Contested) => return Err(BackupError::Conflict(error.to_string())),
         Err(error) => {
             return Err(BackupError::Conflict(format!(
-                "this cluster cannot take the store over: {error}; or give up its objects with `levada store forget`"
+                "this cluster cannot take over the object store: {error}; or give up its objects with `levada store forget`"
             )));
         }
     };
@@ -106,7 +106,7 @@ pub(crate) async fn claim(store: &Store, backup: BackupId) -> Result<BackupId, C
 /// Deletes a claim that no cluster uses.
 pub(crate) async fn withdraw(store: &Store, claim: BackupId) {
     if let Err(error) = store.delete(&[names::backup(claim, BackupKind::Claim)]).await {
-        tracing::warn!(%error, "an unused claim stays in the store; a cluster that finds it needs `levada store take-over`");
+        tracing::warn!(%error, "an unused claim stays in the object store; a cluster that finds it needs `levada store take-over`");
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) async fn check_owner_once(engine: EngineHandle) {
     {
         match check_owner(&engine, &store).await {
             Ok(_) | Err(BackupError::TakenOver) => return,
-            Err(error) => tracing::warn!(%error, "the owner of the store is not checked yet"),
+            Err(error) => tracing::warn!(%error, "the owner of the object store is not checked yet"),
         }
         sleep_until(Instant::now() + backoff.next_wait()).await;
     }
@@ -148,7 +148,7 @@ async fn note_sweep(health: &Health, store: &Store, result: &Result<(), BackupEr
     let change = match result {
         Ok(()) => HealthChange::Swept(health.engine.now()),
         Err(error) => {
-            tracing::warn!(%error, "a sweep of the store failed");
+            tracing::warn!(%error, "a sweep of the object store failed");
             // Another owner shows by itself, and a conflict means that another node sweeps.
             let is_known = health.known().sweep_error == Some(error.to_string());
             if is_known || matches!(error, BackupError::TakenOver | BackupError::Conflict(_)) {

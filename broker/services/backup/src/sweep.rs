@@ -50,7 +50,7 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
     }
     deleted += sweep.sweep_backups().await?;
     deleted += store.remove_staging_files(engine.deletion_time()).await?;
-    tracing::info!(base = %sweep.base.id, deleted, "the store was swept");
+    tracing::info!(base = %sweep.base.id, deleted, "the object store was swept");
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 

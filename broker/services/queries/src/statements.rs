@@ -182,7 +182,9 @@ impl Attempt<'_> {
         } else if let Err(used) = check_share(self.who, what, limit, counts) {
             format!("{used}: DROP one of its own first")
         } else if declaration.len() > SQL_DECLARATION_BYTES_MAX {
-            format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or a shorter text")
+            format!(
+                "a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or a shorter statement"
+            )
         } else {
             return Ok(Arc::new(start + &declaration[1..]));
         };

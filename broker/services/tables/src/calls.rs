@@ -99,7 +99,8 @@ impl TableService {
             // The wait also ends when the metadata are closed.
             if timeout_at(deadline, changed).await.is_err() || engine.image().table(id) == image.table(id) {
                 let cause = self.ask_error(&image, topic).await;
-                let cause = cause.unwrap_or_else(|| "its first commit in this store is running; try again".to_owned());
+                let cause =
+                    cause.unwrap_or_else(|| "its first commit in this object store is running; try again".to_owned());
                 return Err(CatalogError::NotReady { topic: name.clone(), cause });
             }
         }

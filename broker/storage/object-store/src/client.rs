@@ -167,7 +167,7 @@ impl Client {
         let is_first = state.failures[direction as usize].replace(error.clone()).is_none();
         drop(state);
         if is_first {
-            tracing::warn!(%error, "a call to the store failed");
+            tracing::warn!(%error, "a call to the object store failed");
         }
         error
     }

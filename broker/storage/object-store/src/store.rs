@@ -183,13 +183,13 @@ impl Store {
         let cause = match marker.map(|bytes| serde_json::from_slice(&bytes)) {
             Some(Ok(Marker { format: MARKER_FORMAT, id })) if id == self.id => return Ok(()),
             Some(Ok(Marker { format: MARKER_FORMAT, id })) => {
-                format!("it is of the store {id}; give the directory that name, or correct --store-url")
+                format!("it belongs to the object store {id}; give the directory that name, or correct --store-url")
             }
             Some(Ok(Marker { format, .. })) => format!("it has the format {format}; use a newer version of Levada"),
             Some(Err(_)) => format!(r#"it is damaged; replace it with {{"format":1,"id":"{}"}}"#, self.id),
             None => format!(
                 "it is missing; check that --store-url is the same on all nodes, and that a directory is mounted. If you have \
-                 changed the URL, copy the folder {0} from the former store. If only this file is lost, write it with \
+                 changed the URL, copy the folder {0} from the former object store. If only this file is lost, write it with \
                  {{\"format\":1,\"id\":\"{0}\"}}",
                 self.id
             ),

@@ -255,7 +255,7 @@ impl KeyLayout {
                 _ if self.columns.len() == 1 && (!text.starts_with('{') || (takes_object && *ty != Type::Json)) => text,
                 Some(member) => member,
                 None if self.columns.len() == 1 && takes_object => text,
-                None => return Err(format!("expected an object with the member {name}")),
+                None => return Err(format!("expected an object with the field {name}")),
             };
             let value =
                 Value::read_json(member, ty, doubts).or_else(|failure| decimal_in_key(whole, name, ty).ok_or(failure));

@@ -220,7 +220,7 @@ fn contains_all(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn expect_json(call: &mut Call<'_>, index: usize) -> Result<(), SqlError> {
     let is_text = match call.constant(index).map(|constant| constant.borrowed().plain()) {
         Some(Value::String(text)) if json::check(text.as_bytes()).is_err() => {
-            return Err(call.error(Some(index), r#"the text is no JSON: expected one such as '{"color": "red"}'"#));
+            return Err(call.error(Some(index), r#"the string is not JSON: expected one such as '{"color": "red"}'"#));
         }
         Some(Value::String(_)) => true,
         _ => matches!(call.syntax[index].kind, ExprKind::Cast { to: Type::Json, .. }),

@@ -141,7 +141,7 @@ fn keys_come_from_objects_and_windows_and_a_wrong_one_is_rejected() {
     let debezium =
         read(json!({"columns": "id INT KEY", "format": {"key": "json"}}), &[r#"{"ID":1}={}"#, "2={}", r#"{"a":1}={}"#]);
     assert_eq!(lines(&debezium), [r#"{"ID":1}={"id":1}"#, r#"2={"id":2}"#]);
-    assert!(problems(&debezium)[0].ends_with("does not fit id: expected an object with the member id"));
+    assert!(problems(&debezium)[0].ends_with("does not fit id: expected an object with the field id"));
 
     let java = read(json!({"columns": "id INT KEY"}), &["\0\0\0\x01={}"]);
     assert!(problems(&java)[0].ends_with("expected a whole number; for Java's serializers, set KEY_FORMAT='KAFKA'"));

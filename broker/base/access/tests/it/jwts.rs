@@ -208,7 +208,7 @@ fn unusable_keys_are_skipped_and_numbers_may_have_leading_zeros_and_padding() {
     let short = json!({ "kty": "RSA", "kid": "old", "n": BASE64_URL_SAFE_NO_PAD.encode([255; 128]), "e": "AQAB" });
     keys.splice(0..0, [short, json!({ "kty": "EC", "crv": "P-256" }), json!({ "kty": "oct" })]);
     let issuer = JwtIssuer::new(vectors.to_string().as_bytes(), rules()).expect("it has usable keys");
-    let faults = ["/keys/0: expected an RSA key of 2,048 to 8,192 bits", "/keys/1: expected a text in the field x"];
+    let faults = ["/keys/0: expected an RSA key of 2,048 to 8,192 bits", "/keys/1: expected a string in the field x"];
     assert_eq!(issuer.unusable_keys(), faults);
     for (algorithm, jwt) in vectors["jwts"].as_object().expect("an object") {
         issuer.verify(jwt.as_str().expect("a JWT"), NOW).expect(algorithm);
@@ -253,7 +253,7 @@ fn a_key_set_that_cannot_be_used_gets_its_place_and_its_rule() {
             r#"{"keys": [{"kty": "RSA", "use": "enc"}, {"kty": "RSA", "alg": "RSA-OAEP"}]}"#,
             "no public key for signatures",
         ),
-        (r#"{"keys": [{"kty": "oct"}, 7]}"#, "/keys/1: expected a text in the field kty"),
+        (r#"{"keys": [{"kty": "oct"}, 7]}"#, "/keys/1: expected a string in the field kty"),
         (r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#, "/keys/0: expected an RSA key of 2,048"),
         (r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "AA", "d": "c2VjcmV0"}]}"#, "it is a private key"),
         (r#"{"keys": [{"kty": "EC", "crv": "P-256", "x": "?", "y": "?"}]}"#, "not Base64"),

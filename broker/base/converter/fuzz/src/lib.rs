@@ -90,7 +90,7 @@ fn is_only_readable(schema: &Schema, error: &Mismatch) -> bool {
     match schema.kind() {
         _ if error.detail().contains("but looks like") => true,
         SchemaType::Avro => {
-            ["is too large: expected at most", "this member twice"].iter().any(|text| error.detail().contains(text))
+            ["is too large: expected at most", "this field twice"].iter().any(|text| error.detail().contains(text))
         }
         SchemaType::Json | SchemaType::Protobuf => false,
     }

@@ -236,13 +236,13 @@ pub(super) fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static st
         (Some(json), None, None) => Part::Given(Some(Bytes::copy_from_slice(json.get().as_bytes()))),
         (None, Some(text), None) => Part::Given(Some(text.into())),
         (None, None, Some(base64)) => Part::Given(Some(from_base64(&base64)?)),
-        _ => return Err("a record has its value in several forms; give it only JSON, or a text, or bytes"),
+        _ => return Err("a record has its value in several forms; give it only JSON, a string or bytes"),
     };
     let key = match (written.key, written.key_base64) {
         (None, None) => Part::Input,
         (Some(text), None) => Part::Given(text.map(Bytes::from)),
         (None, Some(base64)) => Part::Given(Some(from_base64(&base64)?)),
-        (Some(_), Some(_)) => return Err("a record has its key as a text and as bytes; give it only one"),
+        (Some(_), Some(_)) => return Err("a record has its key as a string and as bytes; give it only one"),
     };
     let headers = match written.headers {
         Some(Few(list)) => {

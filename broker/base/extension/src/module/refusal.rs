@@ -22,8 +22,8 @@ pub enum ModuleLoadError {
     },
     /// The program contains no interpreter. Stored scripts have their own.
     #[error(
-        "this program has no interpreter for new scripts, because its build lacked Node.js 18 or newer with npm, or npm failed; \
-         install both and build the program again, or upload a built module"
+        "this binary has no interpreter for new scripts, because its build lacked Node.js 18 or newer with npm, or npm failed; \
+         install both and build the binary again, or upload a built module"
     )]
     NoInterpreter,
     #[error("the module has {got} {what}; at most {max} are allowed")]

@@ -80,7 +80,12 @@ impl Notes {
         } else {
             "--text-columns, or text_columns over HTTP, keeps all cells of a column as text"
         };
-        self.add(index, column, (line, &text), &format!("stays text, so the column has {others} and texts; {remedy}"));
+        self.add(
+            index,
+            column,
+            (line, &text),
+            &format!("stays text, so the column has {others} and strings; {remedy}"),
+        );
     }
 
     fn add(&mut self, index: usize, column: &Column, (line, text): (u64, &str), doubt: &str) {

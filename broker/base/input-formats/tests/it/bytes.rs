@@ -68,7 +68,7 @@ fn other_kinds_of_files_are_named() {
 fn a_cut_archive_is_an_error_and_its_last_line_is_no_value() {
     let packed = gzip("12\n345");
     let found = read_from(&packed[..packed.len() - 4], &Options::default());
-    assert!(found.last().unwrap().contains("cannot unpack the gzip data") && !found.contains(&"345".to_owned()));
+    assert!(found.last().unwrap().contains("cannot decompress the gzip data") && !found.contains(&"345".to_owned()));
 }
 
 #[test]

@@ -112,7 +112,7 @@ fn a_column_with_numbers_and_texts_is_noted_also_after_the_first_rows() {
         assert_eq!(reader.by_ref().flatten().count(), 2_002);
         let notes = reader.take_notes();
         assert_eq!(notes.len(), expected, "{notes:?}");
-        let start = r#"line 2002: "012" in the column "code" stays text, so the column has numbers and texts"#;
+        let start = r#"line 2002: "012" in the column "code" stays text, so the column has numbers and strings"#;
         assert!(notes.iter().all(|note| note.starts_with(start)), "{notes:?}");
     }
 }

@@ -45,7 +45,7 @@ macro_rules! features {
 features! {
     FinalLeaders = 2, "final leaders and the starts of their epochs";
 
-    Logins = 8, "logins, quotas and the keys of nodes";
+    Logins = 8, "authentication, quotas and the keys of nodes";
     Audit = 8, "audit entries";
     Sql = 8, "declarations and persistent queries of SQL";
     KeyAndTimeOptions = 8, "units of time, offsets of windows, and these forms of keys";

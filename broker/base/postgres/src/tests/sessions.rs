@@ -137,7 +137,7 @@ async fn a_server_that_does_not_know_the_password_is_refused() {
         session.read(b'p').await;
         session.request(0, b"").await;
     });
-    assert!(error.await.to_string().contains("lacks a step"));
+    assert!(error.await.to_string().contains("skipped a step"));
 }
 
 #[tokio::test]

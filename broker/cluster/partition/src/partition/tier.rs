@@ -145,7 +145,7 @@ impl Partition {
         let Some(stored) = assignment.tier.stored else { return Ok(()) };
         let last = stored.end.0.checked_sub(1).map(Offset).filter(|last| *last >= self.local_start());
         if stored.replaces_log(self.log_end(), last.and_then(|last| self.reader.epoch_at(last))) {
-            tracing::info!(path = %self.path.display(), end = %self.log_end(), stored_end = %stored.end, "the log begins again where the store ends");
+            tracing::info!(path = %self.path.display(), end = %self.log_end(), stored_end = %stored.end, "the log begins again where its records in object storage end");
             self.give_up_log(assignment);
             self.begin_again(log, &LogSnapshot::empty(stored.end))?;
         }

@@ -25,8 +25,8 @@ use crate::signals::Signals;
 
 /// Where the data directories of the nodes are by default.
 pub(crate) const LOCAL_DATA_DIR: &str = "levada-cluster";
-const NO_JOIN_SECRET: &str = "this cluster has no join secret, so with logins its nodes wait for each other unless it is secured: \
-    use another --data-dir, or start it without logins and run `levada cluster secure`";
+const NO_JOIN_SECRET: &str = "this cluster has no join secret, so with authentication its nodes wait for each other unless it is secured: \
+    use another --data-dir, or start it without authentication and run `levada cluster secure`";
 
 #[derive(Debug, Args)]
 #[command(

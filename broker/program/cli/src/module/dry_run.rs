@@ -33,7 +33,7 @@ const NAME: &str = "module";
 const WORLDS: [WorldWord; 4] =
     [WorldWord::Transform, WorldWord::Partitioner, WorldWord::Aggregator, WorldWord::Assignor];
 const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which has its keys and its clock; use \
-                               `levada module test MODULE.wasm --processor DOCUMENT.json`, or `levada processor dry-run`";
+                               `levada module test MODULE.wasm --processor DEFINITION.json`, or `levada processor dry-run`";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

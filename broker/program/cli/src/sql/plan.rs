@@ -28,7 +28,7 @@ pub(super) fn print_stage(row: &RawValue, printer: &mut Printer) -> io::Result<(
         printer.line(format!("  {line}"))?;
     }
     if let Some(document) = stage.document {
-        printer.line(format!("  document: {}", document.get()))?;
+        printer.line(format!("  definition: {}", document.get()))?;
     }
     for (title, text) in [("cost", stage.cost), ("to scan once for all values of the parameters", stage.advice)] {
         if let Some(text) = text {

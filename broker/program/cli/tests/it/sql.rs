@@ -62,7 +62,7 @@ fn a_plan_is_printed_as_lines(server: &Server) {
     let plan =
         server.levada(&["sql", "-- why\nexplain SELECT status, COUNT(*) FROM orders_stream GROUP BY status"]).ok();
     let lines: Vec<_> = plan.lines().collect();
-    assert!(lines[0].starts_with("stage ") && lines[lines.len() - 4].starts_with("  document: {"), "{plan}");
+    assert!(lines[0].starts_with("stage ") && lines[lines.len() - 4].starts_with("  definition: {"), "{plan}");
     let cost: Vec<_> = lines[lines.len() - 3..].iter().filter_map(|line| line.split(':').next()).collect();
     assert_eq!(cost, ["cost", "  not indexed", "  not shared"], "{plan}");
     assert!(lines.iter().any(|line| line.starts_with("    ")), "the tree has a second level: {plan}");

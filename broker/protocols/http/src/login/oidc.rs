@@ -144,7 +144,7 @@ impl Oidc {
                 principal = %identity.principal,
                 claim = self.options.claims.groups,
                 scope = provider.scope,
-                "a company login has no groups; if it should, check --jwt-groups-claim and --oidc-scopes"
+                "an SSO login has no groups; if it should, check --jwt-groups-claim and --oidc-scopes"
             );
         }
         // An ID token lives for minutes, and its end does not limit the session (Core 1.0 §2).
@@ -156,7 +156,7 @@ impl Oidc {
     async fn user_info(&self, provider: &Provider, tokens: &Value) -> Option<Value> {
         let request = self.http.get(provider.userinfo_endpoint.clone()?).bearer_auth(tokens["access_token"].as_str()?);
         let info = fetch_json(request, "UserInfo endpoint").await;
-        info.inspect_err(|error| tracing::warn!(error, "the groups of a company login cannot be read")).ok()
+        info.inspect_err(|error| tracing::warn!(error, "the groups of an SSO login cannot be read")).ok()
     }
 
     /// RFC 6749 §2.3.1 and §4.1.3.
@@ -190,7 +190,7 @@ impl Oidc {
         }
         let provider = self.discover().await.map(Arc::new);
         if let Err(error) = &provider {
-            tracing::warn!(error, "the provider of the company login cannot be used");
+            tracing::warn!(error, "the SSO provider cannot be used");
         }
         *discovered = Some(Discovered { at: now, provider: provider.clone() });
         provider
@@ -214,7 +214,7 @@ impl Oidc {
         let issuer = JwtIssuer::new(keys.to_string().as_bytes(), rules)
             .map_err(|error| format!("the provider's keys cannot be used: {error}"))?;
         for key in issuer.unusable_keys() {
-            tracing::warn!(key, "a key of the provider of the company login cannot be used, and is skipped");
+            tracing::warn!(key, "a key of the SSO provider cannot be used, and is skipped");
         }
         let methods = &description["token_endpoint_auth_methods_supported"];
         Ok(Provider {

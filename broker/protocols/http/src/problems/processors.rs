@@ -46,7 +46,7 @@ pub(crate) fn document(errors: Vec<(String, String)>) -> Problem {
     if let [(pointer, detail)] = &errors[..] {
         return invalid_field(pointer, detail);
     }
-    Problem::new(ErrorCode::InvalidField, format!("the document has {} errors", errors.len()))
+    Problem::new(ErrorCode::InvalidField, format!("the definition has {} errors", errors.len()))
         .at_each(errors.into_iter())
 }
 

@@ -22,7 +22,7 @@ pub(super) async fn describe_access(call: &Call<'_>) -> Result<Arc<AccessImage>,
 /// but only if there is a change: a request that finds or changes nothing must be rejected too.
 pub(super) async fn begin_change(call: &Call<'_>, entries: usize) -> Result<Arc<AccessImage>, Failure> {
     if call.who.is_anonymous() {
-        let message = "changes of ACLs, users and quotas need a login; use SASL with the operator token";
+        let message = "changes of ACLs, users and quotas need authentication; use SASL with the operator token";
         return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, message));
     }
     call.authorize(Operation::Alter, Resource::Cluster)?;

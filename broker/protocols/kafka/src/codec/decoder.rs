@@ -22,7 +22,7 @@ pub(super) enum Fault {
     Null,
     #[error("a variable-length number has more than 32 bits")]
     Varint,
-    #[error("expected a text in UTF-8 of at most 32767 bytes")]
+    #[error("expected a UTF-8 string of at most 32767 bytes")]
     Text,
     #[error("the arrays of one message may have at most {KAFKA_ELEMENTS_MAX} elements together")]
     TooManyElements,

@@ -284,14 +284,15 @@ impl Display for RestoreReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { store_id, backup, groups, modules, declarations, principals, .. } = self;
         match self.cluster_id {
-            Some(id) => {
-                writeln!(f, "Restored the backup {backup} of the store {store_id} as node 1 of the new cluster {id}.")?
-            }
+            Some(id) => writeln!(
+                f,
+                "Restored the backup {backup} of the object store {store_id} as node 1 of the new cluster {id}."
+            )?,
             None => {
                 let state = if self.bad_objects.is_empty() { "has all its objects" } else { "is incomplete" };
                 writeln!(
                     f,
-                    "The backup {backup} of the store {store_id} {state}. This was a dry run: nothing was changed."
+                    "The backup {backup} of the object store {store_id} {state}. This was a dry run: nothing was changed."
                 )?
             }
         }

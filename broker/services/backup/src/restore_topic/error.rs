@@ -65,7 +65,7 @@ pub enum RestoreTopicError {
     },
     /// Objects of the topic are missing or damaged.
     #[error(
-        "nothing was restored, because the backup {backup} needs bad objects: {}. Put them back from a copy of the store, or \
+        "nothing was restored, because the backup {backup} needs bad objects: {}. Put them back from a copy of the object store, or \
          choose to skip damaged objects",
         list(bad, "; ")
     )]
@@ -93,7 +93,7 @@ impl From<CommandError> for RestoreTopicError {
             CommandError::Closing => return TopicError::Closing.into(),
             CommandError::Refused(Refusal::Exists(name)) => return Self::NameTaken(name),
             CommandError::Refused(Refusal::StoreChanged) => {
-                "the backup has expired, the store has another owner, or this node was cut off".to_owned()
+                "the backup has expired, the object store has another owner, or this node was cut off".to_owned()
             }
             CommandError::Refused(refusal) => refusal.to_string(),
         };

@@ -180,7 +180,7 @@ SELECT name FROM customers WHERE id = 'C4CA4238-A0B9-2382-0DCC-509A6F75849B' -- 
 SELECT o.id, b.line FROM orders o JOIN billing.orders b ON b.paid = o.created -- warns: microseconds
 SELECT id FROM customers WHERE country = 'pt' -- warns: RTRIM
 SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL
-SELECT id, tags || 'x'::text FROM customers -- warns: joins texts
+SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
 SELECT profile || '{"level": 9}' FROM customers -- warns: JSON_CONCAT
 SELECT at, n FROM readings GROUP BY at -- fails: differs within a group
 SELECT array_length(sizes, 1) FROM orders -- fails: ARRAY_LENGTH

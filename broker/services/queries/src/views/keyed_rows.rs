@@ -61,7 +61,7 @@ impl KeyedRows {
 
     /// A query reads a twin as any row, but a look-up by its key does not find it.
     pub(super) fn twin_warning(&self) -> Option<Warning> {
-        let warning = "its key has had a text beside another value with that text, such as \"7\" and 7, and a join by \
+        let warning = "its key has had both a string and another value with the same text, such as \"7\" and 7, and a join by \
                        the key may miss one of these rows: CAST the key to STRING in its query";
         (self.twins > 0).then(|| Warning::new(WarningCode::DoubtfulQuery, warning))
     }

@@ -77,7 +77,7 @@ WITH q AS (SELECT SPLIT('a,b', ',') AS parts) SELECT parts || parts AS v FROM q;
 SELECT a || ARRAY[3] AS v FROM x; -- rows: [[1,3]]
 SELECT a || b AS v FROM x; -- rows: ["[1][2]"] -- warning: write ARRAY_CONCAT
 SELECT s || 1 || CAST(a AS STRING) AS v FROM x; -- rows: ["[x]1[1]"]
-SELECT ARRAY['a'] || 'b' AS v; -- rows: ["[\"a\"]b"] -- warning: joins texts
+SELECT ARRAY['a'] || 'b' AS v; -- rows: ["[\"a\"]b"] -- warning: concatenates strings
 SELECT TO_BYTES('a', 'utf8') || TO_BYTES('b', 'utf8') AS v; -- rows: ["YQ==Yg=="] -- warning: FROM_BYTES for BYTES
 CREATE STREAM l (v ARRAY<INT>);
 INSERT INTO l VALUES (ARRAY[1] || ARRAY[2]);

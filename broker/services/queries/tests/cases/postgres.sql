@@ -46,7 +46,7 @@ SELECT id, data @> '{"a": 1, "b": [{"d": 2}], "e": null}' AS v FROM x; -- rows: 
 SELECT id, data @> '{"b": 3}'::jsonb OR data @> '{"z": null}' OR data @> '[1]' AS v FROM x; -- rows: [false, false, null]
 SELECT id, '"a"' <@ data AS v FROM x; -- rows: [false, true, null]
 SELECT id, data @> ? AS v FROM x; -- params: [{"a": 1}] -- rows: [true, false, null]
-SELECT data @> 'a' FROM x; -- error: the text is no JSON
+SELECT data @> 'a' FROM x; -- error: the string is not JSON
 
 -- case: A number with too many digits is rounded to its column, and an upsert gets its remedy
 -- table: x (id INT PRIMARY KEY, n DECIMAL(28, 10))

@@ -23,7 +23,7 @@ pub enum CompressionError {
     #[error("{codec} stream is damaged: {detail}")]
     Damaged { codec: &'static str, detail: String },
     /// It unpacks to more than the limit, or needs a larger window.
-    #[error("{codec} stream needs more than {limit_bytes} bytes to unpack")]
+    #[error("{codec} stream needs more than {limit_bytes} bytes to decompress")]
     TooLarge { codec: &'static str, limit_bytes: usize },
     /// A client has sent an LZ4 frame whose blocks refer to earlier ones.
     #[error("the lz4 frame has linked blocks, which Kafka's Java consumers cannot read; use independent blocks")]

@@ -322,7 +322,7 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     if !(VERSION..=ROLL_TAG_VERSION).contains(&version) {
         return Err(OpenError::Inconsistent {
             path: path.display().to_string(),
-            detail: format!("checkpoint version {version} is of a newer program; this one knows {ROLL_TAG_VERSION}"),
+            detail: format!("checkpoint version {version} is from a newer binary; this one knows {ROLL_TAG_VERSION}"),
         });
     }
     let flags = body.get_u16();

@@ -106,7 +106,7 @@ async fn without_its_marker_a_store_is_unavailable_and_not_damaged(store: &Store
     other.put("tier/a", Bytes::new()).await.expect("it works");
     assert_eq!(store.root().store_ids().await, Ok(vec![STORE]));
     let own = store.get("store.json").await.expect("it exists");
-    for (marker, expected) in [(own, "it is of the store"), ("{".into(), "it is damaged")] {
+    for (marker, expected) in [(own, "it belongs to the object store"), ("{".into(), "it is damaged")] {
         other.put("store.json", marker).await.expect("it works");
         assert!(cause_of(other.check().await).starts_with(expected));
     }

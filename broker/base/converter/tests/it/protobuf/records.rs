@@ -184,7 +184,7 @@ fn json_that_does_not_fit_is_rejected_with_a_pointer() {
     for (json, start) in [
         ("[]", "expected an object with the fields of io.confluent.shop.Order, found an array"),
         (r#"{"a/b":1}"#, "at /a~1b: io.confluent.shop.Order has no such field: remove it"),
-        (r#"{"id":1,"order_id":2}"#, "at /order_id: the object has this member twice"),
+        (r#"{"id":1,"order_id":2}"#, "at /order_id: the object has this field twice"),
         (r#"{"id":1.5}"#, "at /order_id: expected an integer in the range of int64, found 1.5"),
         (r#"{"id":9223372036854775808}"#, "at /order_id: expected an integer"),
         (r#"{"note":5}"#, "at /note: expected a string, found 5"),

@@ -15,7 +15,7 @@ pub struct JsonPointer {
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "invalid JSON pointer {pointer:?}: expected one like /id or /user/id, or an empty text, with ~ only as ~0 and ~1 (RFC 6901)"
+    "invalid JSON pointer {pointer:?}: expected one like /id or /user/id, or an empty string, with ~ only as ~0 and ~1 (RFC 6901)"
 )]
 pub struct JsonPointerError {
     pointer: String,

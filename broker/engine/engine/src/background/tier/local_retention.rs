@@ -108,10 +108,10 @@ impl LocalRetention {
                 let topic = image.topics.by_id(key.0).map(|(name, _)| name.as_str());
                 let partition = key.1;
                 if let Err(error) = self.uploader.repair(key, Repair::Object(object.clone())).await {
-                    tracing::warn!(topic, %partition, object.name, %error, "local retention waits for a bad object of the store");
+                    tracing::warn!(topic, %partition, object.name, %error, "local retention waits for a bad object in object storage");
                     break;
                 }
-                tracing::warn!(topic, %partition, object.name, "a bad object of the store was uploaded again");
+                tracing::warn!(topic, %partition, object.name, "a bad object was uploaded to object storage again");
             }
             found_end = object.end;
         }

@@ -102,7 +102,7 @@ impl Uploader {
         let context = self.context();
         let image = self.context().metadata.image();
         let (Some(store), Some(own)) = (&context.store, image.store.as_ref().filter(|own| !own.is_taken_over)) else {
-            return Err(failed("it does not write to the store"));
+            return Err(failed("it does not write to object storage"));
         };
         let replica =
             context.catalog.topics().by_id(topic).and_then(|topic| topic.state().partition(partition)?.replica());

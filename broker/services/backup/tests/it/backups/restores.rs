@@ -416,7 +416,7 @@ fn a_missing_or_damaged_object_fails_a_restore_which_leaves_no_claim_and_an_empt
 #[test]
 fn a_restore_names_the_stores_and_backups_that_there_are() {
     on_site(1, async |site| {
-        assert_fails(dry_run(&site, None).await, "there is no store at s3://sim");
+        assert_fails(dry_run(&site, None).await, "there is no object store at s3://sim");
         let id = site.node(1).handle().use_store().await.expect("a store").id;
         assert_fails(dry_run(&site, None).await, "there is no backup at s3://sim");
         let made = site.back_up().await;

@@ -109,7 +109,7 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
         let queries = [
             ("SELECT LEN(t) AS v FROM s", format!("SELECT age > INTERVAL '2' DAY AS v FROM {ages}"), "age counts days"),
             ("SELECT at AS v FROM s", format!("SELECT l AT TIME ZONE 'Asia/Tokyo' AS v FROM {local}"), "local time l"),
-            ("SELECT CAST(a AS STRING) AS v FROM s", "SELECT a || a AS v FROM s".to_owned(), "the texts of arrays"),
+            ("SELECT CAST(a AS STRING) AS v FROM s", "SELECT a || a AS v FROM s".to_owned(), "arrays as strings"),
             ("SELECT at AS v FROM s", "SELECT PARSE_TIMESTAMP(t, 'dd/mm/yyyy') AS v FROM s".to_owned(), "write MM"),
             ("SELECT at AS v FROM s", "SELECT ROWTIME + (d - DATE '2026-01-01') AS v FROM s".to_owned(), "counts days"),
             (

@@ -78,7 +78,7 @@ impl JournalContents {
             Some((valid_slot, (VERSION, generation))) => Ok(Self { valid_slot, ..scan(&bytes.into(), generation) }),
             Some((_, (version, _))) => Err(OpenError::Inconsistent {
                 path: path.display().to_string(),
-                detail: format!("journal version {version} is of a newer program; this one knows {VERSION}"),
+                detail: format!("journal version {version} is from a newer binary; this one knows {VERSION}"),
             }),
             None => Ok(Self { damage: (length > 0).then_some(0..length).into_iter().collect(), ..Self::default() }),
         }

@@ -140,7 +140,7 @@ impl Walk<'_> {
             _ => None,
         });
         if let Some(remedy) = remedy {
-            self.names.planner.notes.add_slip(format!("{} joins texts: {remedy}", self.names.shown(expr)));
+            self.names.planner.notes.add_slip(format!("{} concatenates strings: {remedy}", self.names.shown(expr)));
         }
     }
 
@@ -222,13 +222,13 @@ fn check(usage: Usage, values: &[Typed<'_>], names: &Names<'_>) {
     let warning = match (meaning, usage) {
         (DatabaseMeaning::Enum(name), Usage::Order) => format!(
             "{shown} has the enum {}, but is ordered by its text, and not by the order of its labels: write CASE {shown} \
-             WHEN 'first' THEN 1 … END, or {shown}::TEXT for the order of the texts",
+             WHEN 'first' THEN 1 … END, or {shown}::TEXT to order it as a string",
             echo(name)
         ),
         (DatabaseMeaning::Text(name), _) if usage == Usage::Order || (name == INTERVAL && texts.next().is_some()) => {
             let cast = if name == INTERVAL { format!("{shown}::INTERVAL for its length, or ") } else { String::new() };
             let name = echo(name);
-            format!("{shown} has the type {name}, but is compared as a text: write {cast}{shown}::TEXT for its text")
+            format!("{shown} has the type {name}, but is compared as a string: write {cast}{shown}::TEXT for its text")
         }
         (DatabaseMeaning::Citext, _) => format!(
             "{shown} has the type citext, but is compared with its case: write LOWER(…) around each side, or {shown}::TEXT \
@@ -238,9 +238,7 @@ fn check(usage: Usage, values: &[Typed<'_>], names: &Names<'_>) {
             if let Some(text) = texts.find(|text| uuid_text(text).is_ok_and(|usual| usual != *text)) =>
         {
             let text = echo(text);
-            format!(
-                "{shown} is a uuid, but is compared as a text, which has small letters and hyphens: write '{text}'::uuid"
-            )
+            format!("{shown} is a uuid, but is compared as a lowercase string with hyphens: write '{text}'::uuid")
         }
         (DatabaseMeaning::Padded(length), _) if texts.any(|text| text.chars().count() != *length) => {
             format!(

@@ -137,7 +137,7 @@ impl Walk<'_> {
         let words = match to {
             Type::String if self.type_of(value) == Some(Type::Bytes) => format!("gives base64: write {BYTES_AS_TEXT}"),
             Type::Bytes if self.type_of(value) == Some(Type::String) => {
-                "reads base64: write TO_BYTES(…, 'utf8') for the bytes of the text".to_owned()
+                "reads base64: write TO_BYTES(…, 'utf8') for the bytes of the string".to_owned()
             }
             _ => return,
         };
@@ -155,13 +155,14 @@ impl Walk<'_> {
         if types.contains(&Type::String) || !types.iter().any(|ty| matches!(ty, Type::Array(_))) {
             if types.iter().any(|ty| ty.is_nested() || *ty == Type::Bytes) {
                 self.names.planner.notes.add_slip(format!(
-                    "{} joins texts: write ARRAY_CONCAT for arrays, CONCAT or FROM_BYTES for BYTES, or CAST(… AS STRING) for a text",
+                    "{} concatenates strings: write ARRAY_CONCAT for arrays, CONCAT or FROM_BYTES for BYTES, or \
+                     CAST(… AS STRING) for a string",
                     self.names.shown(expr)
                 ));
             }
             return None;
         }
-        self.note(format!("{} joins the texts of arrays", self.names.shown(expr)), Rewrite::ArrayConcat);
+        self.note(format!("{} concatenates arrays as strings", self.names.shown(expr)), Rewrite::ArrayConcat);
         let span = expr.span;
         let arrays = expr.children().into_iter().zip(&types).map(|(operand, sql_type)| {
             let is_element = !matches!(sql_type, Type::Array(_) | Type::Json | Type::Null)
