@@ -74,6 +74,6 @@ pub enum SchemaBreakKind {
     Declaration,
     /// A persistent query, or another processor with declared columns, that uses the column.
     Query,
-    /// The Iceberg table of the topic.
+    /// The Iceberg table of the topic, or the rows of a compacted topic whose key schema changes.
     Table,
 }
