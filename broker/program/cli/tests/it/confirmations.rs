@@ -1,16 +1,26 @@
 //! The question of the commands that destroy data.
 
 use std::io::Write as _;
+use std::process::Command;
 
-use crate::program::{Printed, Server, terminal};
+use tempfile::TempDir;
+
+use crate::program::{Printed, Server, program, run, terminal};
+
+const CANCELLED: &str = "[y/N]\nerror: cancelled; nothing has changed\n";
 
 /// Runs a command whose standard input is a terminal, on which the user has typed an answer.
-fn answer(server: &Server, args: &[&str], typed: &str) -> Printed {
+fn run_on_terminal(command: &mut Command, typed: &str) -> Printed {
     let (mut keyboard, terminal) = terminal();
     keyboard.write_all(typed.as_bytes()).expect("it is typed");
-    let output = server.command(args).stdin(terminal).output().expect("it ends");
+    let output = command.stdin(terminal).output().expect("it ends");
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("it is text"));
     Printed { code: output.status.code(), out, err }
+}
+
+/// Like [`run_on_terminal`], with a command for this broker.
+pub(crate) fn answer(server: &Server, args: &[&str], typed: &str) -> Printed {
+    run_on_terminal(&mut server.command(args), typed)
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -57,6 +67,7 @@ fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
         ("group reset g --topic t --to earliest", "from offset 3 to 0"),
         ("queue reset q --to latest", "Reset queue q"),
         ("queue delete q", "Delete queue q"),
+        ("queue webhook delete q", "Delete the webhook of queue q"),
         ("inlet delete i", "Delete inlet i"),
         ("processor reset p --to earliest", "Reset processor p"),
         ("processor delete p", "Delete processor p"),
@@ -67,10 +78,7 @@ fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
         ("store forget --accept-loss", "Abandon"),
     ] {
         let error = answer(&server, &words(line), "n\n").failed(1);
-        assert!(
-            error.contains(expected) && error.ends_with("[y/N]\nerror: cancelled; nothing has changed\n"),
-            "{line}: {error}"
-        );
+        assert!(error.contains(expected) && error.ends_with(CANCELLED), "{line}: {error}");
     }
     for statement in ["TERMINATE c", "DROP STREAM C"] {
         let error = answer(&server, &["sql", statement], "n\n").failed(1);
@@ -96,4 +104,41 @@ fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
     // Without a terminal, only the commands that were released with a question need --yes.
     assert!(server.levada(&words("queue delete q")).failed(2).contains("--yes"));
     assert_eq!(server.levada(&words("topic delete copy")).ok(), "deleted topic copy\n");
+}
+
+#[test]
+fn on_a_terminal_revoking_a_token_or_deleting_its_principal_asks() {
+    let server = Server::new(&["--auth=on"]);
+    let as_operator = |line: &str| {
+        let mut command = server.command(&words(line));
+        command.env("LEVADA_DATA_DIR", &server.dir);
+        command
+    };
+    let created = run(&mut as_operator("token create team --output=json"), b"").json();
+    let id = created["id"].as_str().expect("a token has an id");
+    for (line, expected) in [
+        (format!("token revoke {id}"), "principal team authenticates with the token".to_owned()),
+        ("principal delete team".to_owned(), format!("team has the token {id}")),
+    ] {
+        let error = run_on_terminal(&mut as_operator(&line), "n\n").failed(1);
+        assert!(error.contains(&expected) && error.ends_with(CANCELLED), "{line}: {error}");
+    }
+    assert!(run(&mut as_operator("token list team"), b"").ok().contains(id));
+}
+
+#[test]
+fn on_a_terminal_a_restore_or_recovery_asks_before_it_touches_the_data_directory() {
+    let store = TempDir::new().expect("a temporary directory");
+    let data_dir = TempDir::new().expect("a temporary directory");
+    let store_url = format!("--store-url=file://{}", store.path().display());
+    for (args, expected) in [
+        (vec!["store", "restore", &store_url], "Restore the backup"),
+        (vec!["cluster", "recover"], "Start a new cluster"),
+    ] {
+        let mut command = program();
+        command.args(args).arg("--accept-loss").arg("--data-dir").arg(data_dir.path());
+        let error = run_on_terminal(&mut command, "n\n").failed(1);
+        assert!(error.contains(expected) && error.ends_with(CANCELLED), "{error}");
+    }
+    assert_eq!(data_dir.path().read_dir().expect("the directory exists").count(), 0);
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::compiled::share_module;
+use crate::confirmations::answer;
 use crate::program::{Printed, Server, http_client, levada, program, run, slowly, write_file};
 
 const QUAKES: &str =
@@ -72,6 +73,7 @@ fn a_module_is_uploaded_used_and_deleted() {
     assert_eq!(pushed, "uploaded version 2 of strong\n");
     server.levada(&["module", "activate", "strong", "2"]).ok();
     assert_eq!(server.levada(&["module", "activate", "strong", "1"]).ok(), "version 1 of strong is active\n");
+    assert!(answer(&server, &["module", "delete", "strong"], "n\n").failed(1).contains("Delete module strong with"));
     assert_eq!(server.levada(&["module", "delete", "strong"]).ok(), "deleted module strong\n");
 }
 
