@@ -264,7 +264,10 @@ async function prepareAccess(broker: Broker) {
 
 async function prepare(broker: Broker) {
   await broker.feed('earthquakes');
-  await startByNetwork(broker);
+  // The README shows this processor, so it must be healthy. No report of the feed is a week late.
+  await startByNetwork(broker, {
+    window: { tumbling: { size_ms: 6 * HOUR_MS, grace_ms: 7 * 24 * HOUR_MS } },
+  });
   for (const path of [FIRST_VERSION, SECOND_VERSION])
     await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(path));
   await broker.createTopic('flights', 3);
