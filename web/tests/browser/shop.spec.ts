@@ -40,6 +40,9 @@ test('each seller sees only their own rows, over a filter, pages, a reload and a
   await expectOrders(ana, 8, 6, 5);
   expect(opened).toEqual(['ticket', 'socket']);
   await expectAccessible(ana);
+  await ana.setViewportSize({ width: 390, height: 844 });
+  const [newer, older] = await Promise.all(['#newer', '#older'].map((id) => ana.locator(id).boundingBox()));
+  expect(newer?.y).toBe(older?.y);
 
   await ana.reload();
   await expectOrders(ana, 8, 6, 5);
