@@ -19,6 +19,7 @@
   /** The partitions as they were when the dialog opened: records that arrive later are not deleted. */
   let truncating = $state.raw<Schemas['Partition'][]>();
   const isOnSeveralNodes = $derived(new Set(topic.partitions.flatMap(({ replicas }) => replicas)).size > 1);
+  const partitioner = $derived(/^module:([^@]+)(?:@(.+))?/.exec(topic.effective_config.partitioner));
   const largest = $derived(Math.max(1, ...topic.partitions.map((partition) => countOffsets([partition]))));
 
   function startResize() {
@@ -42,6 +43,15 @@
 </script>
 
 <div class="stack tab">
+  {#if partitioner}
+    {const [, module, version] = $derived(partitioner)}
+    <p>
+      New records are placed by the partitioner <a class="link" href={href('modules', module, { version })}>
+        {module}
+      </a>. You can change this under
+      <a class="link" href={href('topics', topic.name, { tab: 'settings' })}>Settings</a>.
+    </p>
+  {/if}
   <div class="sheet wide">
     <table aria-label="Partitions">
       <thead>

@@ -65,7 +65,7 @@ export class Publisher {
     const settings = JSON.stringify({ config: { partitioner: `module:${name}` } });
     const body = setAt(settings, '/config/partitioner.config', config);
     await unwrap(api.PATCH('/v1/topics/{topic}', { params: { path: { topic } }, ...rawBody(body) }));
-    return href('topics', topic, { tab: 'settings' });
+    return href('topics', topic, { tab: 'partitions' });
   }
 
   async #createProcessor(name: string, inputs: ScriptInputs): Promise<string> {
