@@ -10,7 +10,7 @@ import {
 } from '../../src/pages/processors/editor/codecs';
 import type { Processor } from '../../src/pages/processors/requests';
 import { causesOf, describeDistance, sidesOf, stagesOf } from '../../src/pages/processors/stages';
-import { fromLate, fromSink, rowsOf } from '../../src/pages/processors/windows/rows';
+import { chooseWindow, fromLate, fromSink, rowsOf } from '../../src/pages/processors/windows/rows';
 import { setAt } from '../../src/records/edit';
 import type { StoredRecord } from '../../src/records/payload';
 
@@ -186,4 +186,11 @@ test('a join has the counts of each side, and its sink is a later stage', () => 
 test('a row of SQL has its window in the key, whatever its columns are called', () => {
   const sink = record('{"key":"a","window_start":0,"window_end":10}', '{"key":"b","value":2}');
   expect(fromSink(sink, true)).toMatchObject({ key: 'a', end: 10, value: '{"key":"b","value":2}' });
+});
+
+test('the first selection is a window in the state, even if an expired window is larger', () => {
+  const expired = { key: 'a', start: 0, end: 1, level: 9, open: false, row: record('a') };
+  const open = { key: 'a', start: 1, end: 2, level: 1, open: true };
+  expect(chooseWindow([expired, open])).toBe(open);
+  expect(chooseWindow([expired])).toBe(expired);
 });

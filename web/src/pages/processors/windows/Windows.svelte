@@ -13,7 +13,7 @@
   import KeyValues from './KeyValues.svelte';
   import WindowChart from './WindowChart.svelte';
   import { windowReader } from './reader';
-  import { rowsOf } from './rows';
+  import { chooseWindow, isInState, rowsOf } from './rows';
   import { timingOf } from './time';
 
   let { name, processor }: { name: string; processor: Processor } = $props();
@@ -39,10 +39,14 @@
     return rowsOf([...older, ...state], late).filter(({ key }) => key.startsWith(prefix ?? ''));
   });
   const shown = $derived(rows.slice(page * KEYS_PER_PAGE, (page + 1) * KEYS_PER_PAGE));
-  const row = $derived(rows.find(({ key }) => JSON.stringify(key) === router.query('key')) ?? shown[0]);
+  const row = $derived(
+    rows.find(({ key }) => JSON.stringify(key) === router.query('key')) ??
+      shown.find(({ windows }) => windows.some(isInState)) ??
+      shown[0],
+  );
   const selected = $derived(
     row?.windows.find(({ start }) => String(start) === router.query('window')) ??
-      row?.windows.slice(-4).toSorted((a, b) => (b.level ?? 0) - (a.level ?? 0))[0],
+      chooseWindow(row?.windows ?? []),
   );
 
   /** The key is in the address as JSON, because it can be empty. */

@@ -109,6 +109,17 @@ export function rowsOf<Late extends { key: string }>(values: WindowValue[], late
     .sort((a, b) => b.total - a.total || a.key.localeCompare(b.key));
 }
 
+/** The window to select at first: the largest of the last four. Those in the state come first, because only they can be explained. */
+export function chooseWindow(windows: WindowValue[]): WindowValue | undefined {
+  const inState = windows.filter(isInState);
+  const recent = (inState.length > 0 ? inState : windows).slice(-4);
+  return recent.toSorted((a, b) => (b.level ?? 0) - (a.level ?? 0))[0];
+}
+
+export function isInState({ row }: WindowValue): boolean {
+  return row === undefined;
+}
+
 /** The field that stands for a value in the picture, if the value is an object. */
 export function levelField(value: string) {
   return readFields(value).find(({ text }) => isNumber(text));
