@@ -71,3 +71,9 @@ test('active pipelines come first, and keep their places when the rates change',
   expect(orderAt({ d: 9 })).toBe('eScRdaPbQ');
   expect(orderAt({ b: 99 })).toBe('eScRdbQaP');
 });
+
+test('an idle pipeline comes before an idle topic without readers', () => {
+  const flow = { nodes: flowOf('ab', 'bP').nodes, edges: flowOf('bP').edges };
+  expect(places(flow)).toEqual({ b: [0, 0], P: [1, 0], a: [0, 1] });
+  expect(limitFlow(flow, 2, new Map()).nodes).toMatchObject([{ id: 'b' }, { id: 'P' }]);
+});

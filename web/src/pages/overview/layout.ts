@@ -55,7 +55,7 @@ export function recordActivity(before: Activity, nodes: FlowNode[]): Activity {
 /** Keeps the nodes in trouble and then the busiest ones, each with the topics that it reads, or with its mirror. */
 export function limitFlow({ nodes, edges }: Flow, nodesMax: number, activity: Activity): Flow {
   const kept = new Set<string>();
-  for (const node of sortByImportance(nodes, ({ id }) => activity.get(id))) {
+  for (const node of sortByImportance(sortLinkedFirst(nodes, edges), ({ id }) => activity.get(id))) {
     if (kept.size === nodesMax) break;
     const inputs = edges.filter(({ to }) => to === node.id).map(({ from }) => from);
     const sources = node.kind === 'topic' ? inputs.filter((id) => id.startsWith('mirror/')) : inputs;
@@ -68,7 +68,7 @@ export function limitFlow({ nodes, edges }: Flow, nodesMax: number, activity: Ac
   };
 }
 
-/** Returns the nodes in depth-first order, which is also their order as a list. Active pipelines come first. */
+/** Returns the nodes in depth-first order, which is also their order as a list. Active pipelines come first, and idle topics without edges last. */
 export function placeNodes({ nodes, edges }: Flow, activity: Activity): PlacedNode[] {
   const placed = new Map<string, PlacedNode>();
   const upstreamFirst: PlacedNode[] = [];
@@ -88,7 +88,7 @@ export function placeNodes({ nodes, edges }: Flow, activity: Activity): PlacedNo
     return [entry.row];
   }
 
-  for (const first of [...activity.keys(), ...nodes.map(({ id }) => id)]) {
+  for (const first of [...activity.keys(), ...sortLinkedFirst(nodes, edges).map(({ id }) => id)]) {
     if (placed.has(first)) continue;
     const connected = findConnected(edges, first);
     const pipeline = nodes.filter(({ id }) => connected.has(id));
@@ -122,6 +122,11 @@ function findConnected(edges: FlowEdge[], first: string): Set<string> {
     }
   }
   return connected;
+}
+
+function sortLinkedFirst(nodes: FlowNode[], edges: FlowEdge[]): FlowNode[] {
+  const linked = new Set(edges.flatMap(({ from, to }) => [from, to]));
+  return nodes.toSorted((a, b) => Number(linked.has(b.id)) - Number(linked.has(a.id)));
 }
 
 function sortByImportance(nodes: FlowNode[], rateOf: (node: FlowNode) => number | undefined): FlowNode[] {
