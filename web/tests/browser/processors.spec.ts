@@ -55,6 +55,13 @@ test('open and closed windows have the counts of the feed, and a window is expla
   await page.getByRole('link', { name: 'Tasks' }).click();
   await expect(page.getByRole('row', { name: /^earthquakes 0 1,707 0/ })).toBeVisible();
   await expectAccessible(page);
+
+  await page.getByRole('link', { name: 'Overview' }).click();
+  await expect(page.getByRole('heading', { level: 1 })).toHaveText('Everything is running');
+  await expect(page.getByRole('link', { name: '1 processor has a warning' })).toHaveAttribute(
+    'href',
+    '/ui/processors/by-network',
+  );
 });
 
 test('the form and the JSON agree, and a processor is created, replaced, reset and deleted', async ({

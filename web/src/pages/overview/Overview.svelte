@@ -58,7 +58,7 @@
 <PageTitle title={summary.title}>
   <p>
     {summary.reason}
-    {#if summary.href}<a class="link" href={summary.href}>See why</a>{/if}
+    {#if summary.href}<a class="link" href={summary.href}>{summary.linkText ?? 'See why'}</a>{/if}
   </p>
 </PageTitle>
 

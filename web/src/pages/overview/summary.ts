@@ -7,7 +7,7 @@ import { describeForecast, findUrgent } from '../../forecast';
 import { plural } from '../../format';
 import { href } from '../../links';
 import { statusOf as mirrorStatusOf } from '../mirrors/mirror';
-import { nextStage } from '../processors/stages';
+import { causesOf, nextStage } from '../processors/stages';
 import { statusOf, whyWaiting } from '../queues/queue';
 import type { Inventory } from './inventory';
 
@@ -16,6 +16,8 @@ export interface Summary {
   reason: string;
   /** The page that explains the problem. */
   href?: string;
+  /** The text of that link, if it is not "See why". */
+  linkText?: string;
 }
 
 export function summarize(inventory: Inventory, store?: Store, cluster?: Cluster): Summary {
@@ -31,8 +33,19 @@ export function summarize(inventory: Inventory, store?: Store, cluster?: Cluster
   }
   const groups = new Set(readers.filter(({ kind }) => kind === 'group').map(({ name }) => name));
   return {
+    ...linkToWarnings(inventory),
     title: 'Everything is running',
     reason: `The broker has ${plural(totals.topics, 'topic')}, ${plural(processors.length, 'processor')}, ${plural(queues.length, 'queue')} and ${plural(groups.size, 'consumer group')}.`,
+  };
+}
+
+/** A processor with a warning still runs, so the warning does not change the title. */
+function linkToWarnings({ processors }: Inventory): Pick<Summary, 'href' | 'linkText'> {
+  const warned = processors.filter((processor) => causesOf(processor).length > 0);
+  if (warned.length === 0) return {};
+  return {
+    href: href('processors', warned.length === 1 ? warned[0]?.name : undefined),
+    linkText: plural(warned.length, 'processor has a warning', 'processors have warnings'),
   };
 }
 
