@@ -12,7 +12,11 @@
     ['Query with SQL', 'Filter, count and join, with live results', href('sql')],
     ['Run your own code', 'Test a Wasm module on these records first', href('modules')],
     processor
-      ? ['Count by network and time', 'See the windows of a processor fill', href('processors', processor)]
+      ? [
+          'Count by network and time',
+          'See windows fill; a few records are late on purpose',
+          href('processors', processor),
+        ]
       : [
           'Build a processor',
           'Turn this topic into another one, live',
