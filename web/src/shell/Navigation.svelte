@@ -66,6 +66,7 @@
       {/if}
     </a>
   {/each}
+  <a class="section beyond" href="/examples/"><Icon name="play" /> Examples</a>
   <a class="section beyond" href="/docs"><Icon name="api" /> API reference</a>
 {/snippet}
 
