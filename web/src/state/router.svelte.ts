@@ -28,8 +28,16 @@ class Router {
   go(address: string, { replace = false } = {}): void {
     if (replace || new URL(address, location.href).href === location.href)
       history.replaceState(null, '', address);
-    else history.pushState(null, '', address);
+    else {
+      history.replaceState({ scrollY }, '');
+      history.pushState(null, '', address);
+    }
     this.readLocation();
+  }
+
+  /** After Back, how far the user had scrolled before following a link. */
+  readScrollPosition(): number | undefined {
+    return (history.state as { scrollY?: number } | null)?.scrollY;
   }
 
   readLocation(): void {

@@ -1,5 +1,6 @@
 // The links and headings of the manual. A page is named by its path in the repository.
 
+import { ApiError } from '../../api/client';
 import { manualHref } from '../../links';
 
 export const INDEX = 'broker/docs/README.md';
@@ -11,6 +12,13 @@ const EMBEDDED =
 /** Where the broker serves a page or a diagram, if it has that file. */
 export function fileUrl(path: string): string | undefined {
   return EMBEDDED.test(path) ? `/manual/${path}` : undefined;
+}
+
+/** The Markdown of an embedded page. */
+export async function readPage(page: string, priority: RequestPriority = 'auto'): Promise<string> {
+  const response = await fetch(`/manual/${page}`, { priority });
+  if (!response.ok) throw new ApiError(`The broker returned status ${response.status}.`);
+  return response.text();
 }
 
 /** The file that `link` on `page` refers to, and the fragment with its `#`. */
