@@ -1,8 +1,9 @@
-<!-- @component Ctrl K: opens any page, object or record. -->
+<!-- @component Ctrl K: opens any page, object, record or heading of the manual. -->
 <script lang="ts">
   import Dialog from '../components/Dialog.svelte';
   import Icon from '../components/Icon.svelte';
   import { href } from '../links';
+  import { loadHeadings } from '../pages/manual/headings';
   import { Resource } from '../state/resource.svelte';
   import { router } from '../state/router.svelte';
   import { loadDestinations, search, type Destination } from './search';
@@ -37,7 +38,10 @@
   const objects = new Resource(loadDestinations);
   let query = $state('');
   let selected = $state(0);
-  const results = $derived(search([...PAGES, ...(objects.value ?? [])], query));
+  const hasQuery = $derived(query.trim() !== '');
+  const headings = new Resource(async () => (hasQuery ? loadHeadings() : undefined));
+  const error = $derived(objects.error ?? headings.error);
+  const results = $derived(search([...PAGES, ...(objects.value ?? [])], query, headings.value));
 
   function onkeydown(event: KeyboardEvent) {
     const result = results[selected];
@@ -59,7 +63,7 @@
     aria-expanded={results.length > 0}
     aria-controls="results"
     aria-activedescendant={results.length ? `result-${selected}` : undefined}
-    placeholder="Topic, group, queue, module, processor or page"
+    placeholder="Topic, group, processor, page or manual"
     autocomplete="off"
     bind:value={query}
     oninput={() => (selected = 0)}
@@ -76,13 +80,14 @@
         onclick={onclose}
       >
         <Icon name={result.icon} /><span class="clip">{result.name}</span>
+        {#if result.pageTitle}<span class="page clip dim">{result.pageTitle}</span>{/if}
         <span class="kind dim">{result.kind}</span>
       </a>
     {/each}
   </div>
   <p class="dim" aria-live="polite">
-    {#if objects.error}{objects.error.message}{:else if objects.value && results.length === 0}Nothing has this
-      name.{/if}
+    {#if error}{error.message}{:else if hasQuery && !headings.value}Searching the manual.{:else if objects.value && results.length === 0}Nothing
+      has this name.{/if}
     To open a record, type its topic and <code>partition:offset</code>.
   </p>
 </Dialog>
@@ -113,6 +118,10 @@
   }
   [aria-selected='true'] {
     box-shadow: inset 3px 0 0 var(--water);
+  }
+  .page {
+    flex: 1 1 0;
+    font-size: 12px;
   }
   .kind {
     margin-left: auto;

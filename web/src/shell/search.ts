@@ -11,12 +11,15 @@ import {
 } from '../api/lists';
 import type { IconName } from '../components/icons';
 import { href, recordHref } from '../links';
+import type { Heading } from '../pages/manual/headings';
 
 export interface Destination {
   name: string;
   kind: string;
   icon: IconName;
   href: string;
+  /** For a heading of the manual, the title of its page. */
+  pageTitle?: string;
 }
 
 /** An empty query lists every page. */
@@ -45,8 +48,8 @@ export async function loadDestinations(): Promise<Destination[]> {
   ];
 }
 
-/** Exact names come first, then names that start with the query. "orders 2:104" finds a record. */
-export function search(destinations: Destination[], query: string): Destination[] {
+/** Exact names come first, then names that start with the query, and the manual last. "orders 2:104" finds a record. */
+export function search(destinations: Destination[], query: string, headings: Heading[] = []): Destination[] {
   const text = query.trim().toLowerCase();
   const [, topic, partition, offset] = /^(\S+)\s+(\d+):(\d+)$/.exec(text) ?? [];
   if (topic) {
@@ -64,7 +67,29 @@ export function search(destinations: Destination[], query: string): Destination[
   return destinations
     .filter(({ name, kind }) => words.every((word) => name.toLowerCase().includes(word) || kind === word))
     .sort((a, b) => rank(a.name, text) - rank(b.name, text))
+    .concat(searchManual(headings, text))
     .slice(0, RESULTS_MAX);
+}
+
+/** A word matches only the start of a word, so that "SSO" does not find "processor". Titles of pages come first. */
+function searchManual(headings: Heading[], query: string): Destination[] {
+  const wanted = wordsOf(query);
+  if (wanted.length === 0) return [];
+  return headings
+    .filter(({ text }) => {
+      const words = wordsOf(text);
+      return wanted.every((start) => words.some((word) => word.startsWith(start)));
+    })
+    .sort(
+      (a, b) =>
+        Number(Boolean(a.pageTitle)) - Number(Boolean(b.pageTitle)) ||
+        rank(a.text, query) - rank(b.text, query),
+    )
+    .map(({ text, href, pageTitle }) => ({ name: text, kind: 'manual', icon: 'manual', href, pageTitle }));
+}
+
+function wordsOf(text: string): string[] {
+  return text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? [];
 }
 
 function describe(kind: IconName, name: string): Destination {

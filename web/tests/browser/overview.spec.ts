@@ -105,13 +105,26 @@ test('on a phone, the menu leads to every page and to the manual', async ({ page
   await page.getByRole('button', { name: 'More' }).click();
   const menu = page.getByRole('dialog', { name: 'All pages' });
   await expect(menu.getByRole('link')).toHaveText(titles);
+  await expect(menu.getByRole('link', { name: 'Examples' })).toHaveAttribute('href', '/examples/');
   await menu.getByRole('link', { name: 'Manual' }).click();
   await expect(menu).toBeHidden();
+  const settings = page.getByRole('link', { name: 'Settings', exact: true });
+  await settings.click();
+  await expect(page.getByRole('cell', { name: 'setting cleanup.policy' }).first()).toBeVisible();
+  const table = page.getByRole('group', { name: 'Table' }).first();
+  expect(await table.evaluate((sheet) => sheet.scrollWidth - sheet.clientWidth)).toBe(0);
+  await page.goBack();
+  await expect(settings).toBeInViewport();
   await page.getByRole('link', { name: 'The log', exact: true }).click();
   await expect(page.getByRole('article').getByRole('img').first()).not.toHaveJSProperty('naturalWidth', 0);
   await expectAccessible(page);
-  await page.goto('/ui/manual?page=broker/docs/reference/glossary.md#storage');
-  await expect(page.getByRole('heading', { name: 'Storage', exact: true })).toBeInViewport();
+  await page.keyboard.press('Control+k');
+  await page.getByRole('combobox').fill('sso');
+  await expect(page.getByRole('option', { name: /^Security: authentication, SSO/ })).toBeVisible();
+  await expect(page.getByRole('option', { name: /^Stream processors/ })).toBeHidden();
+  await page.getByRole('combobox').fill('grace period');
+  await page.getByRole('option', { name: /^Stream time and the grace period/ }).click();
+  await expect(page.getByRole('heading', { name: 'Stream time and the grace period' })).toBeInViewport();
 });
 
 test('the keyboard opens the search, a record and the shortcuts, and the theme is remembered', async ({
