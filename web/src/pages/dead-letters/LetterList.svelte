@@ -83,7 +83,7 @@
             </tbody>
           </table>
         </Scroller>
-        <PageButtons bind:page size={LETTERS_PER_PAGE} total={similar.length} what="letters" />
+        <PageButtons bind:page size={LETTERS_PER_PAGE} total={similar.length} what="dead letters" />
       </section>
     </div>
     <div class="stack">
