@@ -106,7 +106,7 @@
     width: 18%;
   }
   td.prose:first-child {
-    min-width: 104px;
+    min-width: 112px;
     vertical-align: top;
   }
   .continued {

@@ -115,7 +115,10 @@
     padding-block: 6px;
   }
   .clip {
-    max-width: 260px;
+    max-width: 220px;
+  }
+  a.wait {
+    display: block;
   }
   .tag {
     margin-left: 4px;

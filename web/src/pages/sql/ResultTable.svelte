@@ -96,7 +96,7 @@
       <thead>
         <tr aria-rowindex="1" style:height="{HEAD_HEIGHT}px">
           {#each heads as { name, type, key, width, isNumeric }, index (index)}
-            <th class={{ num: isNumeric }} style:width="{width}px" title="{name} {type}">
+            <th class={{ num: isNumeric }} style:width="min({width}px, 56vw)" title="{name} {type}">
               <b class="clip">{name}</b>
               <small class="clip">{type}{key ? ' KEY' : ''}</small>
             </th>

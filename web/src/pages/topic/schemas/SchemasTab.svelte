@@ -95,6 +95,9 @@
 </Loaded>
 
 <style>
+  p + p {
+    margin-top: 4px;
+  }
   .subject {
     min-width: 0;
     overflow-wrap: anywhere;
