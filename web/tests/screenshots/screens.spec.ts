@@ -16,6 +16,7 @@ import {
   joinGroup,
   openTransaction,
   prepareOrders,
+  QUAKES,
   SAGA,
   SECOND_VERSION,
   START_MS,
@@ -35,7 +36,7 @@ const SCREENS = [
   ['module', '/ui/modules/strong-quakes?from=earliest&config={"at_least":2}', 'newly dropped'],
   ['dead-letters', '/ui/dead-letters', 'By error'],
   ['transactions', '/ui/transactions', 'blocks readers of'],
-  ['produce', '/ui/produce?topic=earthquakes&record=0:1', 'Raoul Island'],
+  ['produce', '/ui/produce?topic=earthquakes&record=0:1', 'magnitude'],
   ['processors', '/ui/processors', 'by-network'],
   ['topics', '/ui/topics', 'quakes.by-network'],
   ['topic', '/ui/topics/flights?record=0:100', 'Copy value'],
@@ -263,10 +264,14 @@ async function prepareAccess(broker: Broker) {
 }
 
 async function prepare(broker: Broker) {
-  await broker.feed('earthquakes');
-  // The README shows this processor, so it must be healthy. No report of the feed is a week late.
+  // The README shows this processor, so it must be healthy. In time order, no record is late.
+  const quakes = QUAKES.toSorted((a, b) => a.time - b.time);
+  await broker.produce(
+    'earthquakes',
+    quakes.map((value) => ({ key: value.id, value })),
+  );
   await startByNetwork(broker, {
-    window: { tumbling: { size_ms: 6 * HOUR_MS, grace_ms: 7 * 24 * HOUR_MS } },
+    window: { tumbling: { size_ms: 6 * HOUR_MS, grace_ms: 48 * HOUR_MS } },
   });
   for (const path of [FIRST_VERSION, SECOND_VERSION])
     await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(path));
@@ -316,7 +321,8 @@ async function runFlights(broker: Broker, signal: AbortSignal) {
 }
 
 async function capture(page: Page, name: string, text: string) {
-  await expect(page.getByRole('main')).toContainText(text);
+  // On a busy machine, compiling the interpreter for the first script takes minutes.
+  await expect(page.getByRole('main')).toContainText(text, { timeout: 240_000 });
   // The plots need their first samples.
   await sleep(2000);
   mkdirSync(FOLDER, { recursive: true });
