@@ -218,6 +218,11 @@ impl Definition {
             && self.logs_at(node).all(|(_, task)| self.role_at(node, task) == other.role_at(node, task))
     }
 
+    /// The internal topic through which the processor repartitions its records, if it has one.
+    pub(crate) fn repartition_topic(&self) -> Option<TopicId> {
+        self.state.as_ref().and_then(|state| state.layout.groups)
+    }
+
     /// The task that reads a partition.
     pub(crate) fn reader_of(&self, (topic, index): PartitionKey) -> TaskId {
         match self.state.as_ref().map(|state| &state.layout) {

@@ -42,6 +42,8 @@ pub struct ProcessorInfo {
 pub struct ProcessorProgress {
     pub name: ProcessorName,
     pub state: ProcessorState,
+    /// Records that were read from the sources. The sum over all tasks would count repartitioned records twice.
+    pub records_in: u64,
     /// As [`ProcessorInfo::tasks`].
     pub tasks: Vec<ProcessorTask>,
 }

@@ -11,8 +11,9 @@ use crate::groups::member::Member;
 use crate::groups::timed::Timed;
 use crate::harness::Harness;
 use crate::modules::put_transform;
+use crate::processors::windows::counting;
 use crate::processors::{document, put};
-use crate::produce::{read, store};
+use crate::produce::{read, store, topic};
 use crate::raw;
 use crate::ws::client::Client;
 
@@ -88,6 +89,25 @@ async fn samples_count_each_record_and_commit_once() {
     assert_eq!(Viewer::open(&harness, &first).await.samples[0], viewer.samples[1]);
     let list = harness.get(&format!("/v1/samples?after={first}")).await.expect(200).json();
     assert!(list["samples"].as_array().expect("a list").starts_with(&viewer.samples[1..]), "{list}");
+}
+
+#[tokio::test]
+async fn samples_count_a_repartitioned_record_once() {
+    let harness = Harness::start(|_| {}).await;
+    topic(&harness, "in", 2, json!({})).await;
+    harness.topic("out").await;
+    let mut viewer = Viewer::open(&harness, "").await;
+    let by_value = counting(json!({ "group_by": { "json": "" }, "window": null }));
+    put(&harness, "p", &by_value).await.expect(201);
+    store(&harness, "in", &["1", "2", "3"]).await;
+    viewer
+        .until(|viewer| {
+            viewer.sum("/processors/0/records_out") >= 3 && viewer.last()["processors"][0]["records_in"] == 0
+        })
+        .await;
+    let processor = harness.get("/v1/processors/p").await.expect(200).json();
+    assert_eq!(processor["tasks"].as_array().map(Vec::len), Some(4), "two more tasks read the repartition topic");
+    assert_eq!(viewer.sum("/processors/0/records_in"), 3);
 }
 
 #[tokio::test]

@@ -367,7 +367,7 @@ impl<'a> Publisher<'a> {
             let next_copy = old.next_copy.map(|cut| target.progress.real_offset(cut));
             let leader_epoch = Some(target.partition.leader_epoch());
             let counts = committed_counts(committed, definition, target.hidden_partition());
-            let tag = definition.state.as_ref().and_then(|state| state.layout.groups);
+            let tag = definition.repartition_topic();
             let position = Position { next, next_copy, leader_epoch, ..old };
             let (at, new) =
                 position.to_commit(&self.processors.engine, definition, target.partition, tag, counts.as_ref());

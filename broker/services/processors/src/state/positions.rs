@@ -122,7 +122,7 @@ pub(crate) fn committed_counts(
 ) -> Option<Counts> {
     let ([_, tag, _, counts], epoch) = split_metadata(committed.get(&at)?);
     let reader = definition.reader_of((at.topic, at.partition));
-    let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
+    let groups = definition.repartition_topic();
     let has_tag = reader != TaskId::Regroup || groups.is_some_and(|groups| groups.to_string() == tag);
     if !has_tag || epoch != definition.reset_epoch() || !definition.locations.contains_key(&reader) {
         return None;

@@ -127,10 +127,12 @@ impl Processors {
             Err(ProcessorError::Busy { .. } | ProcessorError::Cluster(_)) => Vec::new(),
             reported => reported?,
         };
+        let of_sources = reported.iter().filter(|(topic, ..)| definition.repartition_topic() != Some(topic.id()));
+        let records_in = of_sources.map(|(.., report)| report.counts.records_in).sum();
         let spec = &definition.image.spec;
         let tasks =
             reported.into_iter().map(|(topic, partition, report)| describe_task(spec, &topic, &partition, report));
-        Ok(ProcessorProgress { name: definition.name.clone(), state, tasks: tasks.collect() })
+        Ok(ProcessorProgress { name: definition.name.clone(), state, records_in, tasks: tasks.collect() })
     }
 
     pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
@@ -203,7 +205,7 @@ impl Processors {
         accepted: Option<&AcceptedOfProcessor>,
         reported: &[Reported],
     ) -> Vec<Warning> {
-        let groups = definition.state.as_ref().and_then(|state| state.layout.groups);
+        let groups = definition.repartition_topic();
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let mut totals = [Counts::default(), Counts::default()];
         let mut warnings = Vec::new();

@@ -370,7 +370,7 @@ impl Task {
     }
 
     fn reads_regrouped(&self) -> bool {
-        self.plan.definition.state.as_ref().and_then(|state| state.layout.groups) == Some(self.sources[0].topic.id())
+        self.plan.definition.repartition_topic() == Some(self.sources[0].topic.id())
     }
 
     /// Commits the work, if there is any.

@@ -171,7 +171,7 @@ fn processor_totals(progress: &ProcessorProgress, earlier: &ProcessorTotals) -> 
         processor: progress.name.to_string(),
         state,
         lag: progress.tasks.iter().map(|task| task.lag).sum(),
-        records_in: progress.tasks.iter().map(|task| task.records_in).sum(),
+        records_in: progress.records_in,
         records_out: progress.tasks.iter().map(|task| task.records_out).sum(),
         errors: progress.tasks.iter().map(|task| task.errors).sum(),
     }
