@@ -146,8 +146,7 @@ impl WriterWait {
 
     /// Whether the writer has committed all records of its sources, and then all that it has regrouped.
     fn has_read(&mut self, writer: &Definition, reports: &[Reported]) -> bool {
-        let layout = writer.state.as_ref().map(|state| &state.layout);
-        let groups = layout.and_then(|layout| layout.groups);
+        let groups = writer.repartition_topic();
         let (regrouped, sources): (Vec<_>, Vec<_>) = reports.iter().partition(|(topic, ..)| Some(topic.id()) == groups);
         for (phase, next, reports) in
             [(Phase::Sources, Phase::Groups, &sources), (Phase::Groups, Phase::Sink, &regrouped)]
