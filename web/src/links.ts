@@ -27,3 +27,9 @@ export function schemaHref(topic: string, part: 'key' | 'value', id: number): st
 export function manualHref(page: string): string {
   return href('manual', undefined, { page }).replaceAll('%2F', '/');
 }
+
+/** The page of a module that is named as `NAME` or `NAME@VERSION`. */
+export function moduleHref(reference: string): string {
+  const [name, version] = reference.split('@');
+  return href('modules', name, { version });
+}

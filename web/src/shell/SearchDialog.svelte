@@ -40,7 +40,9 @@
   let selected = $state(0);
   const hasQuery = $derived(query.trim() !== '');
   const headings = new Resource(async () => (hasQuery ? loadHeadings() : undefined));
-  const error = $derived(objects.error ?? headings.error);
+  const error = $derived(
+    objects.error?.message ?? (headings.error && `The manual cannot be searched. ${headings.error.message}`),
+  );
   const results = $derived(search([...PAGES, ...(objects.value ?? [])], query, headings.value));
 
   function onkeydown(event: KeyboardEvent) {
@@ -70,7 +72,7 @@
     {onkeydown}
   />
   <div id="results" role="listbox" aria-label="Results" hidden={results.length === 0}>
-    {#each results as result, index (result.href)}
+    {#each results as result, index (index)}
       <a
         id="result-{index}"
         role="option"
@@ -86,7 +88,7 @@
     {/each}
   </div>
   <p class="dim" aria-live="polite">
-    {#if error}{error.message}{:else if hasQuery && !headings.value}Searching the manual.{:else if objects.value && results.length === 0}Nothing
+    {#if error}{error}{:else if hasQuery && !headings.value}Searching the manual.{:else if objects.value && results.length === 0}Nothing
       has this name.{/if}
     To open a record, type its topic and <code>partition:offset</code>.
   </p>

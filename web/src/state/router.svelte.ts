@@ -35,9 +35,11 @@ class Router {
     this.readLocation();
   }
 
-  /** After Back, how far the user had scrolled before following a link. */
-  readScrollPosition(): number | undefined {
-    return (history.state as { scrollY?: number } | null)?.scrollY;
+  /** After Back, how far the user had scrolled before following a link. Forgets it, so that a reload does not return there. */
+  takeScrollPosition(): number | undefined {
+    const position = (history.state as { scrollY?: number } | null)?.scrollY;
+    history.replaceState(null, '');
+    return position;
   }
 
   readLocation(): void {

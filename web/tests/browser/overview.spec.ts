@@ -119,12 +119,20 @@ test('on a phone, the menu leads to every page and to the manual', async ({ page
   await expect(page.getByRole('article').getByRole('img').first()).not.toHaveJSProperty('naturalWidth', 0);
   await expectAccessible(page);
   await page.keyboard.press('Control+k');
+  // A page and an action that match this letter have the same address.
+  await page.getByRole('combobox').fill('q');
+  await expect(page.getByRole('option', { name: /^Run a query/ })).toBeVisible();
   await page.getByRole('combobox').fill('sso');
   await expect(page.getByRole('option', { name: /^Security: authentication, SSO/ })).toBeVisible();
   await expect(page.getByRole('option', { name: /^Stream processors/ })).toBeHidden();
   await page.getByRole('combobox').fill('grace period');
   await page.getByRole('option', { name: /^Stream time and the grace period/ }).click();
-  await expect(page.getByRole('heading', { name: 'Stream time and the grace period' })).toBeInViewport();
+  const heading = page.getByRole('heading', { name: 'Stream time and the grace period' });
+  await expect(heading).toBeInViewport();
+  const address = page.url();
+  await page.goto('/ui/topics');
+  await page.goto(address);
+  await expect(heading).toBeInViewport();
 });
 
 test('the keyboard opens the search, a record and the shortcuts, and the theme is remembered', async ({

@@ -203,7 +203,7 @@ async function tryPartitioner(page: Page, broker: Broker) {
   await expect(page.getByRole('button', { name: 'Use for the topic' })).toBeDisabled();
   await saveAs(page, 'team.one', 'Use for the topic');
   await expect(page).toHaveURL(/topics\/team.sales/);
-  await expect(page.getByText('New records are placed by the partitioner team.one')).toBeVisible();
+  await expect(page.getByText('This topic uses the partitioner team.one')).toBeVisible();
   expect(await broker.request('GET', '/v1/topics/team.sales')).toMatchObject({
     config: { partitioner: 'module:team.one' },
   });

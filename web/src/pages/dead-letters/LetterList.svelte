@@ -9,7 +9,7 @@
   import Status from '../../components/Status.svelte';
   import Time from '../../components/Time.svelte';
   import { formatCount, plural } from '../../format';
-  import { href, recordHref } from '../../links';
+  import { href, moduleHref, recordHref } from '../../links';
   import { keyOf, positionOf } from '../../records/payload';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
@@ -97,7 +97,7 @@
               </a>
             </span>{/if}
           {#if module}<span>
-              module <a class="link" href={href('modules', module.split('@')[0])}>{module}</a>
+              module <a class="link" href={moduleHref(module)}>{module}</a>
             </span>{/if}
           {#if group?.startsWith('__processor.')}
             {const processor = $derived(group.replace('__processor.', ''))}

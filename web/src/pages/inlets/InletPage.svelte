@@ -9,7 +9,7 @@
   import State from '../../components/State.svelte';
   import Time from '../../components/Time.svelte';
   import Warnings from '../../components/Warnings.svelte';
-  import { href } from '../../links';
+  import { href, moduleHref } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { session } from '../../state/session.svelte';
@@ -52,7 +52,7 @@
       <span>authenticated by <b>{loginOf(resource.value)}</b></span>
       {#if document.decoder}
         {const { module } = $derived(document.decoder)}
-        <span>decoder <a class="link" href={href('modules', module.split('@')[0])}>{module}</a></span>
+        <span>decoder <a class="link" href={moduleHref(module)}>{module}</a></span>
       {/if}
       {#if old_secret_until}<span>the old secret is valid until <Time ms={old_secret_until} /></span>{/if}
       {#if session.login?.required}<span>owner <b>{owner}</b></span>{/if}

@@ -29,10 +29,9 @@
   $effect(() => {
     if (resource.value?.page !== wanted) return;
     const heading = document.getElementById(router.hash.slice(1));
-    const position = router.readScrollPosition();
-    if (position !== undefined) scrollTo(0, position);
-    else if (heading) heading.scrollIntoView();
-    else scrollTo(0, 0);
+    const position = router.takeScrollPosition();
+    if (heading && position === undefined) heading.scrollIntoView();
+    else scrollTo(0, position ?? 0);
   });
 </script>
 
@@ -202,6 +201,7 @@
     .name {
       display: inline-block;
       line-height: 16px;
+      text-decoration: inherit;
     }
   }
 </style>

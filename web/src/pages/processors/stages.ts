@@ -3,7 +3,7 @@
 import type { Schemas } from '../../api/client';
 import { sum } from '../../collections';
 import { formatBytes, formatDuration, formatSpan, plural } from '../../format';
-import { href } from '../../links';
+import { href, moduleHref } from '../../links';
 import { readFields, textAt, unquote } from '../../records/json';
 import type { Processor } from './requests';
 
@@ -389,6 +389,5 @@ function describeAggregate(aggregate: Schemas['ProcessorAggregate']): Pick<Stage
 }
 
 function describeModule(reference: string): Stage {
-  const [name, version] = reference.split('@');
-  return { name: reference, note: 'module', link: href('modules', name, { version }) };
+  return { name: reference, note: 'module', link: moduleHref(reference) };
 }

@@ -7,7 +7,7 @@
   import Problem from '../../components/Problem.svelte';
   import Replicas from '../../components/Replicas.svelte';
   import { formatBytes, formatCount, plural } from '../../format';
-  import { href } from '../../links';
+  import { href, manualHref, moduleHref } from '../../links';
   import { Action } from '../../state/resource.svelte';
   import TruncateDialog from './TruncateDialog.svelte';
 
@@ -19,7 +19,7 @@
   /** The partitions as they were when the dialog opened: records that arrive later are not deleted. */
   let truncating = $state.raw<Schemas['Partition'][]>();
   const isOnSeveralNodes = $derived(new Set(topic.partitions.flatMap(({ replicas }) => replicas)).size > 1);
-  const partitioner = $derived(/^module:([^@]+)(?:@(.+))?/.exec(topic.effective_config.partitioner));
+  const partitioner = $derived(/^module:(.+)/.exec(topic.effective_config.partitioner)?.[1]);
   const largest = $derived(Math.max(1, ...topic.partitions.map((partition) => countOffsets([partition]))));
 
   function startResize() {
@@ -44,11 +44,11 @@
 
 <div class="stack tab">
   {#if partitioner}
-    {const [, module, version] = $derived(partitioner)}
     <p>
-      New records are placed by the partitioner <a class="link" href={href('modules', module, { version })}>
-        {module}
-      </a>. You can change this under
+      This topic uses the partitioner <a class="link" href={moduleHref(partitioner)}>{partitioner}</a>, which
+      <a class="link" href="{manualHref('broker/docs/use/partitioners.md')}#which-clients-are-affected">
+        Kafka producers bypass
+      </a>. You can change it under
       <a class="link" href={href('topics', topic.name, { tab: 'settings' })}>Settings</a>.
     </p>
   {/if}
