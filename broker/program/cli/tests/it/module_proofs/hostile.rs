@@ -170,16 +170,13 @@ async fn an_endless_loop_does_not_block_other_requests() {
     broker.put("endless", endless).await;
     broker.topic("held", 1, json!({ "validator": "module:endless" })).await;
     // A busy machine can also stop the neighbour for a whole round.
-    patiently("the neighbour continues during calls that time out", async || {
-        produces_beside_endless_calls(&broker).await.is_some_and(|count| count > 6)
-    })
-    .await;
+    patiently("the neighbour continues during the calls", async || produces_beside_endless_calls(&broker).await > 6)
+        .await;
     assert_eq!(broker.stored("held").await, 0);
 }
 
-/// Makes six calls that time out. Returns how many records a neighbour has stored meanwhile, or `None` if the machine
-/// was too busy for a call to use up its CPU time before the request's deadline.
-async fn produces_beside_endless_calls(broker: &Broker) -> Option<usize> {
+/// Makes six calls that time out. Returns how many records a neighbour has stored meanwhile.
+async fn produces_beside_endless_calls(broker: &Broker) -> usize {
     // More calls than the module has threads.
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..6 {
@@ -187,18 +184,17 @@ async fn produces_beside_endless_calls(broker: &Broker) -> Option<usize> {
         waiting.spawn(async move { client.produce("held", &[NewRecord::text("a")], AcksWord::All).await });
     }
     let neighbour = Neighbour::start(broker, "other");
-    let mut all_timed_out = true;
+    let mut codes = Vec::new();
     while let Some(result) = waiting.join_next().await {
         let problem = super::broker::refused(result.expect("no panic").expect_err("it is not judged"));
-        match problem.code.as_str() {
-            "module-timeout" => {}
-            "overloaded" => all_timed_out = false,
-            _ => panic!("{problem:?}"),
-        }
+        codes.push(problem.code.as_str().to_owned());
     }
+    // Each call uses a second of CPU time. On a busy machine, the last ones reach their deadline while they wait.
+    codes.retain(|code| code != "overloaded");
+    assert!(!codes.is_empty() && codes.iter().all(|code| code == "module-timeout"), "{codes:?}");
     let times = neighbour.end().await;
     figures("beside six endless calls", &times);
-    all_timed_out.then_some(times.len())
+    times.len()
 }
 
 /// `on_error` of the processor decides, and other processors continue.
