@@ -171,6 +171,10 @@ features! {
     RebuiltRows = 18, "how many rows a rebuild has added, changed and removed";
     RefusedTimestamps = 18, "the timestamps of refused records in their dead letters";
     MirrorMigrations = 18, "the migrations of mirrored tables";
+    BrokenLinks = 18, "the broken links between nodes";
+    CopyChecks = 18, "the check whether a node runs elsewhere";
+    ClassicAssignors = 18, "assignor modules for groups of the classic protocol";
+    SinkFormats = 18, "the format of a sink";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.
