@@ -28,9 +28,20 @@ pub enum NodeFailure {
     /// The cluster knows a registration or a write of the metadata that this directory has not made.
     #[error(
         "this data directory is a stale copy of node {0}'s directory, so it may lack records and votes; start with the current \
-         directory, or join with an empty one and run `levada cluster remove {0}`"
+         directory; only if that directory is lost, join with an empty one and run `levada cluster remove {0}`"
     )]
     OldCopy(NodeId),
+    /// Another process runs as this node, from the directory of which this one is a copy.
+    #[error(
+        "node {node} runs elsewhere, at {address}, and this data directory is a copy of its directory; the cluster is unchanged; \
+         to test a backup, follow \"Rehearse a restore\" in the manual's page on backups"
+    )]
+    RunsElsewhere {
+        /// The node of this directory.
+        node: NodeId,
+        /// Where the original runs.
+        address: String,
+    },
     /// An address to join belongs to another cluster.
     #[error(
         "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \

@@ -5,18 +5,19 @@
 
 mod calls;
 mod confirmation;
+mod copies;
 mod founding;
 mod keys;
 mod lost;
 mod standing;
 mod voters;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
 use levada_model::{ClusterId, DirectoryId, Feature, Incarnation, NodeId};
@@ -29,7 +30,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::catch_up::{CatchUpProgress, NotInSync};
 use crate::error::NodeFailure;
 use crate::metadata::{Metadata, MetadataError, ReplicatedMetadata};
-use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack, ReportOldCopy};
+use calls::{Join, JoinError, REACH_BACK_TIMEOUTS, ReachBack};
+use copies::SenderCheck;
 pub use lost::resignation_of_lost;
 
 /// A stopping node waits for this number of election timeouts: enough for an election and a proposal.
@@ -78,6 +80,10 @@ pub struct Membership {
     /// The directory that this node has last found empty at the first address of its list.
     empty_founder: Mutex<Option<DirectoryId>>,
     progress: Mutex<CatchUpProgress>,
+    /// The incarnation with which this process has started.
+    first_incarnation: Incarnation,
+    /// For each node, the last check for copies that its call of the quorum has passed.
+    checked_senders: Mutex<BTreeMap<NodeId, SenderCheck>>,
 }
 
 #[derive(PartialEq)]
@@ -92,6 +98,7 @@ impl Membership {
     /// Nothing runs before [`start`](Self::start).
     pub fn new(node: Arc<dyn LocalNode>, directory: Arc<LogDirectory>, metadata: Arc<ReplicatedMetadata>) -> Self {
         let stage = WatchedValue::new(NodeStage::Starting("the node contacts its cluster".to_owned()));
+        let (first_incarnation, _) = metadata.host.identity.lock().history.newest();
         let membership = Self {
             node,
             directory,
@@ -102,11 +109,13 @@ impl Membership {
             has_handed_over: AtomicBool::new(false),
             empty_founder: Mutex::default(),
             progress: Mutex::default(),
+            first_incarnation,
+            checked_senders: Mutex::default(),
         };
         if membership.needs_confirmation() {
-            membership
-                .objection
-                .modify(|objection| *objection = Some("the node contacts the nodes of --join".to_owned()));
+            membership.objection.modify(|objection| {
+                *objection = Some("the node contacts the other members and the nodes of --join".to_owned())
+            });
         }
         membership
     }
@@ -127,6 +136,7 @@ impl Membership {
     #[boxed]
     pub async fn register(&self, kept: bool) {
         let metadata = &*self.metadata;
+        self.check_former_address().await;
         if metadata.node() != NodeId(0) {
             self.set_waiting("the node opens its logs".to_owned());
             return self.wait_for_confirmation().await;
@@ -432,18 +442,14 @@ impl Membership {
             failure = NodeFailure::of_removal(node, self.find_successor().await);
         }
         tracing::error!(node = %self.metadata.node(), %failure, "the node cannot continue");
-        let is_old_copy = matches!(failure, NodeFailure::OldCopy(_));
-        if is_old_copy {
-            host.identity.lock().is_old_copy = true;
+        let is_copy = host.identity.lock().note_copy(&failure);
+        if is_copy {
             // If this or the report fails, the next start meets the same check.
             drop(self.metadata.store_identity().await);
         }
         self.metadata.quorum.stop();
-        if is_old_copy {
-            let image = self.metadata.image();
-            let deadline = self.after(STOP_TIMEOUTS);
-            let others = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
-            join_all(others.map(|(node, _)| host.peers.call(node, &ReportOldCopy, deadline))).await;
+        if matches!(failure, NodeFailure::OldCopy(_)) {
+            self.report_old_copy().await;
         }
         self.stage.modify(|stage| *stage = NodeStage::Failed(failure));
     }

@@ -34,6 +34,7 @@ pub use backend::FileBackend;
 pub(crate) use first_image::FirstNode;
 pub use host::OnWriteError;
 pub(crate) use host::{QuorumCall, QuorumResponse};
+pub(crate) use identity::IncarnationId;
 pub use recovery::{RecoveredCluster, RecoveryLosses};
 pub use replicated::ReplicatedMetadata;
 

@@ -360,8 +360,8 @@ pub enum Applied {
     Processor { is_new: bool },
     /// The directory belongs to a node.
     Node { id: NodeId },
-    /// The registration came from an old copy of the node's directory. Its replicas have left all lists; the node must
-    /// stop.
+    /// The registration came from an old copy of the node's directory, which must stop. If the copy has replaced that
+    /// directory, the node's replicas have left all lists.
     OldCopy,
     /// The entries were applied that fitted their rows.
     Rows {

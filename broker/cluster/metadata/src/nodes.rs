@@ -125,7 +125,11 @@ impl Image {
             let earlier = &known.registrations;
             let is_forgotten = earlier.len() == limits::REGISTRATIONS_KEPT && incarnation < earlier[0].0;
             if is_forgotten || earlier.iter().any(|(number, other)| *number == incarnation && *other != id) {
-                self.end_incarnation(node, Departure::OldCopy);
+                // Only a copy that has taken the place of the node's directory shows that the node has lost records.
+                let has_replaced = !known.is_live && known.details.address == details.address;
+                if has_replaced || !self.nodes.has(Feature::CopyChecks) {
+                    self.end_incarnation(node, Departure::OldCopy);
+                }
                 return Ok(Applied::OldCopy);
             }
             let is_repeat = earlier.last() == Some(&(incarnation, id));

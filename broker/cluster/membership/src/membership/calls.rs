@@ -1,14 +1,15 @@
 //! The peer calls that a node answers before it is ready: those of the quorum, and those of joining.
 
 use bytes::Bytes;
-use levada_metadata::{Applied, Command, Registration};
-use levada_model::{ClusterId, DirectoryId, NodeId, RegistrationId};
+use levada_metadata::{Applied, Command};
+use levada_model::{ClusterId, DirectoryId, NodeId};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection, PeerRequest};
 use levada_replication::NodeDetails;
-use levada_threads::{boxed, random_id};
+use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
 use super::Membership;
+use super::copies::{ReadPresence, ReportOldCopy};
 use super::founding::ReadFoundingState;
 use super::standing::ReadStanding;
 use crate::metadata::{Change, Metadata, MetadataError, QuorumCall, QuorumResponse};
@@ -44,10 +45,6 @@ pub(super) struct ReachBack {
     pub(super) address: String,
 }
 
-/// The last call of an old copy of a directory, which may not propose itself.
-#[derive(Serialize, Deserialize)]
-pub(super) struct ReportOldCopy;
-
 impl PeerCall for Join {
     const NAME: &'static str = "quorum-join";
     const BEFORE_JOINING: bool = true;
@@ -66,11 +63,6 @@ impl PeerCall for ReachBack {
     type Response = Option<Result<(), String>>;
 }
 
-impl PeerCall for ReportOldCopy {
-    const NAME: &'static str = "quorum-old-copy";
-    type Response = ();
-}
-
 impl Membership {
     /// Answers a call whose name begins with `quorum-`.
     #[boxed]
@@ -85,13 +77,14 @@ impl Membership {
             ReadStanding::NAME => host.peers.serve(message, |call| async move { self.serve_standing(&call) }).await,
             Identify::NAME => host.peers.serve(message, |Identify| async { host.identity.lock().directory }).await,
             ReachBack::NAME => host.peers.serve(message, |call| self.serve_reach_back(call)).await,
+            ReadPresence::NAME => host.peers.serve(message, |call| async move { self.serve_presence(&call) }).await,
             ReportOldCopy::NAME => host.peers.serve_with_parts(message, |request| self.expel(request)).await,
             _ => self.serve_keys(name, message).await,
         }
     }
 
     async fn serve_quorum(&self, request: PeerRequest<QuorumCall>) -> (QuorumResponse, Vec<Bytes>) {
-        if let Err(response) = self.check_both_ends(&request) {
+        if let Err(response) = self.check_both_ends(&request).await {
             return (response, Vec::new());
         }
         if request.parts.is_empty() {
@@ -111,10 +104,12 @@ impl Membership {
     }
 
     /// Checks that the sender and this node may take part in the quorum, and notes the sender's address.
-    fn check_both_ends(&self, request: &PeerRequest<QuorumCall>) -> Result<(), QuorumResponse> {
+    async fn check_both_ends(&self, request: &PeerRequest<QuorumCall>) -> Result<(), QuorumResponse> {
         let host = &self.metadata.host;
         let call = &request.call;
         let sender = request.sender.ok_or(QuorumResponse::Unavailable)?;
+        // First, because what a copy knows about this node must not stop this node.
+        self.check_sender(sender, call).await?;
         if let Some(registered) = host.registration_of(sender).filter(|registered| call.history.lacks(registered)) {
             return Err(QuorumResponse::Registered(registered));
         }
@@ -130,7 +125,9 @@ impl Membership {
         if host.failure.read(Option::is_some) {
             return Err(QuorumResponse::Unavailable);
         }
-        host.peers.set_address(sender, &call.address);
+        if self.takes_address_of(sender, call) {
+            host.peers.set_address(sender, &call.address);
+        }
         Ok(())
     }
 
@@ -166,21 +163,5 @@ impl Membership {
         Err(format!(
             "this node cannot be reached back at {address} ({problem}); set --advertise to an address that all nodes reach"
         ))
-    }
-
-    /// Registers the sender's last incarnation with another id, as the copy would have. So its replicas leave all
-    /// lists.
-    async fn expel(&self, request: PeerRequest<ReportOldCopy>) -> ((), Vec<Bytes>) {
-        let image = self.metadata.image();
-        if let Some((node, known)) = request.sender.and_then(|node| Some((node, image.nodes.get(node)?))) {
-            tracing::warn!(%node, "a node was started with a stale copy of its data directory");
-            let incarnation = known.incarnation;
-            let id = RegistrationId(random_id());
-            let details = known.details.clone();
-            let registration = Registration { node, incarnation, id, details, kept: false };
-            // If this fails, the copy is still never elected: it cannot register.
-            drop(self.metadata.propose(Command::RegisterNode(registration)).await);
-        }
-        ((), Vec::new())
     }
 }

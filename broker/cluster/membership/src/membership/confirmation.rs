@@ -49,14 +49,19 @@ enum Verdict {
 }
 
 impl Membership {
-    /// Whether this node is its own quorum, and so must ask the nodes of `--join` before it serves.
+    /// Whether this node is its own quorum, and so must greet the other members and the nodes of `--join` before it
+    /// serves.
     pub fn needs_confirmation(&self) -> bool {
-        self.is_only_member() && !self.other_addresses().is_empty()
+        let is_own_quorum = self.is_only_member() || self.metadata.quorum.is_only_voter(self.metadata.node());
+        is_own_quorum && !self.other_addresses().is_empty()
     }
 
-    /// Waits until a round of greetings has left no objection.
+    /// Waits until a round of greetings has left no objection. It never returns if the node has failed.
     pub(super) async fn wait_for_confirmation(&self) {
         self.objection.wait_for(|objection| objection.is_none().then_some(())).await;
+        if self.metadata.host.failure.read(Option::is_some) {
+            std::future::pending().await
+        }
     }
 
     /// Greets the other nodes whenever no controller confirms this one, and logs who the controller is.
@@ -153,7 +158,7 @@ impl Membership {
         }
     }
 
-    fn is_only_member(&self) -> bool {
+    pub(super) fn is_only_member(&self) -> bool {
         self.metadata.image().nodes.members().map(|(node, _)| node).eq([self.metadata.node()])
     }
 

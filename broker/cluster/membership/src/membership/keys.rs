@@ -244,6 +244,7 @@ impl Membership {
         if let Some(removal) = removal_of(&image, directory) {
             return Err(JoinError::Rejected(removal.to_string()));
         }
+        self.check_key_is_unused(directory).await.map_err(|failure| JoinError::Rejected(failure.to_string()))?;
         let change = TrustChange::AddKeys([(directory, key.clone())].into());
         self.accept_key("accept node with join secret", &key, change).await
     }
@@ -261,6 +262,7 @@ impl Membership {
             return Ok(trust.nodes.clone());
         }
         trust.check_invitation(&secret, now).map_err(|refusal| JoinError::Rejected(refusal.to_string()))?;
+        self.check_key_is_unused(directory).await.map_err(|failure| JoinError::Rejected(failure.to_string()))?;
         let change = TrustChange::Redeem { secret, now, directory, key: key.clone() };
         self.accept_key("accept invited node", &key, change).await
     }

@@ -67,6 +67,8 @@ pub(crate) enum QuorumResponse {
     Registered(IncarnationId),
     /// The sender lacks this write, which it has reported earlier.
     LacksWrite(WriteId),
+    /// Another process runs as the sender's node, at this address.
+    RunsElsewhere(String),
     /// The sender was removed from the cluster.
     Removed(NodeId),
     /// The receiver takes no part in the quorum, or cannot read the request.
@@ -139,6 +141,12 @@ impl QuorumHost {
             // The node may have registered again during the call.
             QuorumResponse::Registered(registered) => self.check_own(registered),
             QuorumResponse::LacksWrite(write) => self.check_own_write(write),
+            QuorumResponse::RunsElsewhere(address) => {
+                let member = self.identity.lock().member;
+                if let Some((_, node)) = member {
+                    self.set_failure(NodeFailure::RunsElsewhere { node, address: address.clone() });
+                }
+            }
             QuorumResponse::Removed(node) => self.set_failure(NodeFailure::Removed(*node)),
             QuorumResponse::Served | QuorumResponse::Greeted { .. } | QuorumResponse::Unavailable => (),
         }

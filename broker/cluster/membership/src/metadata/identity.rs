@@ -6,6 +6,8 @@ use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId, RegistrationId, 
 use levada_threads::random_id;
 use serde::{Deserialize, Serialize};
 
+use crate::error::NodeFailure;
+
 /// One incarnation. Two copies of a directory can reach the same number, but not the same id.
 pub(crate) type IncarnationId = (Incarnation, RegistrationId);
 
@@ -22,6 +24,10 @@ pub(crate) struct Identity {
     pub(crate) history: History,
     /// Set for ever when the cluster knows a newer state of this directory.
     pub(crate) is_old_copy: bool,
+    /// Where the original of this copy ran. It stays set, or a supervisor would restart the copy until the original is
+    /// down for a moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) original_address: Option<String>,
     #[serde(default)]
     pub(crate) writes: WriteCounts,
     /// The last write that each other node has reported to this one.
@@ -53,8 +59,28 @@ impl Identity {
             is_founding: false,
             history: History::default(),
             is_old_copy: false,
+            original_address: None,
             writes: WriteCounts::default(),
             seen: BTreeMap::new(),
+        }
+    }
+
+    /// Keeps a failure for all later starts if it shows that this directory is a copy. Returns whether it does.
+    pub(crate) fn note_copy(&mut self, failure: &NodeFailure) -> bool {
+        match failure {
+            NodeFailure::OldCopy(_) => self.is_old_copy = true,
+            NodeFailure::RunsElsewhere { address, .. } => self.original_address = Some(address.clone()),
+            _ => return false,
+        }
+        true
+    }
+
+    /// The failure that [`note_copy`](Self::note_copy) has kept.
+    pub(super) fn failure_as_copy(&self) -> Option<NodeFailure> {
+        let (_, node) = self.member?;
+        match self.original_address.clone() {
+            Some(address) => Some(NodeFailure::RunsElsewhere { node, address }),
+            None => self.is_old_copy.then_some(NodeFailure::OldCopy(node)),
         }
     }
 
@@ -70,7 +96,7 @@ impl Identity {
 impl WriteCounts {
     /// The last write of the newest incarnation. One that was read at the start may not be synced.
     pub(crate) fn last(&self, history: &History) -> Option<WriteId> {
-        let incarnation = *history.0.last()?;
+        let incarnation = history.last()?;
         Some(WriteId { incarnation, count: *self.0.get(&incarnation.0)? })
     }
 
@@ -91,7 +117,16 @@ impl WriteCounts {
 
 impl History {
     pub(crate) fn newest(&self) -> IncarnationId {
-        *self.0.last().expect("each start begins an incarnation")
+        self.last().expect("each start begins an incarnation")
+    }
+
+    /// As [`newest`](Self::newest), for a history that another node has sent.
+    pub(crate) fn last(&self) -> Option<IncarnationId> {
+        self.0.last().copied()
+    }
+
+    pub(crate) fn contains(&self, incarnation: &IncarnationId) -> bool {
+        self.0.contains(incarnation)
     }
 
     /// Begins the next incarnation. It must be stored before another node learns of it.

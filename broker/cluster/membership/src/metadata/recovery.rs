@@ -37,6 +37,7 @@ impl ReplicatedMetadata {
         {
             let mut identity = self.host.identity.lock();
             (identity.member, identity.is_old_copy) = (Some((id, node)), false);
+            identity.original_address = None;
             identity.is_founding = false;
         }
         self.quorum.flush().map_err(|error| open_error(data_dir, &error.reason))?;

@@ -29,6 +29,8 @@ use crate::options::ClusterOptions;
 pub struct ReplicatedMetadata {
     pub(crate) host: Arc<QuorumHost>,
     pub(crate) quorum: Arc<Quorum>,
+    /// This node and its registered address at the start, if it advertises another one now.
+    pub(crate) moved_from: Option<(NodeId, String)>,
     node: AtomicU32,
     /// Locked from the check of a condition until its command is applied, so that this node's own do not make each
     /// other fail.
@@ -56,6 +58,10 @@ impl ReplicatedMetadata {
         let (store, contents) = Store::open(storage, data_dir, may_be_new)?;
         let mut identity = contents.identity.unwrap_or_else(Identity::random);
         identity.history.raise();
+        let moved_from = identity.member.and_then(|(_, node)| {
+            let address = &contents.image.nodes.get(node)?.details.address;
+            (*address != options.advertise).then(|| (node, address.clone()))
+        });
         let peers = Arc::new(options.peer_client());
         contents.image.nodes.0.iter().for_each(|(id, node)| peers.set_address(*id, &node.details.address));
         peers.tls().inspect(|tls| tls.offer_keys(&contents.image.trust.nodes));
@@ -75,7 +81,14 @@ impl ReplicatedMetadata {
         let stored = Stored { head: contents.head, entries: contents.entries, applied: contents.applied, state };
         let quorum = Quorum::load(host.clone(), quorum_options, stored)
             .map_err(|detail| open_error(data_dir, &format!("{detail}; nothing was changed")))?;
-        Ok(Self { host, quorum: Arc::new(quorum), node: 0.into(), conditions: ().into(), has_left: false.into() })
+        Ok(Self {
+            host,
+            quorum: Arc::new(quorum),
+            moved_from,
+            node: 0.into(),
+            conditions: ().into(),
+            has_left: false.into(),
+        })
     }
 
     /// Registers and starts a node that needs no other one, with one durable write: the only voter, a directory from
@@ -88,10 +101,13 @@ impl ReplicatedMetadata {
         kept: bool,
         next_command: &dyn Fn(&Image, NodeId) -> Option<Command>,
     ) -> Result<bool, OpenError> {
-        let Identity { member, is_founding, is_old_copy, .. } = self.host.identity.lock().clone();
+        let identity = self.host.identity.lock().clone();
+        if let Some(failure) = identity.failure_as_copy() {
+            return Err(failure.into());
+        }
+        let Identity { member, is_founding, .. } = identity;
         let stored_id = self.image().cluster_id;
         let (cluster, node) = match member {
-            Some((_, node)) if is_old_copy => return Err(NodeFailure::OldCopy(node).into()),
             Some((cluster, node)) if self.quorum.is_only_voter(node) && !is_founding => (cluster, node),
             None if !stored_id.0.is_nil() => (stored_id, FIRST_NODE),
             None if self.host.options.join.is_empty() => (ClusterId(random_id()), FIRST_NODE),

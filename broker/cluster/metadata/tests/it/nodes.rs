@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use levada_metadata::{Applied, Command, Image, NodeRefusal, PartitionImage, Refusal, Registration};
 use levada_model::{
-    ClusterId, DirectoryId, FeatureLevel, Incarnation, LeaderEpoch, NodeId, RegistrationId, TopicId, TopicName, limits,
+    ClusterId, DirectoryId, FEATURE_LEVEL, FeatureLevel, Incarnation, LeaderEpoch, NodeId, RegistrationId, TopicId,
+    TopicName, limits,
 };
 use levada_replication::NodeDetails;
 use serde_json::{Value, json};
@@ -119,6 +120,37 @@ fn an_old_copy_leaves_all_lists_and_a_late_registration_changes_nothing() {
         register(&mut image, 2, number, 0).expect("a new incarnation");
     }
     assert_eq!(register(&mut image, 2, 2, 1), Ok(Applied::OldCopy));
+}
+
+#[test]
+fn the_registration_of_a_copy_changes_nothing_unless_the_copy_has_replaced_a_dead_node() {
+    let registration = |copy: u64, address: &str| {
+        Command::RegisterNode(Registration {
+            node: NodeId(1),
+            incarnation: Incarnation(2),
+            id: RegistrationId(Uuid::from_u64_pair(2, copy)),
+            details: NodeDetails {
+                address: address.to_owned(),
+                feature_level: FeatureLevel::new(FEATURE_LEVEL),
+                ..NodeDetails::default()
+            },
+            kept: true,
+        })
+    };
+    let mut image = cluster(1, json!({}));
+    assert_eq!(image.apply(&registration(0, "original")), Ok(Applied::Done));
+    let live = image.clone();
+    for address in ["original", "spare"] {
+        assert_eq!(image.apply(&registration(1, address)), Ok(Applied::OldCopy));
+        assert_eq!(image, live);
+    }
+    image.apply(&Command::EndNode { node: NodeId(1), incarnation: Incarnation(2) }).expect("it is never refused");
+    let dead = image.clone();
+    assert_eq!(image.apply(&registration(1, "spare")), Ok(Applied::OldCopy));
+    assert_eq!(image, dead);
+    assert!(row(&image).has_committed(NodeId(1)));
+    assert_eq!(image.apply(&registration(1, "original")), Ok(Applied::OldCopy));
+    assert!(!row(&image).has_committed(NodeId(1)));
 }
 
 #[test]

@@ -216,6 +216,7 @@ fn obstacles_are_named_only_if_no_wait_removes_them() {
         assert!(expected.map_or(obstacles.is_empty(), |text| obstacles.concat().contains(text)), "{obstacles:?}");
     }
     let mut image = cluster([2, 0], "t", 1, json!({"replication.factor": 1}));
+    end_node(&mut image, 1);
     let node = NodeId(1);
     let incarnation = Incarnation(1);
     let id = RegistrationId(Uuid::max());

@@ -8,6 +8,7 @@ mod availability;
 mod balance;
 mod belonging;
 mod clocks;
+mod copies;
 mod deposed;
 mod forecasts;
 mod founding;

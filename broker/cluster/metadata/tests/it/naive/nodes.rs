@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_metadata::{Image, PartitionImage, Registration};
-use levada_model::{DirectoryId, FeatureLevel, Incarnation, NodeId, RegistrationId};
+use levada_model::{DirectoryId, Feature, FeatureLevel, Incarnation, NodeId, RegistrationId};
 use levada_replication::{Membership, NodeDetails};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -48,12 +48,14 @@ impl NaiveNodes {
         if self.is_too_old(&registration.details) {
             return false;
         }
+        let has_copy_checks = self.members().all(|node| node.details.feature_level.has(Feature::CopyChecks));
         let Some(node) = self.member_mut(registration.node) else { return false };
         let number = usize::try_from(registration.incarnation.0).expect("small");
         match node.registrations.get(number - 1) {
             // A repeat is taken, unless a later incarnation has registered.
             Some(id) if *id == registration.id => return number == node.registrations.len(),
             // Two copies of the directory have used this number.
+            Some(_) if has_copy_checks => (),
             Some(_) => node.is_live = false,
             None => {
                 node.registrations.push(registration.id);
