@@ -47,6 +47,19 @@ pub struct Cluster {
     /// includes the remedy.
     #[serde(default)]
     pub obstacles: Vec<String>,
+    /// The broken links between running nodes that the responding node knows of. The controller counts one end of each
+    /// link as dead until the link is repaired.
+    #[serde(default)]
+    pub broken_links: Vec<BrokenLink>,
+}
+
+/// One direction of a network link that does not work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BrokenLink {
+    /// The node whose calls fail.
+    pub from: u32,
+    /// The node that it cannot call.
+    pub to: u32,
 }
 
 /// An invitation that lets one node join the cluster.

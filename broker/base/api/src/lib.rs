@@ -55,8 +55,8 @@ pub use access::{
     StorageQuota, StorageQuotas,
 };
 pub use cluster::{
-    ChangedPartitions, ClockSkew, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node, NodeDisk,
-    NodeInvitation, PartitionCounts, PartitionReplicas, ReassignPartition,
+    BrokenLink, ChangedPartitions, ClockSkew, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node,
+    NodeDisk, NodeInvitation, PartitionCounts, PartitionReplicas, ReassignPartition,
 };
 pub use error::{Effect, ErrorCode};
 pub use forecast::{Forecast, ForecastState};

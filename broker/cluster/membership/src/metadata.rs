@@ -79,6 +79,9 @@ pub trait Metadata: Send + Sync {
     /// The nodes that elect the controller, in order.
     fn voters(&self) -> Vec<NodeId>;
 
+    /// While a node abstains, it leaves the role of the controller to the other voters.
+    fn set_abstaining(&self, abstains: bool);
+
     /// The error of a call that needs a controller and finds none.
     fn no_quorum(&self) -> ClusterError;
 

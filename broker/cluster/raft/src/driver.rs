@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_model::Vital;
@@ -154,6 +155,9 @@ impl Timers<'_> {
         if is_committed && members.voter_ids().all(|voter| voter != self.node) {
             return false;
         }
+        if self.member.abstains.load(Ordering::Relaxed) {
+            return false;
+        }
         let limit = self.member.options.election_timeout * STEP_DOWN_TIMEOUTS;
         let contacts = self.member.contacts.lock();
         let responding = members.voter_ids().filter(|voter| contacts.has_link(*voter, limit));
@@ -200,7 +204,8 @@ impl Timers<'_> {
             return self.campaign_at + self.jitter;
         }
         let members = metrics.membership_config.membership();
-        if self.campaign.is_empty() && members.voter_ids().any(|voter| voter == self.node) {
+        let is_voter = members.voter_ids().any(|voter| voter == self.node);
+        if self.campaign.is_empty() && is_voter && !self.member.abstains.load(Ordering::Relaxed) {
             self.campaign.spawn(pre_vote(self.member.clone(), self.node, members.clone()));
         }
         now + options.election_timeout

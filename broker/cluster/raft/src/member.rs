@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use levada_threads::{WatchedValue, run_blocking};
@@ -52,6 +53,8 @@ pub(crate) struct Member {
     pub(crate) log: Mutex<Log>,
     pub(crate) status: WatchedValue<Status>,
     pub(crate) contacts: Mutex<Contacts>,
+    /// Whether this node leaves the leadership to others.
+    pub(crate) abstains: AtomicBool,
     /// The last entry that the state on the disk includes. Locked during a write.
     stored: Mutex<Option<LogId>>,
 }
@@ -160,7 +163,15 @@ impl Member {
             fault: None,
             last_fault: None,
         });
-        Ok(Self { host, options, log: Mutex::new(log), status, contacts: Mutex::default(), stored: Mutex::new(last) })
+        Ok(Self {
+            host,
+            options,
+            log: Mutex::new(log),
+            status,
+            contacts: Mutex::default(),
+            abstains: AtomicBool::new(false),
+            stored: Mutex::new(last),
+        })
     }
 
     pub(crate) fn machine(&self) -> Machine {

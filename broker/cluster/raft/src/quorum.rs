@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -195,6 +196,11 @@ impl Quorum {
     /// The leader, while this node has contact with it. For a short time, two nodes can each name themselves.
     pub fn leader(&self) -> Option<NodeId> {
         self.member.status.read(|status| status.leader.map(NodeId))
+    }
+
+    /// While a node abstains, it does not lead and begins no election. It still votes.
+    pub fn set_abstaining(&self, abstains: bool) {
+        self.member.abstains.store(abstains, Ordering::Relaxed);
     }
 
     /// The members, as of this node's state.

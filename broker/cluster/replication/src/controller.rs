@@ -1,5 +1,5 @@
 //! What the controller changes by itself: it gives each partition its number of replicas, moves work away from
-//! draining, dead and unreachable nodes, ends reassignments, and returns leaderships to the preferred replicas.
+//! draining and dead nodes, ends reassignments, and returns leaderships to the preferred replicas.
 //!
 //! Not here: which nodes are dead (`sessions`), and the election when a leader is gone (`transitions`).
 
@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use levada_model::{Incarnation, NodeId, PartitionIndex, Tick, TopicId, limits};
 
-use crate::links::BrokenLinks;
 use crate::loads::Loads;
 use crate::nodes::Nodes;
 use crate::placement::Placement;
@@ -16,7 +15,7 @@ use crate::row::{PartitionImage, RowView, Stage, TopicRules};
 use crate::timing::ClusterTiming;
 use crate::transitions::{ReplicaChange, RowChange};
 
-/// The memory of a controller: only times and links. A new controller begins to count again.
+/// The memory of a controller: only times. A new controller begins to count again.
 #[derive(Clone, Debug)]
 pub struct Controller {
     timing: ClusterTiming,
@@ -24,7 +23,6 @@ pub struct Controller {
     /// Since when the first replica of a partition is in sync without being its leader.
     preferred_since: BTreeMap<(TopicId, PartitionIndex), Tick>,
     next_preferred_at: Tick,
-    links: BrokenLinks,
 }
 
 /// A topic as the controller needs it.
@@ -41,23 +39,12 @@ pub struct TopicRows<'a> {
 impl Controller {
     /// Begins at the controller's election.
     pub fn new(timing: ClusterTiming) -> Self {
-        Self {
-            timing,
-            dead_since: BTreeMap::new(),
-            preferred_since: BTreeMap::new(),
-            next_preferred_at: Tick(0),
-            links: BrokenLinks::default(),
-        }
-    }
-
-    /// Sets what the nodes have last reported.
-    pub fn set_links(&mut self, links: BrokenLinks) {
-        self.links = links;
+        Self { timing, dead_since: BTreeMap::new(), preferred_since: BTreeMap::new(), next_preferred_at: Tick(0) }
     }
 
     /// The next changes, at most one for each partition. If there are too many, earlier topics come first. `loads` are
     /// those of all topics. After a call that found nothing and does not [wait](Self::is_waiting), `topics` may lack
-    /// the unchanged ones, if nodes and links are unchanged too.
+    /// the unchanged ones, if the nodes are unchanged too.
     pub fn react(
         &mut self,
         nodes: &Nodes,
@@ -76,11 +63,8 @@ impl Controller {
             for (partition, row) in rows.filter(|(_, row)| row.stage != Stage::Dropped) {
                 let view = RowView { row, rules: topic.rules, nodes };
                 let has_room = changes.len() < limits::CONTROLLER_CHANGES_MAX;
-                let mut change =
-                    if has_room { view.needed_change(&leaving, &self.links, &mut placement) } else { None };
-                if let Some(preferred) =
-                    view.preferred_candidate().filter(|node| !self.links.is_worse_leader(view, *node))
-                {
+                let mut change = if has_room { view.needed_change(&leaving, &mut placement) } else { None };
+                if let Some(preferred) = view.preferred_candidate() {
                     let since = known_since.get(&(topic.id, partition)).copied().unwrap_or(now);
                     self.preferred_since.insert((topic.id, partition), since);
                     let is_due = now.0 - since.0 >= self.timing.preferred_leader_ms;
@@ -141,16 +125,8 @@ impl RowView<'_> {
             .min_by_key(|node| (row.adding.contains(node), nodes.is_draining(*node)))
     }
 
-    fn needed_change(
-        &self,
-        leaving: &[NodeId],
-        links: &BrokenLinks,
-        placement: &mut Placement<'_>,
-    ) -> Option<ReplicaChange> {
+    fn needed_change(&self, leaving: &[NodeId], placement: &mut Placement<'_>) -> Option<ReplicaChange> {
         let Self { row, rules, nodes } = *self;
-        if let Some(successor) = links.successor(*self) {
-            return Some(ReplicaChange::Elect(successor));
-        }
         // Without a leader nothing can be copied.
         if leaving.contains(&row.live_leader(nodes)?)
             && let Some(successor) = row.isr.iter().find(|node| nodes.accepts_work(**node))

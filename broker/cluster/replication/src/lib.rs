@@ -24,7 +24,7 @@ pub use controller::{Controller, TopicRows};
 pub use faults::PlantedFault;
 pub use follower::{Cut, Follower, FollowerLog};
 pub use leader::{Divergence, Fetch, FetchVerdict, Leader, LeaderLog, LogTrust};
-pub use links::BrokenLinks;
+pub use links::{LinkReport, Links};
 pub use loads::{Load, Loads};
 pub use nodes::{FIRST_NODE, Membership, NodeDetails, NodeImage, Nodes};
 pub use placement::Placement;

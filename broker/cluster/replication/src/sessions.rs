@@ -30,6 +30,8 @@ pub enum DeathCause {
     Refused,
     /// It cannot write to its disk.
     Fenced,
+    /// It is the end of a broken link that the controller [excludes](crate::Links::excluded).
+    BrokenLink,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

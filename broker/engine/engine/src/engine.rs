@@ -19,14 +19,14 @@ use levada_node_context::{Context, DiskReport, EngineStore, Watermarks};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
 use levada_running_coordinators::{GroupOptions, Groups, Queues, Transactions};
-use levada_threads::{Opaque, boxed, run_blocking, run_in_parallel, run_to_completion};
+use levada_threads::{Opaque, WatchedValue, boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
 use crate::background::audit_topic::AuditTopic;
 use crate::background::compaction::Compaction;
 use crate::background::maintenance;
 use crate::background::tier::{LocalRetention, Uploader};
-use crate::cluster::{Clocks, Heartbeats};
+use crate::cluster::{Clocks, Heartbeats, LinkMonitor, OutOfService};
 use crate::module_changes::ModuleChanges;
 use crate::services::service::Service;
 use crate::start;
@@ -163,6 +163,8 @@ pub(crate) struct Parts {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) heartbeats: Arc<Heartbeats>,
+    pub(crate) links: Arc<LinkMonitor>,
+    pub(crate) service_state: Arc<WatchedValue<Option<OutOfService>>>,
     pub(crate) clocks: Arc<Clocks>,
     pub(crate) membership: Arc<Membership>,
     /// Whether a clean close leaves all logs clean: they were at the start, or they have been recovered.

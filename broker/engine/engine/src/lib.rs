@@ -47,7 +47,8 @@ pub use calls::{
     SettingsChange, StorePlan, StorePlanner, TicketScope, TokenInfo, ValidProduced, ValidRecordsError, Versions,
 };
 pub use cluster::{
-    ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
+    ClusterDescription, Election, ElectionOutcome, NodeDescription, OutOfService, PartitionReplicas,
+    RebalanceDescription,
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
 pub use levada_access_control::{

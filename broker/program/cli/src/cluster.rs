@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 use levada_api::{
-    ClockSkew, Cluster, DiskState, ElectLeaders, Node, NodeDisk, NodeInvitation, PartitionCounts, PartitionReplicas,
-    ReassignPartition,
+    BrokenLink, ClockSkew, Cluster, DiskState, ElectLeaders, Node, NodeDisk, NodeInvitation, PartitionCounts,
+    PartitionReplicas, ReassignPartition,
 };
 use levada_client::{Client, ClientError};
 use levada_model::span_text;
@@ -243,7 +243,16 @@ fn is_final(error: &ClientError) -> bool {
 /// The dead nodes, which may be about to start. Without them, replicas may not get in sync, or find no place.
 fn missing_nodes(cluster: &Cluster) -> impl Iterator<Item = String> {
     let dead = cluster.nodes.iter().filter(|node| cluster.warning.is_none() && !node.alive && !node.draining);
-    dead.map(|node| format!("node {} is dead; start it, or drain and remove it", node.id))
+    dead.map(|node| describe_dead(cluster, node.id, "is dead; start it, or drain and remove it"))
+}
+
+/// A node with a broken link still runs, so it needs other advice than one that has stopped.
+fn describe_dead(cluster: &Cluster, node: u32, if_stopped: &str) -> String {
+    if cluster.broken_links.iter().any(|link| link.from == node || link.to == node) {
+        format!("node {node} is out of service because of a broken link; repair the network")
+    } else {
+        format!("node {node} {if_stopped}")
+    }
 }
 
 /// What `describe --wait` still waits for.
@@ -255,7 +264,7 @@ fn failed_conditions(cluster: &Cluster) -> Vec<String> {
              replicas with `levada cluster remove {id}`"
         )),
         Node { id, voter: true, alive: false, draining: false, .. } => {
-            Some(format!("node {id} is a voter and is dead; start it or drain it"))
+            Some(describe_dead(cluster, *id, "is a voter and is dead; start it or drain it"))
         }
         _ => None,
     });
@@ -268,7 +277,10 @@ fn cluster_text(cluster: &Cluster) -> String {
     let Cluster { cluster_id, node, version, .. } = cluster;
     let PartitionCounts { total, under_replicated, below_minimum, leaderless, catching_up } = cluster.partitions;
     let warning = cluster.warning.as_ref().map(|warning| format!("\nwarning: {warning}")).unwrap_or_default();
-    let problems = cluster.obstacles.iter().cloned().chain(cluster.nodes.iter().filter_map(clock_warning));
+    let links = cluster.broken_links.iter().map(|BrokenLink { from, to }| {
+        format!("node {from} cannot call node {to}, so one of them counts as dead; repair the network")
+    });
+    let problems = links.chain(cluster.obstacles.iter().cloned()).chain(cluster.nodes.iter().filter_map(clock_warning));
     let problems: String = problems.map(|problem| format!("\nwarning: {problem}")).collect();
     let rebalance =
         if cluster.rebalancing { "\na rebalance runs; see `levada cluster rebalance --status`" } else { "" };

@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     /// Set when the listener accepts no more requests.
     pub(crate) draining: SetOnce<()>,
-    engine: Arc<SetOnce<Engine>>,
+    pub(crate) engine: Arc<SetOnce<Engine>>,
     /// For the connections that have logged in. The listener limits all.
     connections: PermitPool,
     /// The memory of Produce requests without a response.

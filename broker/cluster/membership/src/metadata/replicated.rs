@@ -353,6 +353,10 @@ impl Metadata for ReplicatedMetadata {
         self.quorum.members().voters.into_iter().collect()
     }
 
+    fn set_abstaining(&self, abstains: bool) {
+        self.quorum.set_abstaining(abstains);
+    }
+
     fn no_quorum(&self) -> ClusterError {
         no_quorum(&self.host, &self.quorum)
     }

@@ -95,7 +95,8 @@ fn a_replica_that_is_elected_again_remembers_what_it_lacks() {
     assert!(!lead(view(&row, &nodes), END, trust).lacks_committed(), "an operator has given them up");
 }
 
-/// Else the two would replace each other for as long as the links are broken.
+/// The controllers of older versions elect an eligible replica when too few followers can call the leader. Else the two
+/// would replace each other for as long as the links are broken.
 #[test]
 fn after_an_election_for_broken_links_only_committed_records_count() {
     let row = PartitionImage { eligible: ids(&[2]), ..row_after_restart() };

@@ -3,6 +3,7 @@
 mod balance;
 mod comparison;
 mod controller;
+mod links;
 mod model;
 mod replicas;
 mod support;

@@ -149,12 +149,6 @@ impl Model for LongRuns {
             })
         });
         let mut runs: Vec<_> = worlds.map(|world| Run { world, steps: 0 }).collect();
-        // No planted fault needs broken links to show.
-        if self.0.is_none() {
-            let usual = runs.len();
-            runs.extend_from_within(..);
-            runs[usual..].iter_mut().for_each(|run| run.world.reports_links = true);
-        }
         if matches!(self.0, None | Some(PlantedFault::OldLogTrusted)) {
             for (minimum, number, records) in [(1, 0, 1), (1, 2, 0), (2, 0, 0), (2, 1, 1), (3, 0, 1)] {
                 let world = World::new(3, TopicRules { min_insync_replicas: Some(minimum), ..TopicRules::default() });

@@ -16,7 +16,8 @@ use levada_replication::{ReplicaChange, RowChange};
 use levada_threads::boxed;
 
 use crate::cluster::{
-    ClusterDescription, Election, ElectionOutcome, PartitionReplicas, RebalanceDescription, rebalance, upgrade,
+    ClusterDescription, Election, ElectionOutcome, OutOfService, PartitionReplicas, RebalanceDescription, rebalance,
+    upgrade,
 };
 use crate::engine::Engine;
 
@@ -32,6 +33,22 @@ impl Engine {
     /// How the clock of a node was wrong a moment ago. None also if that node does not respond.
     pub fn clock_skew_of(&self, node: NodeId) -> Option<ClockSkew> {
         self.parts.clocks.skew_of(node)
+    }
+
+    /// The caller and the receiver of each broken link between running nodes, as far as this node can observe them.
+    pub fn broken_links(&self) -> Vec<(NodeId, NodeId)> {
+        self.parts.links.broken()
+    }
+
+    /// Why this node has been out of service for some seconds, if it has.
+    pub fn out_of_service(&self) -> Option<OutOfService> {
+        self.parts.service_state.read(|state| *state)
+    }
+
+    /// Waits until this node is out of service, and [other nodes may have its work](OutOfService::may_be_replaced).
+    #[boxed]
+    pub async fn until_replaced(&self) {
+        self.parts.service_state.wait_for(|state| state.is_some_and(OutOfService::may_be_replaced).then_some(())).await;
     }
 
     /// Waits until this node has all changes of the metadata that were complete at the call.

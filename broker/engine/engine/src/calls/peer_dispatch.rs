@@ -16,7 +16,7 @@ use super::login::TakeLoginCode;
 use crate::background::compaction::{CompactReplicas, CompactionStates, HasCompacted};
 use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
 use crate::cluster::upgrade::ReadProgramLevel;
-use crate::cluster::{Heartbeat, Ping, ReadClock, ReplicaSizes, ReportDisk};
+use crate::cluster::{Heartbeat, Ping, ReadClock, ReadLinks, ReplicaSizes, ReportDisk};
 use crate::engine::Engine;
 use crate::services::service::BackupStep;
 use crate::topics::PlacedByKafka;
@@ -37,6 +37,7 @@ impl Engine {
             // A node is live while it opens its logs.
             Heartbeat::NAME => peers.serve(message, |call: Heartbeat| parts.heartbeats.receive(call)).await,
             Ping::NAME => peers.serve(message, |Ping| async {}).await,
+            ReadLinks::NAME => peers.serve(message, |ReadLinks| async { parts.links.report() }).await,
             ReadClock::NAME => peers.serve(message, |ReadClock| async { parts.clocks.report() }).await,
             ReportDisk::NAME => {
                 let disks = &parts.context.disks;

@@ -6,30 +6,27 @@ use std::time::Duration;
 use levada_metadata::{Command, Image, Topics};
 use levada_model::Tick;
 use levada_node_context::Context;
-use levada_replication::{BrokenLinks, Controller, ReplicaChange, RowChange, TopicRows};
-use levada_threads::{WatchedValue, is_simulated};
+use levada_replication::{Controller, ReplicaChange, RowChange, TopicRows};
+use levada_threads::is_simulated;
 use tokio::time::{Instant, sleep};
 
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// Runs until the metadata close. It costs nothing while the image and the links are unchanged and no timer is set.
+/// Runs until the metadata close. It costs nothing while the image is unchanged and no timer is set.
 #[expect(clippy::disallowed_methods, reason = "the pause lets many changes share one round")]
-pub(crate) async fn run_controller(context: Arc<Context>, links: Arc<WatchedValue<BrokenLinks>>) {
+pub(crate) async fn run_controller(context: Arc<Context>) {
     let timing = context.cluster.timing;
     let changes = context.metadata.changes();
     let started = Instant::now();
     let mut controller = Controller::new(timing);
     let mut settled = None;
     while let Some(seen) = changes.read(|count| *count) {
-        let seen_links = links.read(Clone::clone);
         let mut has_failed = false;
         if controls_others(&context) {
             let image = context.metadata.image();
-            controller.set_links(seen_links.clone());
-            let since = settled.take().filter(|(_, links)| *links == seen_links).map(|(image, _)| image);
-            let entries = react(&mut controller, &image, since, tick_since(started));
-            settled = (entries.is_empty() && !controller.is_waiting()).then(|| (image, seen_links.clone()));
+            let entries = react(&mut controller, &image, settled.take(), tick_since(started));
+            settled = (entries.is_empty() && !controller.is_waiting()).then_some(image);
             if !entries.is_empty() {
                 tracing::info!(node = %context.node(), partitions = entries.len(), "changing replicas or leaders");
                 if let Err(error) = context.metadata.propose(Command::ChangeReplicas(entries)).await {
@@ -44,7 +41,6 @@ pub(crate) async fn run_controller(context: Arc<Context>, links: Arc<WatchedValu
         tokio::select! {
             biased;
             () = changes.wait_for(|count| (*count != Some(seen)).then_some(())) => (),
-            () = links.wait_for(|links| (*links != seen_links).then_some(())) => (),
             () = sleep(Duration::from_millis(timing.heartbeat_ms)), if has_failed || controller.is_waiting() => (),
         }
     }

@@ -1,10 +1,8 @@
 //! Heartbeats: each node sends them to the controller, which ends the incarnations of dead nodes. A single node sends
 //! none.
 //!
-//! Each node also pings all others. Its heartbeats name those that do not answer, so that the controller can choose
-//! other leaders.
+//! Not here: which links between the nodes work (`links`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,29 +11,23 @@ use levada_metadata::Command;
 use levada_model::{Incarnation, NodeId};
 use levada_node_context::Context;
 use levada_peers::{PeerCall, PeerError};
-use levada_replication::{BrokenLinks, Sessions};
-use levada_threads::WatchedValue;
+use levada_replication::{DeathCause, Sessions};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::controller::{controls_others, tick_since};
+use super::links::LinkMonitor;
 
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;
-/// A link is broken after so many failed pings in a row. That lasts as long as a session time-out, so a dead node is
-/// found by then.
-const FAILED_PINGS: u32 = 3;
 
 /// Both ends of the heartbeats.
 pub(crate) struct Heartbeats {
     context: Arc<Context>,
     /// While this node is the controller.
     sessions: Mutex<Option<Sessions>>,
-    /// What the nodes have reported to this controller.
-    links: Arc<WatchedValue<BrokenLinks>>,
-    /// The live nodes that this one cannot call.
-    unreachable: Mutex<Vec<NodeId>>,
+    links: Arc<LinkMonitor>,
 }
 
 /// A node reports that it runs.
@@ -45,9 +37,6 @@ pub(crate) struct Heartbeat {
     incarnation: Incarnation,
     /// Whether it cannot write to its disk.
     is_fenced: bool,
-    /// The live nodes that it cannot call.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    unreachable: Vec<NodeId>,
 }
 
 /// The controller's response to a heartbeat.
@@ -76,26 +65,20 @@ impl PeerCall for Ping {
 }
 
 impl Heartbeats {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context, sessions: Mutex::new(None), links: Arc::default(), unreachable: Mutex::default() }
-    }
-
-    /// What the nodes report while this node is the controller.
-    pub(crate) fn links(&self) -> Arc<WatchedValue<BrokenLinks>> {
-        self.links.clone()
+    pub(crate) fn new(context: Arc<Context>, links: Arc<LinkMonitor>) -> Self {
+        Self { context, sessions: Mutex::new(None), links }
     }
 
     /// Starts the tasks of both ends. The node has registered.
     pub(crate) fn start(self: &Arc<Self>) {
         self.context.spawn(self.clone().send_heartbeats());
         self.context.spawn(self.clone().watch_sessions());
-        self.context.spawn(self.clone().watch_links());
     }
 
     /// Answers a heartbeat. It counts only if the link works in both directions: a node that the controller cannot call
     /// gets no metadata, and must not lead.
     pub(crate) async fn receive(&self, heartbeat: Heartbeat) -> HeartbeatResponse {
-        let Heartbeat { node, incarnation, is_fenced, unreachable } = heartbeat;
+        let Heartbeat { node, incarnation, is_fenced } = heartbeat;
         let nodes = self.context.metadata.image().nodes.clone();
         if nodes.is_member(node)
             && let Err(error) = self.ping(node, self.call_timeout() / 2).await
@@ -104,10 +87,14 @@ impl Heartbeats {
         }
         if let Some(sessions) = &mut *self.sessions.lock() {
             sessions.on_heartbeat(node, incarnation, is_fenced);
-            self.links.modify(|links| links.report(node, unreachable));
         }
         let has_ended = nodes.get(node).is_some_and(|known| (known.incarnation, !known.is_live) > (incarnation, false));
-        if has_ended { HeartbeatResponse::IncarnationEnded } else { HeartbeatResponse::Received }
+        // An excluded node would register again at once.
+        if has_ended && !self.links.excludes(node) {
+            HeartbeatResponse::IncarnationEnded
+        } else {
+            HeartbeatResponse::Received
+        }
     }
 
     async fn send_heartbeats(self: Arc<Self>) {
@@ -118,8 +105,7 @@ impl Heartbeats {
             let node = context.node();
             let incarnation = context.incarnation();
             let is_fenced = context.directory.fenced().is_some();
-            let unreachable = self.unreachable.lock().clone();
-            let response = self.send(Heartbeat { node, incarnation, is_fenced, unreachable }).await;
+            let response = self.send(Heartbeat { node, incarnation, is_fenced }).await;
             match &response {
                 Some(HeartbeatResponse::IncarnationEnded) if !is_fenced && !context.is_closing() => {
                     context.metadata.register_again(incarnation).await;
@@ -146,26 +132,6 @@ impl Heartbeats {
         self.context.peers.call(controller, &heartbeat, Instant::now() + self.call_timeout()).await.ok()
     }
 
-    async fn watch_links(self: Arc<Self>) {
-        let context = &self.context;
-        let mut failures = BTreeMap::new();
-        while context.metadata.wait_until(|| needs_heartbeats(context)).await {
-            let next = Instant::now() + self.call_timeout();
-            let earlier = std::mem::take(&mut failures);
-            for (other, answer) in context.ask_others(&Ping, self.call_timeout()).await {
-                let Err(error) = answer else { continue };
-                let count = earlier.get(&other).map_or(1, |count| count + 1);
-                if count == FAILED_PINGS && context.metadata.image().nodes.is_live(other) {
-                    tracing::warn!(node = %context.node(), %error, "this node cannot call another one; check the network");
-                }
-                failures.insert(other, count);
-            }
-            let broken = failures.iter().filter(|(_, count)| **count >= FAILED_PINGS);
-            *self.unreachable.lock() = broken.map(|(other, _)| *other).collect();
-            sleep_until(next).await;
-        }
-    }
-
     #[expect(clippy::disallowed_methods, reason = "a silent node causes no notification")]
     async fn watch_sessions(self: Arc<Self>) {
         let context = &self.context;
@@ -182,7 +148,6 @@ impl Heartbeats {
                 }
             }
             *self.sessions.lock() = None;
-            self.links.modify(|links| *links = BrokenLinks::default());
         }
     }
 
@@ -202,20 +167,29 @@ impl Heartbeats {
     /// Returns false if this node may no longer be the controller. Then its sessions mean nothing.
     async fn end_dead_nodes(&self) -> bool {
         let metadata = &self.context.metadata;
-        if self.with_sessions(|sessions| sessions.dead().is_empty()) {
+        if self.dead_nodes().is_empty() {
             return true;
         }
         // A controller that is cut off gets no heartbeats. Its proposals must not reach the next controller.
         if metadata.catch_up().await.is_err() || !controls_others(&self.context) {
             return false;
         }
-        for (node, incarnation, cause) in self.with_sessions(|sessions| sessions.dead()) {
+        for (node, incarnation, cause) in self.dead_nodes() {
             if metadata.propose(Command::EndNode { node, incarnation }).await.is_err() {
                 return false;
             }
             tracing::warn!(%node, %incarnation, ?cause, "a node is dead; other replicas take over");
         }
         true
+    }
+
+    fn dead_nodes(&self) -> Vec<(NodeId, Incarnation, DeathCause)> {
+        let nodes = self.context.metadata.image().nodes.clone();
+        let mut dead = self.with_sessions(|sessions| sessions.dead());
+        for node in self.links.nodes_to_end() {
+            dead.extend(nodes.live_incarnation(node).map(|incarnation| (node, incarnation, DeathCause::BrokenLink)));
+        }
+        dead
     }
 
     async fn ping(&self, node: NodeId, timeout: Duration) -> Result<(), PeerError> {

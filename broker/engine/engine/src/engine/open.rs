@@ -31,7 +31,9 @@ use crate::background::audit_topic::AuditTopic;
 use crate::background::compaction::Compaction;
 use crate::background::maintenance;
 use crate::background::tier::{LocalRetention, Uploader};
-use crate::cluster::{Clocks, Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
+use crate::cluster::{
+    Clocks, Heartbeats, LinkMonitor, measure_disk, report_disk, run_controller, run_upkeep, watch_service_state,
+};
 use crate::module_changes::ModuleChanges;
 use crate::module_changes::module_topic::ModuleTopic;
 use crate::services::handle::{EngineHandle, HandleParts, ScriptStore};
@@ -308,13 +310,16 @@ impl Parts {
         let module_changes = Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), service.clone()));
         let script_store: Arc<dyn ScriptStore> = module_changes.clone();
         scripts.get_or_init(|| Arc::downgrade(&script_store));
+        let links = Arc::new(LinkMonitor::new(context.clone()));
         Self {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor,
             module_changes,
             audit: Arc::new(AuditTopic::new(topics.clone())),
             topic_totals: Mutex::default(),
-            heartbeats: Arc::new(Heartbeats::new(context.clone())),
+            heartbeats: Arc::new(Heartbeats::new(context.clone(), links.clone())),
+            links,
+            service_state: Arc::default(),
             clocks: Arc::new(Clocks::new(context.clone())),
             membership: Arc::new(Membership::new(context.clone(), directory.clone(), metadata)),
             service,
@@ -340,6 +345,8 @@ impl Parts {
         let metadata = &*self.context.metadata;
         // Recovery can take longer than a session.
         self.heartbeats.start();
+        context.spawn(self.links.clone().run());
+        context.spawn(watch_service_state(context.clone(), self.service_state.clone()));
         context.spawn(self.clocks.clone().run());
         self.are_logs_sound.store(false, Ordering::Release);
         self.topics.open_all(start.clean)?;
@@ -357,7 +364,7 @@ impl Parts {
             }
         });
         context.spawn(self.replicas.clone().run());
-        context.spawn(run_controller(context.clone(), self.heartbeats.links()));
+        context.spawn(run_controller(context.clone()));
         context.spawn(run_upkeep(context.clone()));
         context.spawn(update_internal_topics(context.clone()));
         context.spawn(maintenance::run_regularly(

@@ -2,6 +2,7 @@
 
 use levada_api::PartitionCounts;
 use levada_engine::{ClusterDescription, PartitionReplicas};
+use levada_model::NodeId;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -23,6 +24,12 @@ struct PartitionLabels {
     topic: String,
     partition: u32,
     condition: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct LinkLabels {
+    from: u32,
+    to: u32,
 }
 
 impl PartitionHealth {
@@ -94,4 +101,12 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
         "1 for each condition, such as leaderless, of an under-replicated or moving partition",
         named,
     );
+}
+
+pub(super) fn register_links(registry: &mut Registry, broken: &[(NodeId, NodeId)]) {
+    let links = Family::<LinkLabels, Gauge>::default();
+    for (from, to) in broken {
+        links.get_or_create(&LinkLabels { from: from.0, to: to.0 }).set(1);
+    }
+    registry.register("link_broken", "1 for each pair of running nodes of which one cannot call the other", links);
 }

@@ -86,6 +86,7 @@ pub(super) fn registry(
         registry.register(name, help, gauge(value));
     }
     cluster::register(&mut registry, &engine.describe_cluster());
+    cluster::register_links(&mut registry, &engine.broken_links());
     disk::register(&mut registry, engine);
     topics.register(&mut registry, engine);
     store::register(&mut registry, &stats, backup_service, tables);

@@ -37,19 +37,28 @@ async fn alive(_: NoParams) -> Result<Json<HealthReport>, ProblemResponse> {
 
 /// Check that the broker has recovered and accepts reads and writes (readiness probe)
 #[utoipa::path(get, path = "/readyz", operation_id = "check_ready", tag = "Cluster",
-    params(("in_sync" = Option<bool>, Query,
-        description = "Also fail with `starting` until the node has caught up for the first time since it started. In \
-            a rolling restart, wait for this before you stop the next node")),
+    params(
+        ("in_sync" = Option<bool>, Query,
+            description = "Also fail with `starting` until the node has caught up for the first time since it started. \
+                In a rolling restart, wait for this before you stop the next node"),
+        ("in_service" = Option<bool>, Query,
+            description = "Also fail with `no-quorum` while the node has no controller, or the controller counts it as \
+                dead. Use this for a load balancer. Without a quorum, it fails at every node"),
+    ),
     responses(
         (status = 200, description = "The broker accepts reads and writes", body = HealthReport),
-        (status = 503, description = "`starting`, `log-fenced` with the reason, or `shutting-down`"),
+        (status = 503, description = "`starting`, `log-fenced` or `no-quorum` with the reason, or `shutting-down`"),
     ))]
 async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json<HealthReport>, ProblemResponse> {
     let in_sync = params.flag("in_sync")?;
+    let in_service = params.flag("in_service")?;
     params.finish()?;
     state.ready()?;
     if let Some(reason) = state.engine()?.waiting_for() {
         return Err(Problem::new(ErrorCode::Starting, reason).into());
+    }
+    if in_service && let Some(reason) = state.engine()?.out_of_service() {
+        return Err(Problem::new(ErrorCode::NoQuorum, reason.to_string()).into());
     }
     if in_sync {
         state.engine()?.check_in_sync().map_err(|reason| Problem::new(ErrorCode::Starting, reason.to_string()))?;

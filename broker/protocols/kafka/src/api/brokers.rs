@@ -2,7 +2,7 @@
 //!
 //! Every node answers every request. So for a leader or coordinator without that endpoint, clients get another node.
 
-use levada_engine::{ClusterDescription, NodeDescription, PartitionAddress};
+use levada_engine::{ClusterDescription, NodeDescription, OutOfService, PartitionAddress};
 use levada_model::NodeId;
 
 use crate::call::Call;
@@ -13,7 +13,7 @@ use crate::options::AdvertisedAddress;
 /// The cluster at one moment, for one client.
 pub(super) struct Brokers {
     pub(super) cluster: ClusterDescription,
-    /// By id. This node is always among them, because the client has reached it.
+    /// By id. This node is among them, because the client has reached it, unless the others may have replaced it.
     pub(super) live: Vec<Broker>,
     pub(super) dead: Vec<Broker>,
 }
@@ -30,10 +30,17 @@ impl Brokers {
         let cluster = call.engine.describe_cluster();
         let others = cluster.nodes.iter().filter(|node| node.id != cluster.node);
         let others = others.filter_map(|node| other_broker(node, call.session.endpoint.as_deref()));
-        let (dead, mut live): (Vec<_>, Vec<_>) = others.partition(|broker| broker.is_fenced);
+        let (mut dead, mut live): (Vec<_>, Vec<_>) = others.partition(|broker| broker.is_fenced);
         let rack = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(|own| own.details.rack.clone());
         let (broker_id, host, port) = call.session.node();
-        live.push(Broker { broker_id, host, port, rack, is_fenced: false });
+        // Its image may be old, and name this node as a leader. The other nodes tell the client the real leaders.
+        let is_fenced = !live.is_empty() && call.engine.out_of_service().is_some_and(OutOfService::may_be_replaced);
+        let own = Broker { broker_id, host, port, rack, is_fenced };
+        if is_fenced {
+            dead.push(own);
+        } else {
+            live.push(own);
+        }
         live.sort_by_key(|broker| broker.broker_id);
         Self { cluster, live, dead }
     }

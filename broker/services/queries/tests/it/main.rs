@@ -15,6 +15,7 @@ mod key_index;
 mod key_index_files;
 mod limits;
 mod live;
+mod liveness;
 mod meanings;
 mod mirrors;
 mod push;

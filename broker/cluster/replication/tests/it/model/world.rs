@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use levada_model::{Incarnation, LeaderEpoch, NodeId, Tick, TopicId};
 use levada_replication::{
-    BrokenLinks, ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage,
-    ReplicaChange, RowView, TopicRows, TopicRules,
+    ClusterTiming, Controller, Departure, Fetch, IsrProposal, Membership, Nodes, PartitionImage, ReplicaChange,
+    RowView, TopicRows, TopicRules,
 };
 use uuid::Uuid;
 
@@ -46,8 +46,6 @@ enum Occasion {
     Routine,
     /// The wait before it replaces the replicas of dead nodes is over.
     DeadTooLong,
-    /// All followers report that they cannot reach the leader.
-    LeaderUnreachable,
 }
 
 /// What can happen. Its number is a node, a message, or a value.
@@ -108,8 +106,6 @@ pub(super) struct World {
     pub(super) network: Vec<Message>,
     now: Tick,
     pub(super) appended: u8,
-    /// Whether nodes sometimes report that they cannot call the leader, true or not.
-    pub(super) reports_links: bool,
     /// Whether clients ask each leader to become final.
     pub(super) requests_final: bool,
     /// The node whose log was replaced by an old copy.
@@ -181,7 +177,6 @@ impl World {
             Step::Lose => drop(self.network.remove(number)),
             Step::Control => self.control(match number {
                 0 => Occasion::DeadTooLong,
-                1 if self.reports_links => Occasion::LeaderUnreachable,
                 _ => Occasion::Routine,
             }),
             Step::PassTime => self.now.0 += ClusterTiming::default().replica_lag_ms,
@@ -282,16 +277,10 @@ impl World {
 
     fn control(&mut self, occasion: Occasion) {
         let replace_dead_ms = u64::from(occasion != Occasion::DeadTooLong);
-        let is_leader_unreachable = occasion == Occasion::LeaderUnreachable;
         let timing = ClusterTiming { preferred_leader_ms: 0, replace_dead_ms, ..ClusterTiming::default() };
         let Image { row, rules, nodes } = self.image();
         let topic = TopicRows { id: TopicId(Uuid::nil()), rules: *rules, partitions: std::slice::from_ref(row) };
         let mut controller = Controller::new(timing);
-        let mut links = BrokenLinks::default();
-        for node in row.replicas.iter().filter(|node| is_leader_unreachable && Some(**node) != row.leader) {
-            links.report(*node, row.leader.into_iter().collect());
-        }
-        controller.set_links(links);
         let entries = controller.react(nodes, &topic.partitions.iter().map(|row| &**row).collect(), &[topic], self.now);
         self.network.extend(entries.into_iter().map(|entry| Message::ChangeReplicas(entry.version, entry.change)));
     }

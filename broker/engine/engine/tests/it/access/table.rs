@@ -48,7 +48,8 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ),
     (
         "it returns a setting or the state of the node, and names no resource",
-        "now health cluster_id node_id creates_topics num_partitions default_retention_ms transaction_timeout_ms_max confirm_metadata no_quorum",
+        "now health cluster_id node_id creates_topics num_partitions default_retention_ms transaction_timeout_ms_max confirm_metadata no_quorum \
+         out_of_service until_replaced",
     ),
     ("it finds a node for a name, whether that exists or not", "group_coordinator transaction_coordinator"),
     ("it only computes with the cursor of a checked fetch", "group_lag"),
@@ -56,7 +57,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "all clients share one result, and the interface checks each of them",
         "describe_cluster stats replication_stats module_usage activity group_activity group_lags processor_lags disk \
-         disk_of clock_skew_of program_levels sample sync_stats topic_stats queue_stats module_counters",
+         disk_of clock_skew_of broken_links program_levels sample sync_stats topic_stats queue_stats module_counters",
     ),
     ("it only ends the locks that a checked call has got, by their random id", "expire_locks expire_locks_later"),
 ];

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use levada_engine::{AlterTopic, CreateTopic, ProduceError, ProduceRecord};
+use levada_engine::{AlterTopic, CreateTopic, OutOfService, ProduceError, ProduceRecord};
 use levada_extension::partition_of_key;
-use levada_harness::{
-    Calls, Cluster, Effect, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to,
-};
+use levada_harness::{Cluster, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to};
 use levada_model::NodeId;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
@@ -55,18 +53,38 @@ fn a_leader_that_no_follower_can_call_is_replaced_once_and_returns_after_the_rep
 }
 
 #[test]
-fn a_leader_stays_while_one_follower_can_call_it_and_an_eligible_replica_can_replace_it() {
+fn the_end_of_a_broken_link_that_has_the_only_replica_of_a_partition_stays_in_service() {
     simulate(1, async {
-        let cluster = led_by_second_node().await;
-        cluster.cut_one_way(3, 2);
-        write(&cluster, 1, to(0, "b")).await;
-        cluster.block(Calls::all().to(2).named("fetch"), Effect::Lose);
-        eventually("the leader is alone", async || cluster.replicas(1, "t", 0).row.isr == [NodeId(2)]).await;
-        cluster.cut_one_way(4, 2);
-        eventually("the replica with all records leads", async || cluster.leader("t", 0).await == 4).await;
-        assert_eq!(write(&cluster, 1, to(0, "c")).await, 2);
-        assert_eq!(cluster.replicas(1, "t", 0).row.leader_epoch.0, 1);
-        assert_eq!(stored(&cluster.node(3), 1).await, ["a", "b", "c"]);
+        let cluster = Cluster::start(3).await;
+        create_on(&cluster, &[&[3]], &[]).await;
+        cluster.cut(2, 3);
+        eventually("node 2 is out of service", async || cluster.node(2).out_of_service().is_some()).await;
+        // A restart registers the node again, but does not make the other end leave.
+        cluster.kill(2);
+        cluster.restart(2).await;
+        pass(Duration::from_secs(15)).await;
+        assert_eq!([1, 2, 3].map(|node| cluster.node(node).out_of_service()), [None, Some(OutOfService::Dead), None]);
+        assert_eq!((write(&cluster, 1, to(0, "a")).await, cluster.replicas(1, "t", 0).row.leader_epoch.0), (0, 0));
+
+        cluster.kill(3);
+        eventually("node 2 returns without the other end", async || cluster.node(2).out_of_service().is_none()).await;
+    });
+}
+
+#[test]
+fn a_node_without_a_controller_knows_whether_the_others_may_have_replaced_it() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        let becomes =
+            async |state| eventually("the state changes", async || cluster.node(1).out_of_service() == state).await;
+        cluster.isolate(1);
+        becomes(Some(OutOfService::CutOff)).await;
+        assert_eq!([2, 3].map(|node| cluster.node(node).out_of_service()), [None, None], "an election is no reason");
+        cluster.heal();
+        becomes(None).await;
+        cluster.kill(2);
+        cluster.kill(3);
+        becomes(Some(OutOfService::QuorumDown)).await;
     });
 }
 

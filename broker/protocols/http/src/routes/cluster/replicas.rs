@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use levada_api::{
-    ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
+    BrokenLink, ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
 };
 use levada_engine::{ClusterDescription, DiskReport, Election, ElectionOutcome, Engine};
 use levada_model::{NodeId, Operation, PartitionIndex, Resource, TopicName};
@@ -66,6 +66,7 @@ async fn describe(
         out_of_sync: out_of_sync.iter().map(partition).collect(),
         rebalancing: cluster.is_rebalancing(),
         obstacles: cluster.obstacles(),
+        broken_links: engine.broken_links().iter().map(|(from, to)| BrokenLink { from: from.0, to: to.0 }).collect(),
     }))
 }
 
