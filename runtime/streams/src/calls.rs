@@ -4,7 +4,9 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_extension::{Aggregator, Entries, EntryAggregator, EntrySet, Group, Groups, ModuleCallError, Moment};
+use levada_extension::{
+    Aggregator, Entries, EntryAggregator, EntrySet, Group, Groups, ModuleCallError, ModuleResultError, Moment,
+};
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST, WINDOW_PLAN_BYTES_MAX};
 
 use crate::types::ProcessError;
@@ -24,9 +26,15 @@ pub fn supports_merge(aggregator: &dyn Aggregator, moment: Moment) -> Result<boo
     }
 }
 
-/// The error of a call for one key, with the start of that key.
+/// The error of a call for one key, with the start of that key. An invalid result keeps its type.
 pub(crate) fn with_key(key: &str, error: &ModuleCallError) -> ModuleCallError {
-    ModuleCallError::Failed { reason: format!("key {:?}: {error}", &key[..key.floor_char_boundary(200)]) }
+    let key = &key[..key.floor_char_boundary(200)];
+    match error {
+        ModuleCallError::InvalidResult(error) => {
+            ModuleResultError::OfKey { key: key.to_owned(), error: Box::new(error.clone()) }.into()
+        }
+        error => ModuleCallError::Failed { reason: format!("key {key:?}: {error}") },
+    }
 }
 
 /// The results of several calls.

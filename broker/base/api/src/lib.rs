@@ -95,9 +95,9 @@ pub use processors::{
     ProcessorRank, ProcessorReset, ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful,
     ProcessorStep, ProcessorTable, ProcessorTask, ProcessorTime, ProcessorWindow, RebuildPhase, RebuildStatus,
     RebuiltTable, RecordPartWord, RecordWord, ResetProcessor, RowDifference, RowFormat, RowKindWord, RulesByTopic,
-    SelectStep, SessionWindow, SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate, StateEntry, StatePage,
-    TaskStandby, TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowBoundWord,
-    WindowExplanation,
+    SelectStep, SessionWindow, SinkFormatWord, SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate,
+    StateEntry, StatePage, TaskStandby, TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord,
+    WindowBoundWord, WindowExplanation,
 };
 pub use queues::{
     Acknowledge, Acknowledged, PutQueue, PutWebhook, Queue, QueueList, QueuePartition, Receive, ReceivedRecords,

@@ -17,7 +17,7 @@ pub use aggregation::{
 };
 pub use document::{
     FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,
-    ProcessorTime, RecordWord, RulesByTopic, ThenWord, TransformStep,
+    ProcessorTime, RecordWord, RulesByTopic, SinkFormatWord, ThenWord, TransformStep,
 };
 pub use dry_run::{DryRunFailure, DryRunLateRecord, DryRunLogLine, DryRunProcessor, ProcessorDryRun, RowDifference};
 pub use joins::{JoinKindWord, JoinSide, ProcessorJoin, WindowBoundWord};

@@ -172,6 +172,9 @@ impl ProcessorSpec {
         if self.has_sql() {
             features.push(DocumentFeature::at(Feature::Sql, pointer_to_sql(self)));
         }
+        if self.sink_format.is_some() {
+            features.push(DocumentFeature::at(Feature::SinkFormats, "/sink/format"));
+        }
         features.extend(key_and_time_options(self).map(|field| DocumentFeature::at(Feature::KeyAndTimeOptions, field)));
         features
     }

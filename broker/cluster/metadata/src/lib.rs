@@ -63,8 +63,8 @@ pub use operator::{
 };
 pub use pinned::OutdatedAggregate;
 pub use processor::{
-    FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition,
-    Then,
+    FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SinkFormat, SourceKey, SourceSpec, SourceTime,
+    StartPosition, Then,
 };
 pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, RebalanceState};
 pub use rebalance_plan::{NodeLoad, PartitionSizes, RebalancePlan};

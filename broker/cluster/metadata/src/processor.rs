@@ -27,6 +27,9 @@ pub struct ProcessorSpec {
     pub operator: Option<OperatorSpec>,
     /// The topic to which it writes.
     pub sink: TopicName,
+    /// None: an unchanged key or value keeps its stored bytes, and a changed one is JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sink_format: Option<SinkFormat>,
     /// What happens to records that fail.
     pub on_error: OnError,
     /// Whether outputs and positions are one transaction.
@@ -38,6 +41,16 @@ pub struct ProcessorSpec {
     pub sql: SqlSpec,
     /// The document, JSON text.
     pub document: String,
+}
+
+/// How the sink and the outputs get keys and values that have a schema in their source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SinkFormat {
+    /// As decoded text.
+    Json,
+    /// With the schema of their input record.
+    Source,
 }
 
 /// A topic that a processor reads.

@@ -7,7 +7,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::{Message, Schema, SchemaKey, Wanted};
+use levada_converter::{Input, Message, Origin, Schema, SchemaKey, Wanted};
 use levada_metadata::{RegistryImage, SubjectImage};
 use levada_model::{
     DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, WireFormat, cancellation_point, json,
@@ -146,6 +146,12 @@ impl Decoder {
         self.allowed_id(part, SchemaKey::Id(id)).is_ok()
     }
 
+    /// Whether this part of a record has the frame of a schema that the decoder decodes.
+    pub fn has_frame(&self, part: RecordPart, record: &Record) -> bool {
+        let framed = record.part(part).and_then(|bytes| Framed::of(bytes, record.frame_header(part)));
+        framed.is_some_and(|framed| self.allowed_id(part, framed.key).is_ok())
+    }
+
     /// Whether the part may have the same schemas in the other decoder. Changes of other subjects do not count.
     pub fn has_schemas_of(&self, other: &Self, part: RecordPart) -> bool {
         if self.wire_format != other.wire_format {
@@ -255,6 +261,32 @@ impl Decoder {
             }
         }
         Ok(decoded)
+    }
+
+    /// Encodes JSON with the schema that the same part of `stored` has. The JSON was made from that record. None if the
+    /// part of `stored` is not decoded.
+    ///
+    /// # Errors
+    /// If the JSON does not fit the schema.
+    pub fn encode_like(
+        &mut self,
+        part: RecordPart,
+        stored: &Record,
+        text: &[u8],
+    ) -> Result<Option<Bytes>, SchemaFault> {
+        cancellation_point();
+        let Some((Found { id, schema, .. }, message, payload)) = self.open(part, stored) else { return Ok(None) };
+        let origin = Origin::Rearranged(&schema, message, payload);
+        let mut out = Vec::new();
+        let encoded = match part {
+            RecordPart::Key => schema.encode_key_from(origin, id, message, text, Input::Plain, &mut out),
+            RecordPart::Value => schema.encode_from(origin, id, message, text, Input::Plain, &mut out),
+        };
+        encoded.map_err(|mismatch| SchemaFault { part, cause: SchemaCause::Mismatch { id, mismatch } })?;
+        if self.wire_format == WireFormat::Confluent {
+            schema.remove_length(&mut out);
+        }
+        Ok(Some(out.into()))
     }
 
     /// Appends the text of a framed part. Returns the place of its schema in `found`.

@@ -6,9 +6,11 @@ pub(crate) mod permissions;
 mod sql;
 pub(crate) mod wording;
 
-use levada_api::{GroupBy, GuaranteeWord, ProcessorDocument, ProcessorTime, read_time};
+use levada_api::{GroupBy, GuaranteeWord, ProcessorDocument, ProcessorTime, SinkFormatWord, read_time};
 use levada_extension::JsonPointer;
-use levada_metadata::{Guarantee, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition};
+use levada_metadata::{
+    Guarantee, ProcessorSpec, ProcessorStep, SinkFormat, SourceKey, SourceSpec, SourceTime, StartPosition,
+};
 use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
 
 use crate::fields::{Errors, key_pointers};
@@ -35,6 +37,7 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
     let sources = sources(document, &mut errors);
     let steps = errors.steps("/steps", &document.steps);
     let sink = errors.topic("/sink/topic", &document.sink.topic);
+    let sink_format = sink_format(document, operator.is_some(), &mut errors);
     let on_error = errors.on_error(document.on_error.clone());
     let sql = sql::sql_spec(document, &mut errors);
     let guarantee = match document.guarantee {
@@ -52,6 +55,7 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
         steps,
         operator,
         sink,
+        sink_format,
         on_error,
         guarantee,
         commit_interval_ms: document.commit_interval_ms.unwrap_or(PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT),
@@ -87,6 +91,21 @@ pub fn named_start(text: &str) -> Option<StartPosition> {
         }
         _ => None,
     }
+}
+
+fn sink_format(document: &ProcessorDocument, has_state: bool, errors: &mut Errors) -> Option<SinkFormat> {
+    let format = match document.sink.format? {
+        SinkFormatWord::Json => SinkFormat::Json,
+        SinkFormatWord::Source => SinkFormat::Source,
+    };
+    if document.sink.row.is_some() {
+        errors.push("/sink/format", "the row of the sink declares its format: remove this field");
+    } else if has_state && format == SinkFormat::Source {
+        let reason = "a processor with state also writes records without an input, whose schema is unknown: use json, \
+                      and set schema.required on the sink";
+        errors.push("/sink/format", reason);
+    }
+    Some(format)
 }
 
 /// The left side of a join comes first.
@@ -202,6 +221,8 @@ mod tests {
             (json!({"join": self_join(), "sources": [{"topic": "a"}, {"topic": "b"}]}), &["/sources"]),
             (json!({"table": {}, "group_by": "key", "emit": "final"}), &["/group_by", "/emit"]),
             (json!({"row": {}, "timestamp": {"json": "/t"}}), &["/timestamp"]),
+            (json!({"sink": {"topic": "c", "format": "json", "row": {}}}), &["/sink/format"]),
+            (json!({"sink": {"topic": "c", "format": "source"}, "stateful": {"module": "m"}}), &["/sink/format"]),
             (json!({"aggregate": {"count": {}, "sql": {"input": "", "calls": ""}}}), &["/aggregate"]),
         ] {
             assert_eq!(convert(&with(&more).to_string()).expect_err("it is invalid"), pointers, "{more}");

@@ -11,6 +11,7 @@ mod report;
 mod rules;
 mod search;
 mod slots;
+mod stored_rows;
 mod types;
 
 pub(crate) use explain::explain_window;
@@ -18,6 +19,6 @@ pub(crate) use module::dry_run_module;
 pub(crate) use processor::{Span, dry_run_processor};
 pub(crate) use slots::DryRunSlots;
 pub use types::{
-    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
-    DryRunTopic, Explanation, ProcessorDryRun,
+    CompareWith, DecodedText, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow,
+    DryRunSide, DryRunTopic, Explanation, ProcessorDryRun,
 };

@@ -384,8 +384,10 @@ impl MemoryRun {
             trace.causes = causes.collect();
         }
         let numbered = judged.outputs.into_iter().zip(self.given..);
-        let records: Vec<_> =
-            numbered.map(|(output, number)| (Offset(number), output.timestamp, output.record)).collect();
+        let records = numbered.map(|(output, number)| {
+            (Offset(number), output.timestamp, output.stored.map_or(output.record, |stored| *stored))
+        });
+        let records: Vec<_> = records.collect();
         self.given += records.len() as u64;
         RunStep::Gave(records)
     }

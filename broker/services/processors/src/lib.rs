@@ -69,8 +69,8 @@ pub use changes::statements::StatementChange;
 pub use document::permissions::owner_absence;
 pub use document::{START_RULE, decodes_connect_types, named_start, reads_stored, to_spec, to_steps};
 pub use dry_runs::{
-    CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
-    DryRunTopic, Explanation, ProcessorDryRun,
+    CompareWith, DecodedText, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow,
+    DryRunSide, DryRunTopic, Explanation, ProcessorDryRun,
 };
 pub use error::ProcessorError;
 pub use in_memory::{CompiledDocument, InputRole, KeptGroups, MemoryRun, RunError, RunMode, RunStep, SinkRecord};

@@ -16,7 +16,7 @@ use std::time::Duration;
 use levada_api::ProcessorJoin;
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
-use levada_metadata::{OperatorSpec, ProcessorSpec};
+use levada_metadata::{OperatorSpec, ProcessorSpec, SinkFormat};
 use levada_model::{ModuleRef, Timestamp, WarningCode, span_text};
 use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
 
@@ -53,6 +53,7 @@ pub(crate) struct OperatorPlan {
     pub(crate) user: ModuleUser,
     pub(crate) aggregator: AggregatorSource,
     pub(crate) form: ResultForm,
+    pub(crate) sink_format: Option<SinkFormat>,
     stream_table: Option<Box<ProcessorJoin>>,
 }
 
@@ -74,6 +75,7 @@ impl OperatorPlan {
             user,
             aggregator: AggregatorSource::new(spec, compiled.function),
             form: compiled.form,
+            sink_format: document.sink_format,
             stream_table: stream_table_of(document).map(Box::new),
         }))
     }

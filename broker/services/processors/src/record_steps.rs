@@ -108,6 +108,7 @@ fn spec_of(topic: &TopicName, steps: Vec<ProcessorStep>) -> ProcessorSpec {
         steps,
         operator: None,
         sink: topic.clone(),
+        sink_format: None,
         on_error: OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,
         commit_interval_ms: PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT,

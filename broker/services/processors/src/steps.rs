@@ -16,5 +16,6 @@ mod renamed_fields;
 pub(crate) mod routes;
 pub(crate) mod rules;
 pub(crate) mod scan;
+pub(crate) mod sink_format;
 pub(crate) mod slices;
 pub(crate) mod stored_records;

@@ -25,6 +25,7 @@ pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
         steps,
         operator: None,
         sink: name("out"),
+        sink_format: None,
         on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
         commit_interval_ms: 2,

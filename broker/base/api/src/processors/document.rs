@@ -314,6 +314,23 @@ pub struct ProcessorSink {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub row: Option<SinkRow>,
+    /// The format of keys and values that have a schema in their source. It also applies to the named outputs. If
+    /// absent, an unchanged key or value keeps its stored bytes and a changed one is written as JSON, so the sink can
+    /// get both formats. Cannot be combined with `row`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub format: Option<SinkFormatWord>,
+}
+
+/// The format in which a processor writes keys and values that have a schema in their source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SinkFormatWord {
+    /// JSON. A topic with `schema.required` encodes that JSON with its own schema.
+    Json,
+    /// The schema of the input record. An output that does not fit that schema fails. Only for a processor without
+    /// state.
+    Source,
 }
 
 /// What happens to records that fail.

@@ -46,7 +46,8 @@ pub struct ProcessorDryRun {
     /// Number of records that were read.
     pub records_in: u64,
     /// The records that would be written to the sink and the outputs. Each has its target `topic`, and the partition
-    /// and offset of its input record. With `compare_with` or `rules`, only the records that differ.
+    /// and offset of its input record. A key or value that would be stored with a schema has its decoded text, its
+    /// schema id and its stored bytes. With `compare_with` or `rules`, only the records that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
     /// Records and timers that failed.
@@ -82,6 +83,10 @@ pub struct ProcessorDryRun {
     /// The last lines that each module has logged; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<DryRunLogLine>,
+    /// The outputs that a stateful module has named, and that the definition lacks; absent if there are none. The
+    /// events that named them have failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_outputs: Vec<String>,
 }
 
 /// A record that came too late for at least one window in a dry run.

@@ -126,6 +126,22 @@ pub enum ModuleResultError {
         bytes: usize,
         bytes_max: usize,
     },
+    /// A stateful module emits to an output that its processor does not have.
+    #[error(
+        "the module names the output {name:?}, but the processor has {known}; add it to stateful.outputs in its definition"
+    )]
+    UnknownOutput {
+        name: String,
+        /// The names of the outputs, as text.
+        known: String,
+    },
+    /// Another error, in the result for one group key.
+    #[error("key {key:?}: {error}")]
+    OfKey {
+        /// The start of the key.
+        key: String,
+        error: Box<ModuleResultError>,
+    },
     /// A timer is beyond the range of times.
     #[error("the result sets the timer {}; expected milliseconds since 1970, at most 2^53 - 1", .timer.0)]
     TimerTooLate { timer: Timestamp },

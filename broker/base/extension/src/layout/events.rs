@@ -145,10 +145,7 @@ fn output_index(events: &Events<'_>, name: &str) -> Result<usize, ModuleResultEr
     let outputs = &events.names.outputs;
     outputs.iter().position(|output| output == name).ok_or_else(|| {
         let known = if outputs.is_empty() { "none".to_owned() } else { outputs.join(", ") };
-        let name: String = name.chars().take(100).collect();
-        ModuleResultError::json(format!(
-            "it names the output {name:?}, but the processor has {known}; add it to stateful.outputs in its definition"
-        ))
+        ModuleResultError::UnknownOutput { name: name.chars().take(100).collect(), known }
     })
 }
 

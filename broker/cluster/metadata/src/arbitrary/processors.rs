@@ -84,6 +84,7 @@ impl Draw<'_> {
                 sink_key: SinkKey::Window,
             }),
             sink,
+            sink_format: None,
             on_error: OnError { attempts: 1, then: Then::Skip },
             guarantee: Guarantee::ExactlyOnce,
             commit_interval_ms: 0,

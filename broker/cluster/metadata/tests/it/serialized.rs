@@ -42,6 +42,7 @@ fn spec() -> ProcessorSpec {
         steps: vec![filter, transform],
         operator: None,
         sink: topic("large"),
+        sink_format: None,
         on_error: OnError { attempts: 3, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
         commit_interval_ms: 100,

@@ -15,6 +15,7 @@ use levada_threads::{CpuWork, run_for};
 use super::history::History;
 use super::report::Report;
 use super::rules::Documents;
+use super::stored_rows::convert_rows;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
@@ -197,6 +198,7 @@ async fn run_document(
                 Some(format!("records that still wait to be sorted: {count}; a later until ends their grace"));
         }
     }
+    let format_warnings = convert_rows(engine, user.who(), spec, histories, &mut report).await?;
     // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.
     let (mut failed, of_keys): (Vec<_>, Vec<_>) =
         report.result.failed.drain(..).partition(|failure| failure.key.is_none());
@@ -207,7 +209,7 @@ async fn run_document(
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
     let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());
-    let of_run = cut_warning.into_iter().chain(waiting_warning).map(Warning::advice);
+    let of_run = cut_warning.into_iter().chain(waiting_warning).map(Warning::advice).chain(format_warnings);
     report.result.warning = Warning::join(&of_run.chain(counts.warnings(DRY_RUN_MOMENT.time)).collect::<Vec<_>>());
     Ok(report)
 }

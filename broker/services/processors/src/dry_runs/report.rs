@@ -1,6 +1,6 @@
 //! Collects the result of a processor's dry run within its limit, and compares two results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_api::{DryRunFailure, DryRunLateRecord};
@@ -88,13 +88,53 @@ impl Report {
             if self.fits(record.size_bytes() + key_bytes) {
                 let topic = output_topic(&self.spec, output).clone();
                 self.ids.push(id);
-                let partition = history.partition;
-                let offset = place.offset;
-                self.result.rows.push(DryRunRow { topic, partition, offset, timestamp, record });
+                self.result.rows.push(DryRunRow {
+                    topic,
+                    source: history.topic.name().clone(),
+                    partition: history.partition,
+                    offset: place.offset,
+                    timestamp,
+                    record,
+                    decoded: [None, None],
+                });
             }
         }
+        self.result.missing_outputs.clone_from(&trace.missing_outputs);
         self.result.records_in = trace.records_in;
         self.result.truncated |= trace.output_bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
+    }
+
+    /// Replaces the rows by their converted forms, of which the last ones may be missing. `refused` has the reasons for
+    /// rows that their topic would not store, by index. These rows become failures.
+    pub(super) fn replace_rows(&mut self, rows: Vec<DryRunRow>, refused: BTreeMap<usize, String>) {
+        self.result.truncated |= rows.len() < self.ids.len();
+        // Without state, an input fails with all its outputs if the sink refuses one of them.
+        let mut failed_inputs = BTreeSet::new();
+        let refused_rows: BTreeSet<_> = refused.keys().copied().collect();
+        for (index, reason) in refused {
+            let Some(row) = rows.get(index) else { break };
+            let fails_input = !self.spec.has_state() && row.topic == self.spec.sink;
+            if fails_input && !failed_inputs.insert(self.ids[index].clone()) {
+                continue;
+            }
+            let (key, timer) = match &self.ids[index] {
+                RowId::Output(..) => (None, None),
+                RowId::Timer(time, key) => (Some(key.to_string()), Some(time.0)),
+                RowId::Window(key, _) => (Some(key.to_string()), None),
+            };
+            self.result.failed.push(DryRunFailure {
+                topic: row.source.to_string(),
+                partition: row.partition.0,
+                offset: row.offset.0,
+                key,
+                timer,
+                reason,
+                stopped_by: None,
+            });
+        }
+        let all = std::mem::take(&mut self.ids).into_iter().zip(rows).enumerate();
+        let kept = all.filter(|(index, (id, _))| !refused_rows.contains(index) && !failed_inputs.contains(id));
+        (self.ids, self.result.rows) = kept.map(|(_, pair)| pair).unzip();
     }
 
     /// Adds the log of a module. It is kept also after a limit, because it may show why the limit was reached.

@@ -8,7 +8,8 @@ use levada_api::{DryRunFailure, DryRunLateRecord, ExplainedRecord, RulesByTopic}
 use levada_extension::{LogLevel, LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{
-    InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, Timestamp, TopicName,
+    InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, SchemaId, Timestamp,
+    TopicName,
 };
 use levada_streams::StateEntry;
 
@@ -159,6 +160,8 @@ pub struct ProcessorDryRun {
     pub state: Option<Vec<StateEntry>>,
     /// The last lines of each module.
     pub logs: Vec<(ModuleName, LogLevel, String)>,
+    /// The outputs that a stateful module has named, and that the document lacks.
+    pub missing_outputs: BTreeSet<String>,
 }
 
 /// A record that a processor would write.
@@ -166,13 +169,35 @@ pub struct ProcessorDryRun {
 pub struct DryRunRow {
     /// The sink, or an output.
     pub topic: TopicName,
+    /// The topic of its input.
+    pub source: TopicName,
     /// That of the input that caused it. A timer and a closed window have the last input that was read.
     pub partition: PartitionIndex,
     /// The offset of that input.
     pub offset: Offset,
     /// Its own time.
     pub timestamp: Timestamp,
+    /// With the bytes that its topic would store.
     pub record: Record,
+    /// Its key and its value, if they would be stored with a schema.
+    pub decoded: [Option<Box<DecodedText>>; 2],
+}
+
+/// What a key or a value with a schema decodes to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DecodedText {
+    /// JSON, or the bare string of a key.
+    pub text: Bytes,
+    pub id: SchemaId,
+    /// The full name of the Protobuf message.
+    pub message: Option<String>,
+}
+
+impl DryRunRow {
+    /// The size of its record, with the decoded text.
+    pub fn size_bytes(&self) -> usize {
+        self.record.size_bytes() + self.decoded.iter().flatten().map(|part| part.text.len()).sum::<usize>()
+    }
 }
 
 /// The other document in a dry run of a processor.

@@ -39,7 +39,10 @@ impl CompiledDocument {
     }
 
     fn compile(user: ModuleUser, spec: &ProcessorSpec, mode: RunMode) -> Result<Self, ProcessorError> {
-        let pipelines = spec.sources.iter().map(|source| Pipeline::new(spec, &source.topic));
+        let pipelines = spec.sources.iter().map(|source| match mode {
+            RunMode::DryRun { .. } => Pipeline::for_task(spec, &source.topic),
+            RunMode::Bounded { .. } | RunMode::Push => Pipeline::new(spec, &source.topic),
+        });
         let mut pipelines = pipelines.collect::<Result<Vec<_>, _>>()?;
         let operator_plan = OperatorPlan::new(spec, user)?;
         if let Some(plan) = operator_plan.as_ref().filter(|plan| has_groups(plan, mode))

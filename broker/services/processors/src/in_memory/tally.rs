@@ -1,11 +1,12 @@
 //! What a run in memory could not use. A query counts it by cause, and a dry run also lists each record.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use levada_engine::RecordLocation;
-use levada_extension::GroupWindow;
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, WarningCode};
+use levada_extension::{GroupWindow, ModuleCallError, ModuleResultError};
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, WarningCode, limits};
 use levada_streams::{RecordPlace, WaitingRecord};
 
 use super::RunError;
@@ -33,6 +34,8 @@ pub(crate) struct Trace {
     pub(crate) causes: Vec<Cause>,
     pub(crate) failures: Vec<Failure>,
     pub(crate) late: Vec<LateRecord>,
+    /// The first outputs that a stateful module has named, and that its definition lacks.
+    pub(crate) missing_outputs: BTreeSet<String>,
     pub(crate) records_in: u64,
     /// The memory of all outputs of the steps.
     pub(crate) output_bytes: usize,
@@ -138,6 +141,21 @@ impl Tally {
             flawed.extend(judged.flawed_offsets().map(place_of));
         }
         judged.rejected.iter().try_for_each(|(offset, rejection)| self.reject(place_of(*offset), rejection))
+    }
+
+    /// Notes the name of the output, if a stateful module has failed because its definition lacks that output.
+    pub(super) fn note_missing_output(&mut self, error: &ModuleCallError) {
+        let error = match error {
+            ModuleCallError::InvalidResult(ModuleResultError::OfKey { error, .. }) => error.as_ref(),
+            ModuleCallError::InvalidResult(error) => error,
+            _ => return,
+        };
+        if let ModuleResultError::UnknownOutput { name, .. } = error
+            && let Some(trace) = &mut self.trace
+            && trace.missing_outputs.len() < limits::STATEFUL_OUTPUTS_MAX
+        {
+            trace.missing_outputs.insert(name.clone());
+        }
     }
 
     /// Notes a record that has failed. A query skips it, whatever the document's `on_error` is.

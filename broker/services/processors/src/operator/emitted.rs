@@ -2,7 +2,7 @@
 //! (`tasks::operator`).
 
 use levada_engine::{RecordLocation, keep_stored};
-use levada_metadata::ProcessorSpec;
+use levada_metadata::{ProcessorSpec, SinkFormat};
 use levada_model::{Record, Timestamp, TopicName};
 use levada_streams::{Emission, WaitingRecord};
 
@@ -32,14 +32,23 @@ pub(crate) fn location_of(record: &WaitingRecord) -> RecordLocation {
 }
 
 /// An emitted record with all its parts. `inputs` is what the operator got. It copies no key and no value.
-pub(crate) fn complete_record(emission: &Emission, inputs: &[Output]) -> (Timestamp, Record) {
+pub(crate) fn complete_record(
+    emission: &Emission,
+    inputs: &[Output],
+    format: Option<SinkFormat>,
+) -> (Timestamp, Record) {
     let record = emission.record.clone();
     let Some(input) = emission.input.map(|index| &inputs[index]) else {
         return record.in_place_of(Timestamp(0), &Record::default());
     };
     let (timestamp, mut record) = record.in_place_of(input.timestamp, &input.record);
-    if let Some(stored) = &input.stored {
+    if let Some(stored) = stored_for_sink(input, format) {
         keep_stored(stored, &input.record, &mut record);
     }
     (timestamp, record)
+}
+
+/// The input of a stateful module with its stored bytes, if the records that pass it may keep them.
+pub(crate) fn stored_for_sink(input: &Output, format: Option<SinkFormat>) -> Option<&Record> {
+    if format == Some(SinkFormat::Json) { None } else { input.stored.as_deref() }
 }

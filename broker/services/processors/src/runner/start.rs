@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
-use levada_api::SinkRow;
-use levada_engine::{Encoding, ModuleUser, Topic};
+use levada_engine::{ModuleUser, Topic};
 use levada_extension::LogLevel;
-use levada_metadata::{Command, ModuleUse, ProcessorImage, ProcessorSpec, StateImage, StateLayout};
+use levada_metadata::{Command, ModuleUse, ProcessorImage, StateImage, StateLayout};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::random_id;
@@ -22,12 +21,13 @@ use crate::document::{SourceUse, lacks_commit_interval, use_of};
 use crate::kinds::properties::StreamTime;
 use crate::kinds::properties_of;
 use crate::operator::OperatorPlan;
-use crate::parts::{InvalidDocument, from_text};
+use crate::parts::InvalidDocument;
 use crate::registry::batch_permits::BatchPermits;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
 use crate::state::stores::{NodeParts, Stores};
 use crate::steps::pipeline::Pipeline;
+use crate::steps::sink_format::row_encoding;
 use crate::task_error::{Halt, TaskEnd};
 use crate::tasks::forward::ForwardTask;
 use crate::tasks::operator::OperatorTask;
@@ -285,7 +285,7 @@ impl Runner {
             user: self.user(processors, image),
             spec: image.spec.clone(),
             sink: self.watch_topic(processors, "sink", &image.spec.sink)?,
-            encoding: sink_encoding(&image.spec),
+            encoding: row_encoding(&image.spec),
             outputs,
             late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,
             permits: BatchPermits::new(processors.engine.owner(&image.owner)),
@@ -338,13 +338,6 @@ impl From<InvalidDocument> for Halt {
     fn from(error: InvalidDocument) -> Self {
         Self::failed(format!("its definition is invalid: {error}"))
     }
-}
-
-/// None if the row of the sink names no schema.
-fn sink_encoding(spec: &ProcessorSpec) -> Option<Arc<Encoding>> {
-    let row: SinkRow = from_text(spec.sql.sink_row.as_deref()?)?;
-    let all = row.schemas();
-    (all != [None, None]).then(|| Arc::new(Encoding { all, ..Encoding::default() }))
 }
 
 fn runs_here(processors: &Processors, definition: &Definition, task: TaskId) -> bool {

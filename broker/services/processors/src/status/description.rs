@@ -218,6 +218,7 @@ impl Processors {
                 counts.findings.drop_accepted(accepted);
             }
             counts.findings.move_to(definition.image.version);
+            counts.formats.move_to(definition.image.version);
             totals[usize::from(Some(topic.id()) == groups)].add(&counts);
             warnings.extend(report.behind_ms.map(|ms| {
                 let topic = topic.name();

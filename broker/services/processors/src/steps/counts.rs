@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::findings::{Findings, Totals, WarningRule};
 use super::outcome::{BatchOutcome, RecordFlaw};
+use super::sink_format::WrittenFormats;
 use crate::views::FlawedValues;
 
 /// The counts of [`ProcessorTask`](levada_api::ProcessorTask). The names are part of the change log's format.
@@ -29,6 +30,8 @@ pub(crate) struct Counts {
     pub(crate) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(crate) findings: Findings,
+    #[serde(default, skip_serializing_if = "WrittenFormats::is_empty")]
+    pub(crate) formats: WrittenFormats,
     /// The end of the source's expired tombstones, as the task has last seen it ahead of its position. Stored from
     /// feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,6 +60,7 @@ impl Counts {
         self.tombstones_end = self.tombstones_end.max(new.tombstones_end);
         self.doubtful_until = self.doubtful_until.max(new.doubtful_until);
         self.add_steps(new.steps_out.iter().copied());
+        self.formats.add(&new.formats);
         self.findings.add(&new.findings);
         self.findings.limit_keys();
     }
@@ -117,10 +121,10 @@ impl Counts {
 
     /// The warnings for the author of the processor.
     pub(crate) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning> {
-        self.warnings_with_rules(now).map(|(warning, _)| warning)
+        self.warnings_with_rules(now).map(|(warning, _)| warning).chain(self.formats.warnings())
     }
 
-    /// The same, each with the rule that makes it a warning.
+    /// The warnings about findings, each with the rule that makes it a warning.
     pub(crate) fn warnings_with_rules(&self, now: Timestamp) -> impl Iterator<Item = (Warning, WarningRule)> {
         self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
     }

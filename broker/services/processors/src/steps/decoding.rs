@@ -1,21 +1,20 @@
-//! Gives the steps of a source the JSON of keys and values that have a schema, and notes for their outputs what is
-//! unchanged. Not here: how a part is decoded (`levada_schema_registry`).
+//! Gives the steps of a source the JSON of keys and values that have a schema, and gives their outputs the form with
+//! that schema. Not here: how a part is decoded (`levada_schema_registry`).
 
 use std::sync::Arc;
 
 use levada_api::ProcessorRow;
 use levada_engine::{Decoder, EngineHandle, SchemaFault, Wanted, keep_stored};
 use levada_extension::{CallBatch, CallSection, MalformedRecord};
-use levada_metadata::ProcessorSpec;
-use levada_model::{ClusterError, Offset, TopicName, limits};
+use levada_metadata::{ProcessorSpec, SinkFormat};
+use levada_model::{ClusterError, Offset, Record, RecordPart, TopicName, limits};
 use levada_sql::syntax::{ColumnRole, parse_columns};
 use levada_sql::{RoutingColumn, Type};
 
-use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
+use super::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use super::renamed_fields::RenamedFields;
+use super::sink_format::passes_records;
 use crate::document::{reads_of, reads_stored};
-use crate::kinds::properties::OperatorInput;
-use crate::kinds::properties_of;
 
 /// What the steps of a source do with keys and values that have a schema.
 pub(super) struct Decoding {
@@ -24,9 +23,18 @@ pub(super) struct Decoding {
     decoded: [bool; 2],
     /// The form in which the columns of SQL take the logical types of Kafka Connect.
     wanted: Option<Arc<Wanted>>,
-    /// Whether parts that pass unchanged are written with their stored bytes.
-    keeps_stored: bool,
+    kept_schemas: KeptSchemas,
     renamed_fields: Option<Box<RenamedFields>>,
+}
+
+/// Which decoded parts of an output also get a [form with their schema](super::outcome::Output::stored).
+#[derive(Clone, Copy)]
+enum KeptSchemas {
+    None,
+    /// These keep their stored bytes.
+    Unchanged,
+    /// The changed parts are encoded again.
+    All,
 }
 
 impl Decoding {
@@ -39,7 +47,7 @@ impl Decoding {
         let reads = reads_of(spec, topic);
         let wanted = reads.iter().map(|(row, _)| wanted_by_row(row)).reduce(Wanted::and).map(Arc::new);
         let renamed_fields = RenamedFields::new(reads).map(Box::new);
-        Some(Self { topic: topic.clone(), decoded, wanted, keeps_stored: false, renamed_fields })
+        Some(Self { topic: topic.clone(), decoded, wanted, kept_schemas: KeptSchemas::None, renamed_fields })
     }
 
     /// For a topic of which only this column is read.
@@ -51,17 +59,22 @@ impl Decoding {
             topic: topic.clone(),
             decoded,
             wanted: Some(Arc::new(wanted_by_row(row))),
-            keeps_stored: false,
+            kept_schemas: KeptSchemas::None,
             renamed_fields: None,
         }
     }
 
     /// Lets the outputs keep the stored bytes that a task may write.
     pub(super) fn keep_for_task(&mut self, spec: &ProcessorSpec) {
-        // The readers of rows expect the declared formats.
-        let forwards = !spec.has_state() && spec.sql.sink_row.is_none() && spec.sql.query.is_none();
-        let has_events = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);
-        self.keeps_stored = forwards || has_events || spec.late_topic().is_some();
+        self.kept_schemas = match spec.sink_format {
+            Some(SinkFormat::Source) => KeptSchemas::All,
+            Some(SinkFormat::Json) if !spec.has_state() => KeptSchemas::None,
+            // Late records and the dead letters of a stateful module have the stored bytes, whatever the sink gets.
+            Some(SinkFormat::Json) | None if passes_records(spec) || spec.late_topic().is_some() => {
+                KeptSchemas::Unchanged
+            }
+            Some(SinkFormat::Json) | None => KeptSchemas::None,
+        };
     }
 
     /// None if the source has no schemas now.
@@ -104,8 +117,10 @@ impl Decoding {
             schemas.append(&mut result.value_schemas);
         }
         let mut judged = steps(decoded.clone())?;
-        if self.keeps_stored {
-            note_stored(stored, &decoded, &mut judged.outputs)?;
+        match self.kept_schemas {
+            KeptSchemas::None => {}
+            KeptSchemas::Unchanged => note_stored(stored, &decoded, None, &mut judged)?,
+            KeptSchemas::All => note_stored(stored, &decoded, Some(&mut decoder), &mut judged)?,
         }
         if let Some(renamed_fields) = &self.renamed_fields {
             renamed_fields.check(engine, &self.topic, &schemas, &mut judged);
@@ -142,11 +157,17 @@ fn wanted_by(sql_type: &Type) -> Wanted {
     }
 }
 
-/// Gives the outputs that have an unchanged part their form with stored bytes.
-fn note_stored(stored: &CallBatch, decoded: &CallBatch, outputs: &mut [Output]) -> Result<(), MalformedRecord> {
+/// Gives the outputs that have an unchanged part their form with stored bytes. With an `encoder`, changed parts get the
+/// schema of their input, and an input is rejected if one of its outputs does not fit.
+fn note_stored(
+    stored: &CallBatch,
+    decoded: &CallBatch,
+    mut encoder: Option<&mut Decoder>,
+    judged: &mut BatchOutcome,
+) -> Result<(), MalformedRecord> {
     let mut stored = stored.records().flatten();
     let mut decoded = decoded.records().flatten();
-    for outputs in outputs.chunk_by_mut(|one, next| one.offset == next.offset) {
+    for outputs in judged.outputs.chunk_by_mut(|one, next| one.offset == next.offset) {
         let found = [&mut stored, &mut decoded].map(|all| all.find(|record| record.offset == outputs[0].offset));
         let [Some(stored), Some(decoded)] = found else { unreachable!("outputs are in the order of their inputs") };
         let stored = stored.to_record()?;
@@ -154,7 +175,27 @@ fn note_stored(stored: &CallBatch, decoded: &CallBatch, outputs: &mut [Output]) 
         for output in outputs {
             let mut kept = output.record.clone();
             keep_stored(&stored, &decoded, &mut kept);
+            if let Some(encoder) = encoder.as_deref_mut()
+                && let Err(fault) = encode_changed(encoder, &stored, &mut kept)
+            {
+                let reason = format!("sink.format is source, but after the steps {fault}");
+                judged.rejected.entry(output.offset).or_insert(Rejection::new(reason));
+            }
             output.stored = (kept != output.record).then(|| Box::new(kept));
+        }
+    }
+    judged.outputs.retain(|output| !judged.rejected.contains_key(&output.offset));
+    Ok(())
+}
+
+/// Encodes the parts of an output that have not got their stored bytes back.
+fn encode_changed(encoder: &mut Decoder, stored: &Record, output: &mut Record) -> Result<(), SchemaFault> {
+    for part in RecordPart::BOTH {
+        if let Some(text) = output.part(part).filter(|text| Some(*text) != stored.part(part))
+            && let Some(encoded) = encoder.encode_like(part, stored, text)?
+        {
+            *output.part_mut(part) = Some(encoded);
+            output.remove_frame_header(part);
         }
     }
     Ok(())

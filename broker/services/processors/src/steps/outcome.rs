@@ -93,7 +93,7 @@ pub(crate) struct Output {
     pub(crate) stored_at: Timestamp,
     pub(crate) record: Record,
     /// The same with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may
-    /// write them.
+    /// write them. With the sink format `source`, its changed parts are encoded too.
     pub(crate) stored: Option<Box<Record>>,
     /// Its index in the [named outputs](levada_metadata::ProcessorSpec::named_outputs); none for the sink.
     pub(crate) to: Option<u8>,

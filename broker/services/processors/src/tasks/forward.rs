@@ -6,11 +6,9 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use levada_api::SelectStep;
 use levada_engine::{Origins, ProduceRecord, Topic};
-use levada_metadata::{FieldSource, ProcessorSpec, ProcessorStep, Then};
+use levada_metadata::{ProcessorSpec, Then};
 use levada_model::{PartitionIndex, Record, RecordPart, RequiredSchemas, Timestamp, TimestampType};
-use levada_sql::keeps_places;
 
 use super::operator::output::store_all;
 use super::task::batches::FailedPart;
@@ -20,10 +18,10 @@ use super::task::{Plan, Task, Turn, Work};
 use crate::definition::TaskId;
 use crate::document::has_sink_time;
 use crate::operator::emitted::output_topic;
-use crate::parts::from_text;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::steps::outcome::{Output, Rejection};
+use crate::steps::sink_format::{encodes_unchanged_values, may_move_values};
 use crate::task_error::Halt;
 use crate::types::FailedRecord;
 
@@ -230,36 +228,17 @@ fn origins(task: &Task, batch: &Batch, outputs: &[&Output]) -> Origins {
     }
     let inputs = batch.input.records().filter_map(|input| Some((input.offset, Arc::new(input.to_record().ok()?))));
     let inputs: BTreeMap<_, _> = inputs.collect();
-    let spec = &task.plan.spec;
-    let mut steps = spec.sql.inputs.iter().flat_map(|input| &input.steps).chain(&spec.steps);
-    let may_move = steps.any(|step| match step {
-        ProcessorStep::Filter { .. } | ProcessorStep::Rekey(_) => false,
-        ProcessorStep::Map { .. } => copies_fields(step),
-        ProcessorStep::Select(text) => !from_text::<SelectStep>(text).is_some_and(|select| keeps_places(&select)),
-        ProcessorStep::Transform { .. }
-        | ProcessorStep::TransformWithRules { .. }
-        | ProcessorStep::TransformWithOutputs { .. }
-        | ProcessorStep::Call { .. } => true,
-    });
+    let may_move = may_move_values(&task.plan.spec);
     Origins::Records { all: outputs.iter().map(|output| inputs.get(&output.offset).cloned()).collect(), may_move }
 }
 
-/// A copy of a field can give the same JSON with another branch of a union. So a sink that encodes does not get the
-/// stored value.
 fn record_for_sink(plan: &Plan, output: &Output) -> Record {
     let mut record = output.as_stored().clone();
-    if output.stored.is_some()
-        && plan.spec.steps.iter().any(copies_fields)
-        && plan.sink.state().config.schema_required.has(RecordPart::Value)
-    {
+    if output.stored.is_some() && encodes_unchanged_values(&plan.spec, plan.sink.state().config.schema_required) {
         record.value.clone_from(&output.record.value);
         record.remove_frame_header(RecordPart::Value);
     }
     record
-}
-
-fn copies_fields(step: &ProcessorStep) -> bool {
-    matches!(step, ProcessorStep::Map { set, .. } if set.iter().any(|field| matches!(field.1, FieldSource::Pointer(_))))
 }
 
 fn too_early(spec: &ProcessorSpec, time: Timestamp) -> Rejection {

@@ -29,6 +29,7 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
         steps: Vec::new(),
         operator: None,
         sink,
+        sink_format: None,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,
         commit_interval_ms: 1,

@@ -194,7 +194,7 @@ fn document(sources: &[QuerySource], view: &Declaration, schemas: &WrittenSchema
     });
     ProcessorDocument {
         sources: sources.collect(),
-        sink: ProcessorSink { topic: view.topic.clone(), key: None, row },
+        sink: ProcessorSink { topic: view.topic.clone(), key: None, row, format: None },
         on_error: Some(OnError { attempts: None, then: ThenWord::Pause, topic: None }),
         ..ProcessorDocument::default()
     }

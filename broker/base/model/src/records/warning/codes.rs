@@ -116,6 +116,8 @@ codes! {
         "The stored result can differ from the result of the same `SELECT` run as a one-time query.";
     UpdatesCounted = "updates-counted", Repeated, Definition,
         "An aggregate counts each update from an upstream aggregate as a new record.";
+    MixedFormats = "mixed-formats", Advice, Definition,
+        "A processor without `sink.format` has written some records with a schema and others as JSON to the same topic.";
     Advice = "advice", Advice, Definition,
         "The statement is valid, but may not do what you intended, or needs a further step from you.";
 

@@ -1,6 +1,8 @@
 //! Converts the engine's types of processors for responses.
 
-use levada_api::{Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering, WarningDetail};
+use levada_api::{
+    DecodedPart, Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering, WarningDetail,
+};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName, Warning, WarningCode};
 use levada_processors::{ProcessorInfo, ProcessorService};
 use serde_json::value::RawValue;
@@ -27,7 +29,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
                 offset: at.as_ref().map(|at| at.offset.0),
                 record: at.as_ref().and_then(|at| {
                     let (timestamp, record) = at.record.as_ref()?;
-                    Some(record_out(None, at.partition, at.offset, *timestamp, record))
+                    Some(record_out(None, at.partition, at.offset, *timestamp, record, [DecodedPart::Plain; 2]))
                 }),
             };
             (ProcessorState::Failed, Some(failure))
@@ -70,11 +72,12 @@ pub(super) fn record_out(
     offset: Offset,
     timestamp: Timestamp,
     record: &Record,
+    decoded: [DecodedPart<'_>; 2],
 ) -> Box<RawValue> {
     let timestamp_type = TimestampType::CreateTime;
     let mut json = Vec::new();
     let out = RecordOut { topic, partition, offset, timestamp, timestamp_type, record };
-    out.write_json(Rendering::default(), &mut json);
+    out.write_decoded(Rendering::default(), decoded, &mut json);
     raw_json(json)
 }
 

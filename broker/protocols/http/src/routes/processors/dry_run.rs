@@ -2,11 +2,11 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use levada_api::{DryRunLogLine, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
+use levada_api::{DecodedPart, DryRunLogLine, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
 use levada_engine::StartPosition;
 use levada_model::ProcessorName;
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
-use levada_processors::{CompareWith, DryRunRow, START_RULE, named_start};
+use levada_processors::{CompareWith, DecodedText, DryRunRow, START_RULE, named_start};
 use levada_threads::{CpuWork, run_for};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -81,7 +81,7 @@ pub(super) async fn dry_run(
     };
     let report = report.map_err(problem)?;
     let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
-    let rows = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.record.size_bytes());
+    let rows = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.size_bytes());
     let keys = report
         .state
         .iter()
@@ -118,7 +118,7 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
 /// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be
 /// much longer.
 fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
-    let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&report.warning).len() };
+    let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&(&report.warning, &report.missing_outputs)).len() };
     let failed = report.failed.into_iter().take_while(|failure| room.take(failure)).collect();
     let differences = report.differences.map(|pairs| {
         let pairs = pairs.into_iter().map(|(own, other)| RowDifference { row: own.map(row), compared: other.map(row) });
@@ -149,6 +149,7 @@ fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
         truncated: report.truncated || room.is_exceeded(),
         state: if room.is_exceeded() { None } else { state },
         logs,
+        missing_outputs: report.missing_outputs.into_iter().collect(),
     }
 }
 
@@ -170,5 +171,9 @@ impl ResponseRoom {
 }
 
 fn row(row: DryRunRow) -> Box<RawValue> {
-    record_out(Some(&row.topic), row.partition, row.offset, row.timestamp, &row.record)
+    let decoded = row.decoded.each_ref().map(|part| match part.as_deref() {
+        Some(DecodedText { text, id, message }) => DecodedPart::Text { text, id: *id, message: message.as_deref() },
+        None => DecodedPart::Plain,
+    });
+    record_out(Some(&row.topic), row.partition, row.offset, row.timestamp, &row.record, decoded)
 }

@@ -47,6 +47,7 @@ fn processor(sink: &str, operator: Option<OperatorSpec>) -> ProcessorSpec {
         steps: Vec::new(),
         operator,
         sink: name(sink),
+        sink_format: None,
         on_error: OnError { attempts: 1, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
         commit_interval_ms: 10,

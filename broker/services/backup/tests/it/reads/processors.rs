@@ -20,6 +20,7 @@ async fn copy(node: &Node, source: &str, sink: &str) -> ProcessorName {
         steps: Vec::new(),
         operator: None,
         sink: name(sink),
+        sink_format: None,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::ExactlyOnce,
         commit_interval_ms: 100,

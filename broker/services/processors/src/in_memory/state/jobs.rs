@@ -152,6 +152,7 @@ impl State {
             Ok(outcome) => outcome,
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
             Err(ProcessError::Record(error)) => {
+                tally.note_missing_output(&error);
                 let key = records.first().map(|record| record.group);
                 let rejection = rejection(&self.operator_plan, &error, error.to_string());
                 tally.reject_of_key(merged.last, key, None, &rejection)?;

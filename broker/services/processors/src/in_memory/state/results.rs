@@ -60,7 +60,7 @@ impl State {
         let handled = handled_inputs(outcome.handled.clone());
         for (index, emission) in (0..).zip(&outcome.emitted) {
             let inputs = handled.as_deref().unwrap_or_else(|| &self.merged.outputs[first..]);
-            let (timestamp, record) = complete_record(emission, inputs);
+            let (timestamp, record) = complete_record(emission, inputs, self.operator_plan.sink_format);
             emitted.push(Offset(index), timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
             let subject =
                 if emission.input.is_some() { Subject::Record } else { Subject::Timer(Arc::from(&*emission.key)) };
@@ -76,10 +76,12 @@ impl State {
             batch.sections.push(section);
         }
         if let Some((record, error)) = outcome.failed_record.as_deref() {
+            tally.note_missing_output(error);
             let rejection = rejection(&self.operator_plan, error, error.to_string());
             tally.reject_of_key(tally.place_of(record), Some(&record.group), None, &rejection)?;
         }
         for (row, error) in &outcome.failed {
+            tally.note_missing_output(error);
             let unit = self.operator_plan.properties.failing_unit;
             let timer = (unit == FailingUnit::Timer).then_some(row.timestamp);
             let subject = describe_failed(unit, row);

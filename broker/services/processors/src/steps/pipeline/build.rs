@@ -68,8 +68,8 @@ impl Pipeline {
         }
     }
 
-    /// The same for a task. Its outputs keep the [stored bytes](crate::steps::outcome::Output::stored) that the task
-    /// may write.
+    /// The same for a task or its dry run. Its outputs keep the [stored bytes](crate::steps::outcome::Output::stored)
+    /// that the task may write.
     pub(crate) fn for_task(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let mut pipeline = Self::new(spec, topic)?;
         if let Some(decoding) = &mut pipeline.decoding {

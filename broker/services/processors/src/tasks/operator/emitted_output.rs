@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use levada_engine::{ProduceRecord, Topic};
 use levada_extension::{Part, TopicPartition};
-use levada_metadata::{Guarantee, ProcessorSpec};
+use levada_metadata::{Guarantee, ProcessorSpec, SinkFormat};
 use levada_model::{PartitionIndex, Timestamp};
 use levada_streams::Emission;
 
 use super::output::store_all;
-use crate::operator::emitted::{complete_record, output_topic};
+use crate::operator::emitted::{complete_record, output_topic, stored_for_sink};
 use crate::registry::processors::Processors;
 use crate::steps::findings::excerpt;
 use crate::steps::outcome::Output;
@@ -27,6 +27,7 @@ struct TopicRecords<'a> {
     /// Each with its partition, unless the topic's partitioner is a module.
     records: Vec<(&'a Emission, Option<PartitionIndex>)>,
     latest: Timestamp,
+    format: Option<SinkFormat>,
 }
 
 /// Stores and counts the records, and applies the document's rule to those that a topic refuses. `inputs` is what the
@@ -64,12 +65,16 @@ impl<'a> TopicRecords<'a> {
         now: Timestamp,
     ) -> Self {
         let state = topic.state();
+        let format = document.sink_format;
         let own = emitted.iter().filter(|emission| output_topic(document, emission.output) == topic.name());
         let records = own.map(|emission| {
             let is_built_in = state.partitioner.is_none();
-            (emission, is_built_in.then(|| partition_of(partitioning_key(emission, inputs), state.active_count)))
+            (
+                emission,
+                is_built_in.then(|| partition_of(partitioning_key(emission, inputs, format), state.active_count)),
+            )
         });
-        Self { topic, inputs, records: records.collect(), latest: latest_time(&state, now) }
+        Self { topic, inputs, records: records.collect(), latest: latest_time(&state, now), format }
     }
 
     /// Those that are known before the records are stored.
@@ -93,14 +98,15 @@ impl<'a> TopicRecords<'a> {
         for (index, rejection) in refused {
             let (emission, _) = self.records[index];
             let what = format!("the record that key {:?} emits to {}", excerpt(&emission.key), self.topic.name());
-            task.reject_result(processors, &what, Some(complete_record(emission, self.inputs)), rejection).await?;
+            let letter = complete_record(emission, self.inputs, self.format);
+            task.reject_result(processors, &what, Some(letter), rejection).await?;
         }
         Ok(())
     }
 
     fn record(&self, index: usize) -> ProduceRecord {
         let (emission, partition) = self.records[index];
-        let (timestamp, record) = complete_record(emission, self.inputs);
+        let (timestamp, record) = complete_record(emission, self.inputs, self.format);
         ProduceRecord { record, timestamp: Some(timestamp.min(self.latest)), partition }
     }
 
@@ -111,11 +117,11 @@ impl<'a> TopicRecords<'a> {
 }
 
 /// The key of the record. Without one it is the group key, so that the records of a group keep their order.
-fn partitioning_key<'a>(emission: &'a Emission, inputs: &'a [Output]) -> &'a [u8] {
+fn partitioning_key<'a>(emission: &'a Emission, inputs: &'a [Output], format: Option<SinkFormat>) -> &'a [u8] {
     let input = emission.input.map(|index| &inputs[index]);
     let key = match &emission.record.key {
         Part::Given(key) if input.is_none_or(|input| input.record.key != *key) => key.as_deref(),
-        _ => input.and_then(|input| input.as_stored().key.as_deref()),
+        _ => input.and_then(|input| stored_for_sink(input, format).unwrap_or(&input.record).key.as_deref()),
     };
     key.unwrap_or(emission.key.as_bytes())
 }

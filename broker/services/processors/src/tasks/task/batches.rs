@@ -12,14 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{Owner, QuotaExceeded};
-use levada_engine::{
-    Encoding, EngineHandle, FetchError, Input as JsonInput, Origin, Origins, ProduceRecord, RecordLocation, Topic,
-};
+use levada_engine::{EngineHandle, FetchError, Origin, Origins, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
 use levada_model::{
-    Feature, Header, Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, WarningCode, dead_letter,
-    limits,
+    Feature, Header, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, dead_letter, limits,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -33,6 +30,7 @@ use crate::steps::findings::{WarningRule, short_reason};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use crate::steps::pipeline::SteppedInput;
+use crate::steps::sink_format::{WrittenFormats, encoding_for};
 use crate::task_error::Halt;
 use crate::types::{FailedRecord, ProcessorWaiting};
 
@@ -255,19 +253,26 @@ impl Task {
         }
         let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.as_deref() } else { None };
         let has_key_schema = encoding.is_some_and(|encoding| encoding.all[RecordPart::Key as usize].is_some());
-        let encoding = match encoding {
-            Some(encoding) => Encoding { input: JsonInput::Row, origins, ..encoding.clone() }.shared(),
-            None if state.config.schema_required == RequiredSchemas::None => None,
-            None => Encoding { origins, ..Encoding::default() }.shared(),
-        };
-        if has_key_schema || state.config.schema_required.has(RecordPart::Key) {
+        let required = state.config.schema_required;
+        let encoding = encoding_for(encoding, required, origins);
+        if has_key_schema || required.has(RecordPart::Key) {
             records
                 .iter_mut()
                 .filter(|produced| produced.record.key.is_some())
                 .for_each(|produced| produced.partition = None);
         }
-        let stored = self.session.produce(processors, &owner, topic, records, encoding);
-        if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
+        let definition = (&*self.plan.spec, self.plan.definition.image.version);
+        let written = records.iter().map(|produced| &produced.record);
+        let formats = WrittenFormats::count(&processors.engine, definition, (topic.name(), required), written);
+        let storing = self.session.produce(processors, &owner, topic, records, encoding);
+        let stored = if state.has_modules() { self.plan.unless_too_slow(storing).await?? } else { storing.await? };
+        if matches!(stored, Stored::All)
+            && !formats.is_empty()
+            && processors.engine.image().nodes.has(Feature::SinkFormats)
+        {
+            self.sources[0].counts.formats.add(&formats);
+        }
+        Ok(stored)
     }
 
     /// Checks before a turn that the quotas let it write. The turn itself may exceed them, so that it is never repeated

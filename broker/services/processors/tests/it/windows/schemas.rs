@@ -1,6 +1,8 @@
 //! Sources and sinks with schemas, for all kinds of processors and their dry runs. An order decodes to
 //! `{"k":"a","n":1}`.
 
+mod sink_formats;
+
 use std::collections::BTreeMap;
 
 use levada_api::RedriveOutcome;
@@ -322,10 +324,9 @@ async fn dry_runs_of_processors_and_modules_get_json_and_list_the_records_that_d
         let document = parsed(&json!({"steps": [above(5)]}));
         let tried = broker.processors.dry_run_processor(&me(), document, StartPosition::Earliest, 9, None, None).await;
         let tried = tried.expect("it runs");
-        assert_eq!(
-            tried.rows.into_iter().map(|row| row.record).collect::<Vec<_>>(),
-            [record("c", r#"{"k":"c","n":9}"#).record]
-        );
+        let [row] = &tried.rows[..] else { panic!("{:?}", tried.rows) };
+        assert_eq!(row.record, orders.record("c", 9).record);
+        assert_eq!(row.decoded[1].as_ref().expect("it has a schema").text, r#"{"k":"c","n":9}"#);
         assert_eq!(
             (tried.records_in, tried.failed.iter().map(|failure| failure.offset).collect::<Vec<_>>()),
             (3, vec![1])
