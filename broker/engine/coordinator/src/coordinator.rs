@@ -210,8 +210,11 @@ impl Coordinator {
     /// Finds the groups whose assignor is a module with another active version. The next [`tick`](Self::tick)
     /// rebalances them.
     pub fn follow_assignors(&mut self, topics: &dyn TopicsView) -> Step<()> {
-        let outdated = self.groups.iter().filter(|(_, group)| group.has_outdated_assignor(topics));
-        self.outdated_groups.extend(outdated.map(|(name, _)| name.clone()));
+        let outdated = self.groups.iter().filter(|(name, group)| {
+            group.has_outdated_assignor(topics) || group.has_outdated_module(self.assignor(name).as_ref(), topics)
+        });
+        let outdated: Vec<_> = outdated.map(|(name, _)| name.clone()).collect();
+        self.outdated_groups.extend(outdated);
         Step::empty(())
     }
 
@@ -284,7 +287,7 @@ impl Coordinator {
     }
 
     /// The result of an [`AssignTask`](crate::AssignTask). It is checked here; the built-in assignor replaces an
-    /// invalid one. The result of an outdated task changes nothing.
+    /// invalid one, or the leader of a classic group does. The result of an outdated task changes nothing.
     pub fn assigned(
         &mut self,
         now: Now,
@@ -420,7 +423,8 @@ impl Coordinator {
 
     /// One group; none if it does not exist.
     pub fn group(&self, group: &GroupName) -> Option<GroupView> {
-        self.groups.get(group).filter(|group| group.is_listed()).map(Group::describe)
+        let setting = self.assignor(group);
+        self.groups.get(group).filter(|group| group.is_listed()).map(|group| group.describe(setting.as_ref()))
     }
 
     /// When a member last fetched; none if it does not exist, or uses Kafka's classic protocol.

@@ -32,6 +32,7 @@ use crate::{
     AssignTask, ClassicResponse, CoordinatorOptions, CoordinatorRecord, MemberError, Now, TopicInfo, TopicsView,
 };
 use classic::Classic;
+pub use classic::MODULE_PROTOCOLS;
 use members::Activity;
 pub(crate) use members::cut_client;
 use offsets::Pending;
@@ -80,7 +81,7 @@ enum Timer {
     Member(MemberId),
     /// A classic member's session ends.
     ClassicMember(MemberId),
-    /// A phase of a classic rebalance ends.
+    /// A phase of a classic rebalance ends, or the time of its module, or the wait for its second round.
     ClassicPhase,
     /// The assignor's time is over.
     Assignor,

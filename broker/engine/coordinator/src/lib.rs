@@ -23,6 +23,7 @@ pub use error::{
     AddOffsetsError, DeleteError, JoinError, KafkaMemberError, MarkerError, MemberError, Refusal, StandaloneError,
 };
 pub use forecast::{CatchUp, LogEnd, Outlook, Piece, Reading, Retention};
+pub use group::MODULE_PROTOCOLS;
 pub use levada_model::TransactionOutcome;
 pub use queue::error::{LockRefusal, QueueRefusal};
 pub use queue::types::{
@@ -40,9 +41,9 @@ pub use transactions::{
     WriteMarkers,
 };
 pub use types::kafka::{
-    ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ConsumerAction,
-    ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, KafkaOffsets,
-    KafkaSubscription, MatchedTopics,
+    ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ClassicView,
+    ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
+    KafkaOffsets, KafkaSubscription, MatchedTopics,
 };
 pub use types::{
     AssignTask, AssignmentEpoch, AssignorFallback, CommitResults, Committed, CoordinatorOptions, CoordinatorRecord,

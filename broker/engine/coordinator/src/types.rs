@@ -15,7 +15,7 @@ use levada_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ClassicResponse, Producer, Refusal};
+use crate::{ClassicResponse, ClassicView, Producer, Refusal};
 
 /// The settings of a coordinator. All in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +80,10 @@ pub trait TopicsView {
     fn assignor_version(&self, _vote: &str) -> Option<u32> {
         None
     }
+    /// Whether all nodes let a module assign the partitions of a classic group.
+    fn has_classic_assignors(&self) -> bool {
+        false
+    }
 }
 
 /// A topic and its readable partitions, in order.
@@ -135,14 +139,16 @@ pub struct AssignTask {
     pub token: u64,
     /// The assignor as members named it: a built-in name or `module:NAME`, which a space and a config may follow.
     pub assignor: Arc<str>,
-    /// The principal of a member that has voted for the assignor, or else of the first one; none if members have no
-    /// principals.
+    /// The principal of a member that has voted for the assignor, or else of the first one, or of a classic group's
+    /// leader; none if members have no principals.
     pub principal: Option<Arc<str>>,
     /// The input. The engine adds the lags from `committed`.
     pub input: AssignorInput,
+    /// Whether it is for a classic group, whose rebalance has begun with the joins.
+    pub is_classic: bool,
 }
 
-/// An assignor's result was invalid, so the built-in one replaced it for this generation.
+/// An assignor's result was invalid, so the built-in one, or a classic group's leader, replaced it for this generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignorFallback {
     pub generation: Generation,
@@ -305,8 +311,11 @@ pub struct GroupView {
     pub generation: Generation,
     /// The assignor in use; none for a group that never had a member.
     pub assignor: Option<Arc<str>>,
-    /// Why the present assignment is from the built-in assignor, if it replaced an invalid one.
+    /// Why the present assignment is from the built-in assignor or from the leader, if it replaced an invalid one.
     pub fallback: Option<AssignorFallback>,
+    /// None unless the members have chosen a classic protocol.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classic: Option<ClassicView>,
     /// By id.
     pub members: Vec<MemberSummary>,
     pub offsets: Vec<(TopicPartition, Committed)>,
@@ -321,7 +330,7 @@ pub struct MemberSummary {
     /// The client's own name.
     pub client: String,
     pub topics: Vec<TopicName>,
-    /// The partitions of a classic consumer, as its leader has assigned them. They need not exist.
+    /// The partitions of a classic consumer, as its leader or a module has assigned them. They need not exist.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub classic_assignment: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
 }

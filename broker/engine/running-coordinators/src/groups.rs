@@ -5,6 +5,7 @@
 
 mod activity;
 mod assignors;
+mod classic;
 mod coordinator;
 mod fetch;
 mod forecast;
@@ -37,6 +38,7 @@ use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
 use activity::Ranking;
 pub use activity::{GroupActivity, GroupSelection, GroupTopic, ReadGroupActivity};
 pub use assignors::{AssignorVote, UnknownAssignor};
+pub use classic::{AssignorObstacle, ClassicGroup, UnusedAssignor};
 pub use coordinator::LastFetches;
 pub(crate) use coordinator::NEWS_WAIT;
 pub use forecast::{Forecast, Lag, Loss};

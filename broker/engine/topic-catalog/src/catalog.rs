@@ -171,6 +171,10 @@ impl TopicsView for Catalog {
         let active = image.modules.get(&module.name)?.active;
         (module.version.is_none() && image.nodes.has(Feature::AssignorVersions)).then_some(active)
     }
+
+    fn has_classic_assignors(&self) -> bool {
+        self.routes.metadata.image().nodes.has(Feature::ClassicAssignors)
+    }
 }
 
 impl Topics {

@@ -29,12 +29,13 @@ impl Coordinator {
     pub fn classic_sync(
         &mut self,
         now: Now,
+        topics: &dyn TopicsView,
         group: &GroupName,
         token: u64,
         caller: &KafkaCaller,
         assignments: Vec<(MemberId, Bytes)>,
     ) -> Step<()> {
-        self.at_any(now, group, |group, ctx| group.classic_sync(ctx, token, caller, assignments))
+        self.at_any(now, group, |group, ctx| group.classic_sync(ctx, topics, token, caller, assignments))
     }
 
     /// A classic member sends a heartbeat.

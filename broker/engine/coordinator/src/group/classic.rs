@@ -1,5 +1,5 @@
 //! Kafka's classic group protocol: members join, one of them (the leader) computes the assignment, and the coordinator
-//! sends it to the others. Rebalances never read the members' metadata and assignments.
+//! sends it to the others. Rebalances read the members' metadata and assignments only for an assignor `module`.
 //!
 //! A rebalance waits until all members have joined again, at most for the longest rebalance time-out (in an empty group
 //! for the initial delay). Then the missing members are removed, except static members, whose session must end first
@@ -10,6 +10,7 @@
 //! generates the ids.
 
 mod consumer_protocol;
+mod module;
 mod rebalance;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +24,10 @@ use crate::timers::after;
 use crate::tracked::Tracked;
 use crate::{
     ClassicJoined, ClassicResponse, ClassicResult, GroupState, KafkaCaller, KafkaMemberError, MemberState,
-    MemberSummary, MemberView,
+    MemberSummary, MemberView, TopicsView,
 };
+pub use module::MODULE_PROTOCOLS;
+use module::ModuleState;
 
 /// The classic members of a group. What they have in common is in the group's head.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +41,7 @@ pub(super) struct Classic {
     joins: BTreeMap<MemberId, u64>,
     /// Syncs that wait for the leader, with their tokens.
     syncs: BTreeMap<MemberId, u64>,
+    module: ModuleState,
 }
 
 /// The phase of a rebalance.
@@ -50,7 +54,7 @@ enum Phase {
     Gathering,
     /// All members must join again.
     Preparing,
-    /// The leader computes the assignment.
+    /// The leader computes the assignment, and then the group's module, if it has one.
     Completing,
 }
 
@@ -59,6 +63,7 @@ impl Group {
     pub(crate) fn classic_sync(
         &mut self,
         ctx: &mut Context<'_>,
+        topics: &dyn TopicsView,
         token: u64,
         caller: &KafkaCaller,
         assignments: Vec<(MemberId, Bytes)>,
@@ -80,7 +85,7 @@ impl Group {
                 }
                 self.set_classic_timer(&caller.member_id);
                 if self.is_classic_leader(&caller.member_id) {
-                    self.take_assignments(ctx, assignments);
+                    self.leader_synced(ctx, topics, assignments.into_iter().collect());
                 }
             }
         }
@@ -283,6 +288,7 @@ impl Group {
         }
         self.timers.set(&Timer::ClassicMember(member.clone()), None);
         self.classic.last_requests.remove(member);
+        self.classic.module.denied.remove(member);
         let record = self.classic.members.remove(member)?;
         if let Some(instance) = &record.instance_id {
             self.classic.instances.remove(instance);
@@ -293,6 +299,7 @@ impl Group {
     fn last_classic_member_left(&mut self, ctx: &mut Context<'_>) {
         self.classic.phase = Phase::Stable;
         self.head.classic = None;
+        self.forget_module();
         self.timers.set(&Timer::ClassicPhase, None);
         self.last_member_left(ctx);
     }

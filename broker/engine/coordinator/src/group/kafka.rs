@@ -110,7 +110,7 @@ impl Group {
     pub(crate) fn kafka_group(&self) -> KafkaGroup {
         let state = self.state();
         let generation = self.head.generation;
-        // An empty group keeps the assignor of its last members, and classic members have none.
+        // An empty group keeps the assignor of its last members, unless they were classic members.
         let is_native = !self.members.is_empty() || (self.active() == 0 && self.head.assignor.is_some());
         let (protocol_type, protocol) = match &self.head.classic {
             Some(classic) if state == GroupState::Stable => (&*classic.protocol_type, classic.protocol.as_deref()),

@@ -115,6 +115,7 @@ impl Group {
             assignor: Arc::clone(&assignor),
             principal,
             input: input.clone(),
+            is_classic: false,
         };
         ctx.assign.push(task);
         self.rebalance.task = Some(Task { token, assignor, input, outdated: false });
@@ -124,6 +125,8 @@ impl Group {
     pub(crate) fn assigned(&mut self, ctx: &mut Context<'_>, token: u64, result: Result<Assignment, AssignorError>) {
         if self.rebalance.task.as_ref().is_some_and(|task| task.token == token) {
             self.finish_rebalance(ctx, result);
+        } else {
+            self.module_returned(ctx, token, result);
         }
     }
 
@@ -186,15 +189,7 @@ impl Group {
                     .collect(),
             });
         }
-        let topics = self.known_topics.iter().map(|(name, info)| AssignorTopic {
-            topic: info.id,
-            name: name.clone(),
-            partitions: info
-                .partitions
-                .iter()
-                .map(|partition| AssignorPartition { partition: *partition, lag: None })
-                .collect(),
-        });
+        let topics = self.known_topics.iter().map(|(name, info)| assignor_topic(name, info));
         AssignorInput::new(members, topics.collect())
     }
 
@@ -297,8 +292,14 @@ enum Change {
     Forget,
 }
 
+/// A topic for an assignor, without lags.
+pub(super) fn assignor_topic(name: &TopicName, info: &TopicInfo) -> AssignorTopic {
+    let partitions = info.partitions.iter().map(|partition| AssignorPartition { partition: *partition, lag: None });
+    AssignorTopic { topic: info.id, name: name.clone(), partitions: partitions.collect() }
+}
+
 /// The assignment if it is valid, else the reason why not.
-fn checked(input: &AssignorInput, result: Result<Assignment, AssignorError>) -> Result<Assignment, String> {
+pub(super) fn checked(input: &AssignorInput, result: Result<Assignment, AssignorError>) -> Result<Assignment, String> {
     let assignment = result.map_err(|fault| cut_detail(&fault.reason))?;
     check_assignment(input, &assignment).map_err(|error| cut_detail(&error.to_string()))?;
     Ok(assignment)
@@ -307,6 +308,7 @@ fn checked(input: &AssignorInput, result: Result<Assignment, AssignorError>) -> 
 fn cut_detail(reason: &str) -> String {
     reason.chars().take(limits::DETAIL_CHARS_MAX).collect()
 }
+
 fn built_in(input: &AssignorInput) -> Assignment {
     let assignment = CooperativeStickyAssignor.assign(input).expect("the built-in assignor never fails");
     let check = check_assignment(input, &assignment);

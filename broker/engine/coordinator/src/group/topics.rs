@@ -24,6 +24,7 @@ impl Group {
     pub(crate) fn topics_changed(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) {
         self.drop_offsets(topics);
         self.follow_assignor(ctx, topics);
+        self.follow_module(ctx, topics);
         if self.refresh_topics(ctx, topics) {
             self.request_rebalance(ctx);
         }

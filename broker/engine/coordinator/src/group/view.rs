@@ -27,7 +27,8 @@ impl Group {
         self.votes.keys()
     }
 
-    pub(crate) fn describe(&self) -> GroupView {
+    /// `setting` is the assignor that is set for the group.
+    pub(crate) fn describe(&self, setting: Option<&Arc<str>>) -> GroupView {
         let mut members: Vec<_> = Vec::with_capacity(self.members.len());
         for (id, member) in self.members.iter() {
             members.push(MemberSummary {
@@ -44,6 +45,7 @@ impl Group {
             generation: self.head.generation,
             assignor: self.head.assignor.clone(),
             fallback: self.head.fallback.clone(),
+            classic: self.classic_view(setting),
             members,
             offsets: self.committed().into_iter().collect(),
         }

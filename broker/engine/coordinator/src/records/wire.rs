@@ -70,6 +70,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// All bytes that were not read.
+    pub(crate) fn rest(self) -> &'a [u8] {
+        self.0
+    }
+
     /// Checks that nothing follows.
     pub(crate) fn end(self) -> Result<(), String> {
         if self.0.is_empty() { Ok(()) } else { Err(format!("{} bytes follow it", self.0.len())) }

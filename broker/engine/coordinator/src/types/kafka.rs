@@ -28,6 +28,9 @@ pub struct ClassicJoin {
     /// The name of the principal that may use the member. The engine sets it; none: any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Arc<str>>,
+    /// Whether the client may not describe one of its [topics](Self::topics). The engine sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hidden_topic: bool,
     /// Such as `consumer` or `connect`; the same for all members.
     pub protocol_type: String,
     /// The protocols (assignors) that it supports, the preferred one first, each with metadata for the leader.
@@ -99,6 +102,17 @@ pub struct ClassicPeer {
     /// Its metadata for the chosen protocol.
     #[serde(with = "levada_model::base64_bytes")]
     pub metadata: Bytes,
+}
+
+/// What decides whether a module assigns the partitions of a classic group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassicView {
+    /// Such as `consumer` or `connect`.
+    pub protocol_type: String,
+    /// The protocol of the present generation, such as `range`.
+    pub protocol: String,
+    /// The assignor that is set for the group, with its config.
+    pub setting: Option<Arc<str>>,
 }
 
 /// A commit of one partition by a Kafka client.

@@ -19,6 +19,7 @@ fn joining(token: u64, id: &str) -> ClassicJoin {
         instance_id: None,
         client: "test".to_owned(),
         principal: None,
+        has_hidden_topic: false,
         host: "127.0.0.1".to_owned(),
         protocol_type: "consumer".to_owned(),
         protocols: ["range", "sticky"].map(|name| protocol(name, &format!("{name} {id}"))).to_vec(),
@@ -52,7 +53,7 @@ impl World {
 
     fn sync(&mut self, token: u64, caller: &KafkaCaller, assignments: &[(&str, &str)]) {
         let assignments = assignments.iter().map(|(id, text)| (member(id), Bytes::from((*text).to_owned()))).collect();
-        let step = self.coordinator.classic_sync(self.now(), &group(), token, caller, assignments);
+        let step = self.coordinator.classic_sync(self.now(), &self.topics, &group(), token, caller, assignments);
         self.take(step);
     }
 

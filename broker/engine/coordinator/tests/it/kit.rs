@@ -34,6 +34,9 @@ pub(crate) struct Topics {
     topics: BTreeMap<TopicName, TopicInfo>,
     /// The end of every partition.
     pub(crate) end: u64,
+    /// The active version of every assignor.
+    pub(crate) module_version: Option<u32>,
+    pub(crate) has_classic_assignors: bool,
 }
 
 impl Topics {
@@ -84,6 +87,14 @@ impl TopicsView for Topics {
     fn ends(&self, id: TopicId) -> Vec<(PartitionIndex, Offset)> {
         let partitions = self.topics.values().filter(|info| info.id == id).flat_map(|info| &info.partitions);
         partitions.map(|partition| (*partition, Offset(self.end))).collect()
+    }
+
+    fn assignor_version(&self, _: &str) -> Option<u32> {
+        self.module_version
+    }
+
+    fn has_classic_assignors(&self) -> bool {
+        self.has_classic_assignors
     }
 }
 

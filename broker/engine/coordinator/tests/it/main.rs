@@ -3,6 +3,7 @@
 mod assignors;
 mod cases;
 mod classic;
+mod classic_modules;
 mod consumers;
 mod explore;
 mod forecasts;

@@ -1,6 +1,7 @@
 //! Modules, with a host that runs native ones.
 
 mod assigning;
+pub(crate) mod classic_groups;
 mod cluster;
 mod dry_runs;
 mod filtering;

@@ -10,7 +10,7 @@ use levada_coordinator::{
 use levada_engine_errors::{GroupError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{Denied, GroupName, InstanceId, MemberId, Principal, TopicName, limits};
+use levada_model::{Denied, GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName, limits};
 use levada_threads::boxed;
 use thiserror::Error;
 
@@ -75,7 +75,10 @@ impl Groups {
     ) -> Result<ClassicJoined, KafkaGroupError> {
         check_join(&join)?;
         let rebalance_timeout_ms = rebalance_timeout(join.rebalance_timeout_ms);
-        let join = ClassicJoin { rebalance_timeout_ms, principal: self.principal_of_member(who), ..join };
+        let has_hidden_topic =
+            join.topics().iter().any(|topic| !self.context.allows(who, Operation::Describe, Resource::Topic(topic)));
+        let principal = self.principal_of_member(who);
+        let join = ClassicJoin { rebalance_timeout_ms, principal, has_hidden_topic, ..join };
         Ok(self.shards.ensure_route(group.as_str()).await?.classic_join(group.clone(), join).await??)
     }
 

@@ -147,7 +147,8 @@ impl Kind for GroupKind {
         for response in responses {
             shard.set().kind().waiting.respond(response, shard.receipt());
         }
-        shard.set().context().counters.group_rebalances.add(tasks.len() as u64);
+        let rebalances = tasks.iter().filter(|task| !task.is_classic).count();
+        shard.set().context().counters.group_rebalances.add(rebalances as u64);
         for task in tasks {
             start_assignment(shard, task);
         }
@@ -167,7 +168,7 @@ fn transactional_entry(append: TransactionalAppend) -> Entry {
 
 /// Computes an assignment in a task, and gives it to the machine, unless that was unloaded meanwhile.
 fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
-    let AssignTask { group, token, assignor, principal, input } = task;
+    let AssignTask { group, token, assignor, principal, input, .. } = task;
     let who = principal.as_deref().map_or_else(Principal::anonymous, Principal::named);
     let committed = shard.machine().committed(&group).unwrap_or_default();
     let context = shard.set().context();

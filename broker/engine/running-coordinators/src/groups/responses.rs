@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_coordinator::{ClassicResponse, ClassicResult, Coordinator, Now, Step};
 use levada_model::{GroupName, MemberId};
+use levada_topic_catalog::Catalog;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -48,7 +49,7 @@ impl GroupCoordinator {
         &self,
         group: &GroupName,
         member: &MemberId,
-        step: impl FnOnce(&mut Coordinator, Now, u64) -> Step<()>,
+        step: impl FnOnce(&mut Coordinator, Now, &Catalog, u64) -> Step<()>,
     ) -> Result<ClassicResult, ShardError> {
         let requests = &self.set().kind().waiting;
         let token = requests.next_token.fetch_add(1, Ordering::Relaxed);
@@ -58,7 +59,7 @@ impl GroupCoordinator {
         // It is notified when the coordinator closes or is loaded again.
         let woken = Arc::new(Notify::new());
         let _watch = self.watches().register(&Watched::Member(member.clone()), &woken);
-        self.step(|machine, now, _| step(machine, now, token)).await?;
+        self.step(|machine, now, topics| step(machine, now, topics, token)).await?;
         let received = loop {
             tokio::select! {
                 biased;

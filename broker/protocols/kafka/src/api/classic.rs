@@ -76,6 +76,7 @@ async fn join(call: &Call<'_>, request: &join_group::Request) -> Result<join_gro
         instance_id,
         client: call.client_id.clone(),
         principal: None,
+        has_hidden_topic: false,
         host: host(call),
         protocol_type: request.protocol_type.clone(),
         protocols,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use levada_model::{InstanceId, MemberId, limits};
 
+use super::module::Assignments;
 use super::{Phase, assert_bounded, respond_join, respond_sync};
 use crate::group::members::cut_client;
 use crate::group::{Context, Group, Timer};
@@ -46,7 +47,7 @@ impl Group {
         if first {
             self.head.empty_since = None;
             self.head.classic = Some(classic);
-            (self.head.assignor, self.head.fallback) = (None, None);
+            self.forget_module();
             self.timers.set(&Timer::Expiry, None);
             self.gather(ctx);
         } else {
@@ -124,11 +125,13 @@ impl Group {
             .iter()
             .map(|protocol| &protocol.name)
             .eq(join.protocols.iter().map(|protocol| &protocol.name));
+        // A module must learn of other topics, because no leader compares them with the assignment.
+        let suits_module = self.head.assignor.is_none() || self.topics_of(&old) == Some(join.topics());
         self.insert_classic(ctx, &id, &join, old.assignment);
         if led && let Some(classic) = &mut self.head.classic {
             classic.leader = Some(id.clone());
         }
-        if self.classic.phase == Phase::Stable && same {
+        if self.classic.phase == Phase::Stable && same && suits_module {
             let joined = self.classic_joined(&id);
             return respond_join(ctx, join.token, Ok(joined));
         }
@@ -159,6 +162,11 @@ impl Group {
         if let Some(instance) = &record.instance_id {
             self.classic.instances.insert(instance.clone(), id.clone());
         }
+        if join.has_hidden_topic {
+            self.classic.module.denied.insert(id.clone());
+        } else {
+            self.classic.module.denied.remove(id);
+        }
         if self.classic.members.get(id) != Some(&record) {
             self.classic.members.insert(id.clone(), record);
         }
@@ -178,6 +186,7 @@ impl Group {
     /// Starts a rebalance: all members must join again. Rejects the syncs that wait for the leader.
     pub(super) fn prepare(&mut self, ctx: &mut Context<'_>) {
         self.classic.phase = Phase::Preparing;
+        self.classic.module.cancel_task();
         self.head.rebalance_due = true;
         for (member, token) in std::mem::take(&mut self.classic.syncs) {
             respond_sync(ctx, token, Err(KafkaMemberError::RebalanceInProgress));
@@ -203,10 +212,14 @@ impl Group {
 
     /// The time of a phase is over.
     pub(in crate::group) fn classic_phase_ended(&mut self, ctx: &mut Context<'_>) {
+        if self.classic.module.has_task() {
+            return self.module_timed_out(ctx);
+        }
         let late = match self.classic.phase {
             Phase::Gathering | Phase::Preparing => self.late(&self.classic.joins),
             Phase::Completing => self.late(&self.classic.syncs),
-            Phase::Stable => Vec::new(),
+            // No member has started the second round of a cooperative rebalance.
+            Phase::Stable => return self.prepare(ctx),
         };
         for member in late {
             self.remove_classic_record(ctx, &member, &KafkaMemberError::UnknownMember(member.clone()));
@@ -246,10 +259,8 @@ impl Group {
         ClassicJoined { member_id: member.clone(), generation, protocol, leader, members, skip_assignment }
     }
 
-    /// Stores the leader's assignments and sends them to the members. Members that the leader left out get an empty
-    /// one.
-    pub(super) fn take_assignments(&mut self, ctx: &mut Context<'_>, assignments: Vec<(MemberId, Bytes)>) {
-        let mut assignments: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
+    /// Stores the assignments and sends them to the members. Members that the leader left out get an empty one.
+    pub(super) fn take_assignments(&mut self, ctx: &mut Context<'_>, mut assignments: Assignments) {
         let ids: Vec<_> = self.classic.members.keys().cloned().collect();
         for id in ids {
             let assignment = assignments.remove(&id).unwrap_or_default();
@@ -284,6 +295,8 @@ impl Group {
         self.head.generation = self.head.generation.next(ctx.now.time.latest);
         let protocol = self.choose_protocol();
         let joins = std::mem::take(&mut self.classic.joins);
+        self.classic.module.absent =
+            self.classic.members.keys().filter(|id| !joins.contains_key(*id)).cloned().collect();
         let classic = self.head.classic.get_or_insert_default();
         let leader = classic.leader.take().filter(|leader| joins.contains_key(leader));
         classic.leader = leader.or_else(|| joins.keys().next().cloned());

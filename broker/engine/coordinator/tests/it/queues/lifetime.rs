@@ -67,6 +67,7 @@ fn consumers_cannot_use_the_name_of_a_queue() {
         client: String::new(),
         host: String::new(),
         principal: None,
+        has_hidden_topic: false,
         protocol_type: "consumer".to_owned(),
         protocols: vec![ClassicProtocol { name: "range".to_owned(), metadata: [0].as_slice().into() }],
         session_timeout_ms: 1_000,

@@ -17,6 +17,7 @@ use super::*;
 use crate::batches::batch;
 use crate::cluster::groups::{classic_join, consumer_join};
 use crate::groups::joining;
+use crate::modules::classic_groups::{OF_LEADER, OF_MODULE, rebalance};
 
 const OTHER_MEMBER: &str = "the member belongs to another principal";
 
@@ -143,6 +144,20 @@ fn pages_of_transactions_name_only_the_ids_of_the_caller() {
         }
         let all = node.list_transactional_ids(&who, None).await.expect("a list");
         assert_eq!(all.into_iter().map(|found| found.id).collect::<Vec<_>>(), [id("m1"), id("m2")]);
+    });
+}
+
+/// Joins of the classic protocol need no permission for their topics, because the client's leader assigns them.
+#[test]
+fn an_assignor_module_reveals_no_topic_to_a_classic_member() {
+    simulate(1, async {
+        let (node, _bench) = open(&["t"]).await;
+        node.set_group_assignor(&operator(), &group("g"), Some("module:m"), false).await.expect("it is set");
+        let who = grant(&node, "a", "read group g").await;
+        let (member, assignment) = rebalance(&node, &who, None, "range").await;
+        assert_eq!(assignment, OF_LEADER);
+        grant(&node, "a", "read topic t").await;
+        assert_eq!(rebalance(&node, &who, Some(member), "range").await.1, OF_MODULE);
     });
 }
 

@@ -325,6 +325,7 @@ pub(crate) fn classic_join(metadata: &Bytes) -> ClassicJoin {
         instance_id: None,
         client: String::new(),
         principal: None,
+        has_hidden_topic: false,
         host: String::new(),
         protocol_type: "consumer".to_owned(),
         protocols: vec![ClassicProtocol { name: "range".to_owned(), metadata: metadata.clone() }],

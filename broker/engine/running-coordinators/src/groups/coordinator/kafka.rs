@@ -23,7 +23,7 @@ impl GroupCoordinator {
         join: ClassicJoin,
     ) -> Result<KafkaResult<ClassicJoined>, GroupError> {
         let member = join.new_id.clone();
-        let response = self.request_with_token(&group, &member, |machine, now, token| {
+        let response = self.request_with_token(&group, &member, |machine, now, _, token| {
             machine.classic_join(now, &group, ClassicJoin { token, ..join })
         });
         let ClassicResult::Join(mut joined) = response.await? else { unreachable!("the token belongs to a join") };
@@ -47,8 +47,8 @@ impl GroupCoordinator {
         assignments: Vec<(MemberId, Base64Bytes)>,
     ) -> Result<KafkaResult<Base64Bytes>, GroupError> {
         let assignments = assignments.into_iter().map(|(member, assignment)| (member, assignment.0)).collect();
-        let response = self.request_with_token(&group, &caller.member_id, |machine, now, token| {
-            machine.classic_sync(now, &group, token, &caller, assignments)
+        let response = self.request_with_token(&group, &caller.member_id, |machine, now, topics, token| {
+            machine.classic_sync(now, topics, &group, token, &caller, assignments)
         });
         let ClassicResult::Sync(assignment) = response.await? else { unreachable!("the token belongs to a sync") };
         Ok(assignment.map(Base64Bytes))
@@ -177,7 +177,7 @@ impl GroupCoordinator {
 
     /// Returns false if too many groups have settings.
     pub(super) async fn set_assignor(&self, group: GroupName, assignor: Option<Arc<str>>) -> Result<bool, GroupError> {
-        Ok(self.step(|machine, now, _| machine.set_assignor(now, &group, assignor)).await?)
+        Ok(self.step(|machine, now, topics| machine.set_assignor(now, topics, &group, assignor)).await?)
     }
 
     pub(super) async fn assignor(&self, group: GroupName) -> Result<Option<Arc<str>>, GroupError> {
