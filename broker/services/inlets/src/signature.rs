@@ -97,28 +97,31 @@ impl Signature {
             return Err(VerifyError::NoHeader(self.header().clone()));
         }
         let time = self.time.as_ref().map(|entry| entry.time(request)).transpose()?;
+        let other_url = if self.template.contains(&Piece::Url) { toggle_port(&request.url) } else { None };
         for key in keys {
-            let expected = self.sign(request, key, time.map_or("", |(text, _)| text))?;
-            let mut sent = self.entry.texts(request).filter_map(|text| decode(self.encoding, text));
-            if sent.any(|sent| constant_time::verify_slices_are_equal(&sent, expected.as_ref()).is_ok()) {
-                let age_ms = time.map_or(0, |(_, signed)| now.0.abs_diff(signed.0));
-                if age_ms > self.age_ms_max {
-                    return Err(VerifyError::Age { age_ms, age_ms_max: self.age_ms_max });
+            for url in [&request.url].into_iter().chain(&other_url) {
+                let expected = self.sign(request, url, key, time.map_or("", |(text, _)| text))?;
+                let mut sent = self.entry.texts(request).filter_map(|text| decode(self.encoding, text));
+                if sent.any(|sent| constant_time::verify_slices_are_equal(&sent, expected.as_ref()).is_ok()) {
+                    let age_ms = time.map_or(0, |(_, signed)| now.0.abs_diff(signed.0));
+                    if age_ms > self.age_ms_max {
+                        return Err(VerifyError::Age { age_ms, age_ms_max: self.age_ms_max });
+                    }
+                    return Ok(());
                 }
-                return Ok(());
             }
         }
         Err(VerifyError::Signature(self.header().clone()))
     }
 
-    fn sign(&self, request: &InletRequest, key: &hmac::Key, time: &str) -> Result<hmac::Tag, VerifyError> {
+    fn sign(&self, request: &InletRequest, url: &str, key: &hmac::Key, time: &str) -> Result<hmac::Tag, VerifyError> {
         let mut context = hmac::Context::with_key(key);
         for piece in &self.template {
             match piece {
                 Piece::Text(text) => context.update(text.as_bytes()),
                 Piece::Body => context.update(&request.body),
                 Piece::Time => context.update(time.as_bytes()),
-                Piece::Url => context.update(request.url.as_bytes()),
+                Piece::Url => context.update(url.as_bytes()),
                 Piece::Header(name) => {
                     let value = request.headers.get(name).ok_or_else(|| VerifyError::NoHeader(name.clone()))?;
                     context.update(value.as_bytes());
@@ -176,6 +179,18 @@ impl HeaderEntry {
         // A doubtful time fails by its age.
         Ok((text, reading.or_warn(drop).ms))
     }
+}
+
+/// The address without its port, or with the default port of its scheme if it has none. Twilio signs either form, so
+/// its libraries accept both.
+fn toggle_port(url: &str) -> Option<String> {
+    let (scheme, rest) = url.split_once("://")?;
+    let (authority, path) = rest.split_at(rest.find('/')?);
+    Some(match authority.rsplit_once(':') {
+        // Otherwise the colon is inside an IPv6 address.
+        Some((host, port)) if !port.ends_with(']') => format!("{scheme}://{host}{path}"),
+        Some(_) | None => format!("{scheme}://{authority}:{}{path}", if scheme == "https" { 443 } else { 80 }),
+    })
 }
 
 fn parse_template(text: &str) -> Result<Vec<Piece>, InletError> {
