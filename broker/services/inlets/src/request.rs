@@ -94,6 +94,15 @@ impl Place {
         (!text.is_empty()).then_some(text)
     }
 
+    /// Whether this place is the header, or has it as a part.
+    pub(crate) fn has_header(&self, name: &HeaderName) -> bool {
+        match self {
+            Self::Header(own) => own == name,
+            Self::First(places) | Self::All(places) => places.iter().any(|place| place.has_header(name)),
+            Self::Query(_) | Self::Body(_) | Self::Value(_) => false,
+        }
+    }
+
     /// The text of a single value at this place.
     pub fn in_value<'v>(&self, value: &'v [u8]) -> Option<Cow<'v, str>> {
         let Self::Value(pointer) = self else { return None };

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use http::HeaderName;
 use levada_api::{InletChallenge, PutInlet};
 use levada_metadata::InletLogin;
 use levada_model::Timestamp;
@@ -15,6 +16,7 @@ use crate::presets::{KEEP_MEMBERS, SenderSettings, with_preset};
 use crate::request::{InletRequest, Place};
 
 const VALUES_POINTER: &str = "values_pointer";
+const KEEP_HEADERS: &str = "keep_headers";
 
 /// What an inlet does with a request.
 pub struct InletSettings {
@@ -118,6 +120,14 @@ impl InletSettings {
         }
         self.remove_credentials(&mut request);
         self.answer_challenge(&request)
+    }
+
+    /// Whether the definition makes a header a part of the data: as the id, as the type, or with `keep_headers`.
+    pub fn stores_header(&self, name: &HeaderName) -> bool {
+        let lists = self.options.iter().filter(|(option, _)| option == KEEP_HEADERS);
+        lists.flat_map(|(_, list)| list.split(',')).any(|kept| kept.trim().eq_ignore_ascii_case(name.as_str()))
+            || self.id.has_header(name)
+            || self.event_type.as_ref().is_some_and(|place| place.has_header(name))
     }
 
     /// The query parameters with which `/values` would read this request.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
-use levada_engine::{FetchError, Idempotence, Topic};
+use levada_engine::{FetchError, Topic};
 use levada_metadata::MirrorImage;
 use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName, Warning};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
@@ -19,9 +19,9 @@ use crate::lines::SqlLines;
 use crate::lookup::{LookedUp, look_up, stored_value};
 use crate::mirrors::until_stable;
 use crate::query::Outset;
-use crate::request_context::{RequestContext, check_fields, check_idempotence, check_order};
+use crate::request_context::{RequestContext, check_fields, check_order};
 use crate::service::QueryService;
-use crate::statements::QueryCosts;
+use crate::statements::{QueryCosts, SqlWriteOptions, is_change};
 use crate::{changes, dry_run, live, query, statements, stored_params};
 
 impl QueryService {
@@ -31,18 +31,18 @@ impl QueryService {
     /// See [`QueryCause`]. The statements before the one that failed have run.
     #[boxed]
     pub async fn run(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
-        self.run_once(who, request, Idempotence::No).await
+        self.run_with(who, request, SqlWriteOptions::default()).await
     }
 
-    /// As [`run`](Self::run). With a key, an `UPDATE` of one row counts once, and any other `UPDATE` is refused.
+    /// As [`run`](Self::run). A statement that cannot honour one of the options fails.
     #[boxed]
-    pub async fn run_once(
+    pub async fn run_with(
         self: &Arc<Self>,
         who: &Principal,
         request: SqlRequest,
-        once: Idempotence,
+        options: SqlWriteOptions,
     ) -> Result<SqlLines, QueryError> {
-        self.run_request(RequestContext { once, ..RequestContext::new(who, request) }, false).await
+        self.run_request(RequestContext { options, ..RequestContext::new(who, request) }, false).await
     }
 
     /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
@@ -173,8 +173,10 @@ impl QueryService {
         let statements =
             run_for(&context.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
-        check_idempotence(&statements, &context.once)?;
+        context.options.check(&statements)?;
         check_fields(&context.request, &statements)?;
+        let change_count = statements.iter().filter(|statement| is_change(statement)).count();
+        let mut begun_changes = 0;
         for statement in statements.into_iter().map(Arc::new) {
             if statement.is_live {
                 return live::start(self, context, &statement).await;
@@ -182,6 +184,8 @@ impl QueryService {
             if statement.is_query() {
                 return query::start(self, context, &statement).await;
             }
+            let options = context.options.for_change(begun_changes);
+            begun_changes += usize::from(is_change(&statement));
             // A statement is planned again if the metadata change under it.
             loop {
                 let (planned, slips) = self.plan(context, &statement).await?;
@@ -201,11 +205,14 @@ impl QueryService {
                         }
                     }
                     Plan::Set { start } => context.set(start),
-                    Plan::Change(_) => match changes::run(self, context, &statement, planned).await? {
-                        Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
-                        None => continue,
-                    },
-                    _ => match stored_params::run_in_request(self, context, &statement, planned).await? {
+                    Plan::Change(_) => {
+                        options.check_selecting(&statement, begun_changes < change_count)?;
+                        match changes::run(self, context, &statement, planned, &options.once).await? {
+                            Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
+                            None => continue,
+                        }
+                    }
+                    _ => match stored_params::run_in_request(self, context, &statement, planned, &options).await? {
                         Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
                         None => continue,
                     },

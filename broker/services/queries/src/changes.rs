@@ -57,9 +57,19 @@ struct Change<'a> {
     used_names: BTreeSet<String>,
     topic: Arc<Topic>,
     form: KeyForm,
-    once: Idempotence,
+    /// An idempotency key goes with the last append, so a partition knows the key only when the statement is complete.
+    once: &'a Idempotence,
+    /// The selected rows that are neither changed nor known to fail the condition by now.
+    pending_rows: usize,
     changed_rows: u64,
     warnings: Vec<Warning>,
+}
+
+/// Which request has changed the rows.
+enum ChangedBy {
+    This,
+    /// One with the same `Idempotency-Key`.
+    Earlier,
 }
 
 /// A row that the query has selected.
@@ -82,6 +92,7 @@ pub(crate) async fn run(
     context: &RequestContext,
     statement: &Statement,
     planned: Planned,
+    once: &Idempotence,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let who = &context.who;
     let warnings = service.target_warnings(who, &planned, context.text_of(statement), statement.span).await;
@@ -98,7 +109,8 @@ pub(crate) async fn run(
         context,
         statement,
         form: key_form(&service.engine, &topic, Some(&plan.row)),
-        once: if statement.is_update() { context.once.clone() } else { Idempotence::No },
+        once,
+        pending_rows: 0,
         plan: Arc::from(plan),
         image,
         used_names,
@@ -111,28 +123,32 @@ pub(crate) async fn run(
         service.wait_for_publishing(&prepared.topics).await?;
         return Ok(None);
     }
-    change.run(&prepared).await?;
+    let rows = match change.run(&prepared).await? {
+        ChangedBy::This => Some(change.changed_rows),
+        ChangedBy::Earlier if statement.is_update() => Some(1),
+        // The number is not stored.
+        ChangedBy::Earlier => None,
+    };
     let done = SqlDone {
         statement: if statement.is_update() { "UPDATE" } else { "DELETE" }.to_owned(),
         name: Some(change.plan.name.clone()),
         topic: Some(name.into()),
-        rows: Some(change.changed_rows),
+        rows,
         ..SqlDone::default()
     };
     Ok(Some((Answer::Done(done), change.warnings)))
 }
 
 impl Change<'_> {
-    async fn run(&mut self, prepared: &Arc<PreparedQuery>) -> Result<(), QueryCause> {
+    async fn run(&mut self, prepared: &Arc<PreparedQuery>) -> Result<ChangedBy, QueryCause> {
         let engine = &self.service.engine;
         // Two attempts of one request could select different rows.
         let mut _turn_of_request = None;
-        if let Idempotence::Key { key, body_digest } = &self.once {
+        if let Idempotence::Key { key, body_digest } = self.once {
             let hash = TURN_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
             _turn_of_request = Some(engine.take_turn(&self.topic, vec![hash]).await);
             if engine.has_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
-                self.changed_rows = 1;
-                return Ok(());
+                return Ok(ChangedBy::Earlier);
             }
         }
         self.wait_for_earlier_writes().await?;
@@ -147,7 +163,7 @@ impl Change<'_> {
             let selected = self.change_selected(prepared, early_turn.is_some()).await?;
             // When others have taken all selected rows, an inner query such as "the first free job" gives other ones.
             if selected == 0 || self.changed_rows > 0 || !self.reads_table_twice() {
-                return Ok(());
+                return Ok(ChangedBy::This);
             }
         }
         Err(self.too_busy())
@@ -157,7 +173,9 @@ impl Change<'_> {
     async fn change_selected(&mut self, prepared: &Arc<PreparedQuery>, has_turn: bool) -> Result<usize, QueryCause> {
         let (rows, _memory) = self.select(prepared).await?;
         let selected = rows.len();
-        if selected > 1 && self.once != Idempotence::No {
+        self.pending_rows = selected;
+        // After a failure, a retry would update the first rows again. It would not select deleted ones.
+        if selected > 1 && self.statement.is_update() && *self.once != Idempotence::No {
             let detail = format!(
                 "an UPDATE with an Idempotency-Key changes one row, and this one selects {selected}: name one key in \
                  WHERE, or leave the header out"
@@ -198,6 +216,7 @@ impl Change<'_> {
             let prepared = self.prepare(Some(&outdated)).await?;
             (rows, _) = self.select(&prepared).await?;
             rows.retain(|row| outdated.contains(&row.key));
+            self.pending_rows = self.pending_rows + rows.len() - outdated.len();
             if rows.is_empty() {
                 return Ok(());
             }

@@ -47,3 +47,4 @@ pub use lines::SqlLines;
 pub use lookup::LookedUp;
 pub use mirrors::{CommitRecord, DeclarationHash, MirrorFuture, MirrorProgress, TableCommit};
 pub use service::{QueryService, QueryStats};
+pub use statements::SqlWriteOptions;

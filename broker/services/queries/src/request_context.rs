@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::{SqlChunk, SqlColumns, SqlDone, SqlKind, SqlLine, SqlRequest};
-use levada_engine::Idempotence;
 use levada_model::{Principal, Warning};
 use levada_processors::{START_RULE, named_start};
 use levada_sql::limits::{SQL_INTERVAL_MS_MAX, SQL_TEXT_BYTES_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
@@ -13,14 +12,13 @@ use levada_sql::{Span, SqlError};
 use serde_json::value::RawValue;
 
 use crate::error::QueryCause;
-use crate::statements::Answer;
+use crate::statements::{Answer, SqlWriteOptions};
 
 /// A request while its statements run.
 pub(crate) struct RequestContext {
     pub(crate) who: Principal,
     pub(crate) request: Arc<SqlRequest>,
-    /// Its `Idempotency-Key`, which only an `UPDATE` uses.
-    pub(crate) once: Idempotence,
+    pub(crate) options: SqlWriteOptions,
     /// The lines of the statements that have run.
     pub(crate) lines: SqlChunk,
     /// Whether one of them has changed something.
@@ -38,7 +36,7 @@ impl RequestContext {
         Self {
             who: who.clone(),
             request: Arc::new(request),
-            once: Idempotence::No,
+            options: SqlWriteOptions::default(),
             lines: SqlChunk::default(),
             is_partial: false,
             start: None,
@@ -52,7 +50,7 @@ impl RequestContext {
         Self {
             who,
             request: self.request.clone(),
-            once: Idempotence::No,
+            options: SqlWriteOptions::default(),
             lines: SqlChunk::default(),
             is_partial: false,
             start: self.start.clone(),
@@ -117,17 +115,6 @@ pub(crate) fn check_order(statements: &[Statement], is_read_only: bool) -> Resul
         )),
         _ => Ok(()),
     }
-}
-
-/// A repeated request would run its other changes again, and skip the `UPDATE` between them.
-pub(crate) fn check_idempotence(statements: &[Statement], once: &Idempotence) -> Result<(), SqlError> {
-    if *once == Idempotence::No || !statements.iter().any(Statement::is_update) {
-        return Ok(());
-    }
-    let mut changes = statements.iter().filter(|statement| !statement.is_set() && !statement.returns_rows());
-    let detail =
-        "an UPDATE with an Idempotency-Key must be the only change of its request: send each with a key of its own";
-    changes.nth(1).map_or(Ok(()), |second| Err(SqlError::invalid(second.span, detail)))
 }
 
 pub(crate) fn check_fields(request: &SqlRequest, statements: &[Statement]) -> Result<(), QueryCause> {

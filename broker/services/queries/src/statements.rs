@@ -21,6 +21,7 @@ mod schemas;
 mod texts;
 mod views;
 mod warnings;
+mod write_options;
 mod writes;
 
 use std::collections::BTreeSet;
@@ -42,6 +43,8 @@ use crate::service::QueryService;
 pub(crate) use lists::{QueryCosts, explain};
 pub(crate) use mirrored_joins::mirrored_join_warnings;
 pub(crate) use project::apply_files;
+pub use write_options::SqlWriteOptions;
+pub(crate) use write_options::is_change;
 
 /// The result of a statement.
 pub(crate) enum Answer {
@@ -79,9 +82,10 @@ pub(crate) async fn run(
     planned: Planned,
     text: &str,
     span: Span,
+    options: &SqlWriteOptions,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let attempt = Attempt { used_names: planned.used_names, ..Attempt::new(service, who, planned.image, text, span) };
-    attempt.run(planned.plan).await
+    attempt.run(planned.plan, options).await
 }
 
 /// The warnings of `EXPLAIN` about what the planned statement would do.
@@ -109,7 +113,7 @@ impl<'a> Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    async fn run(&self, plan: Plan) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
+    async fn run(&self, plan: Plan, options: &SqlWriteOptions) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
         let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
         warnings.extend(self.result_warnings(&plan).await);
         warnings.extend(self.view_warning(&plan).map(Warning::advice));
@@ -130,7 +134,7 @@ impl Attempt<'_> {
                 self.insert_query(&name, &topic, query, *schemas).await
             }
             Plan::Write { is_delete, name, topic, records, schemas, .. } => {
-                self.write(is_delete, name, &topic, records, *schemas).await
+                self.write(is_delete, name, &topic, records, *schemas, options).await
             }
             Plan::Control { action, name } => self.control(action, &name).await.map(Some),
             Plan::Rebuild(statement) => self.rebuild(&statement).await,

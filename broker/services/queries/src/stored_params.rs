@@ -14,7 +14,7 @@ use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::request_context::RequestContext;
 use crate::service::QueryService;
-use crate::statements::{self, Answer, query_of};
+use crate::statements::{self, Answer, SqlWriteOptions, query_of};
 
 const KEEPS_PLACEHOLDERS: &str = "a value of ? would have another meaning in the text, so the query cannot be rebuilt or exported: \
                            write the values in place of ?";
@@ -35,6 +35,7 @@ pub(crate) async fn run_in_request(
     context: &RequestContext,
     statement: &Statement,
     planned: Planned,
+    options: &SqlWriteOptions,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let mut text = context.text_of(statement).to_owned();
     let mut warning = None;
@@ -54,7 +55,7 @@ pub(crate) async fn run_in_request(
             None => warning = Some(Warning::advice(KEEPS_PLACEHOLDERS)),
         }
     }
-    let mut answer = statements::run(service, &context.who, planned, &text, statement.span).await?;
+    let mut answer = statements::run(service, &context.who, planned, &text, statement.span, options).await?;
     if let Some((_, warnings)) = &mut answer {
         warnings.extend(warning);
     }

@@ -213,6 +213,14 @@ impl Statement {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }
     }
 
+    pub fn is_insert_values(&self) -> bool {
+        matches!(self.kind, StatementKind::InsertValues { .. })
+    }
+
+    pub fn is_delete(&self) -> bool {
+        matches!(self.kind, StatementKind::Delete { .. })
+    }
+
     pub fn is_update(&self) -> bool {
         matches!(self.kind, StatementKind::Update { .. })
     }

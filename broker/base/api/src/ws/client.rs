@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
-use levada_model::limits::{JSON_INTEGER_MAX, WS_SUBSCRIPTION_TOPICS_MAX};
+use levada_model::limits::{IDEMPOTENCY_KEY_BYTES_MAX, JSON_INTEGER_MAX, WS_SUBSCRIPTION_TOPICS_MAX};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -18,7 +18,7 @@ pub use frame::{
 };
 
 use crate::problem::echo;
-use crate::record_query::IsolationWord;
+use crate::record_query::{AcksWord, IsolationWord};
 use crate::strict::{self, Object, Whole};
 use crate::{Acknowledge, ErrorCode, GroupPlace, JoinGroup, NamedQuery, Problem, SqlRequest};
 use members::{find_members, lenient_id};
@@ -256,9 +256,22 @@ impl<'f> Members<'f> {
     fn produce(&mut self, frame: &Bytes) -> Result<Produce, Problem> {
         let id = self.need("id")?;
         let topic = self.need("topic")?;
-        let acks = self.take("acks")?.unwrap_or_default();
+        let acks: AcksWord = self.take("acks")?.unwrap_or_default();
+        let idempotency_key: Option<String> = self.take("idempotency_key")?;
+        if idempotency_key.as_ref().is_some_and(|key| !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())) {
+            return Err(invalid_member("idempotency_key", format!("expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes")));
+        }
+        let expected_offset = self.take_whole("expected_offset")?;
+        let transaction: Option<String> = self.take("transaction")?;
+        if transaction.is_some() && idempotency_key.is_some() {
+            return Err(invalid_member("idempotency_key", "transaction and idempotency_key exclude each other"));
+        }
+        if transaction.is_some() && acks != AcksWord::All {
+            return Err(invalid_member("acks", "a produce in a transaction needs all, which is the default"));
+        }
         let records = self.raw("records").ok_or_else(|| missing("records"))?;
-        Ok(Produce { id, topic, acks, records: frame.slice_ref(records.get().as_bytes()) })
+        let records = frame.slice_ref(records.get().as_bytes());
+        Ok(Produce { id, topic, acks, idempotency_key, expected_offset, transaction, records })
     }
 
     fn raw(&mut self, name: &str) -> Option<&'f RawValue> {

@@ -7,6 +7,7 @@ use levada_model::{
     TopicName, TransactionalId,
 };
 use levada_running_coordinators::{TransactionOffsets, refuse_internal};
+use levada_threads::boxed;
 
 use crate::engine::Engine;
 
@@ -97,7 +98,11 @@ impl Engine {
 /// Transactions.
 impl Engine {
     /// Checks that `who` may write in a transaction, or end it as its producer.
-    pub(super) async fn authorize_transaction(
+    ///
+    /// # Errors
+    /// If it may not, or the transaction does not exist.
+    #[boxed]
+    pub async fn authorize_transaction(
         &self,
         who: &Principal,
         transaction: TransactionHandle,

@@ -138,7 +138,7 @@ impl Engine {
     ) -> Result<(), ProduceError> {
         self.authorize(who, Operation::Write, Resource::Topic(topic))?;
         let Some(transaction) = transaction else { return Ok(()) };
-        Box::pin(self.authorize_transaction(who, transaction)).await.map_err(|error| match error {
+        self.authorize_transaction(who, transaction).await.map_err(|error| match error {
             TransactionError::Denied(denied) => denied.into(),
             error => ProduceError::Transaction(Box::new(error)),
         })

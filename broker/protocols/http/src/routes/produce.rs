@@ -33,6 +33,9 @@ use levada_model::{Principal, TopicName};
 
 use crate::openapi::{ApiRouter, operation};
 
+/// Appends of one request that wait at the same time. They leave room in the queue of a partition.
+pub(crate) const OPEN_APPENDS_MAX: usize = 256;
+
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
     let producers = ApiRouter::default().route(operation!(producers::create_producer));

@@ -15,9 +15,10 @@ use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{CSV, EVENT_STREAM, JSON, NDJSON, SQL};
 use levada_api::{ErrorCode, NamedQuery, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
-use levada_engine::Idempotence;
+use levada_engine::Acks;
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
+use levada_queries::SqlWriteOptions;
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_threads::{CpuWork, run_for};
 use sha2::{Digest, Sha256};
@@ -30,11 +31,12 @@ use response::{END_ID, Framing};
 use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
 use crate::problems::sql::{FieldsIn, problem};
+use crate::problems::transactions;
 use crate::request::{
     BodyBytes, Params, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
 };
 use crate::response::ProblemResponse;
-use crate::routes::produce::options;
+use crate::routes::produce::options::{Endpoint, WriteOptions};
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenBackend};
 
@@ -106,9 +108,15 @@ enum Form {
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
     params(
         CsvParams,
-        ("Idempotency-Key" = Option<String>, Header, description = "Only for `UPDATE`: change the row only once, even \
-            if the request is retried. The key is refused if the statement selects several rows, or if the request \
-            contains another change", min_length = 1, max_length = 255),
+        ("Idempotency-Key" = Option<String>, Header, description = "Apply each `INSERT … VALUES`, `UPDATE` and \
+            `DELETE` only once, even if the request is retried. An `UPDATE` must select at most one row, and be the \
+            request's only change. A `DELETE` that does not name its keys must be the last change", min_length = 1,
+            max_length = 255),
+        ("Transaction" = Option<String>, Header, description = "Store the rows of `INSERT … VALUES`, and the \
+            tombstones of a `DELETE` that names its keys, in this transaction. Any other change is rejected. Not with \
+            `Idempotency-Key`"),
+        ("Expected-Offset" = Option<u64>, Header, description = "Run one `INSERT … VALUES`, or one `DELETE` that names \
+            its keys, only if this is the next offset of the topic's only partition. Any other change is rejected"),
     ),
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
@@ -119,8 +127,11 @@ enum Form {
             (String = "text/csv"),
         )),
         (status = 400, description = "`sql-syntax`, `invalid-cursor`, or the request is malformed"),
-        (status = 404, description = "`module-not-found`, `topic-not-found`, `processor-not-found`"),
-        (status = 409, description = "`sql-name-conflict`, `processor-state-conflict`, `processors-full`, `incompatible-schema`"),
+        (status = 404, description = "`module-not-found`, `topic-not-found`, `processor-not-found`, \
+            `transaction-not-found`"),
+        (status = 409, description = "`sql-name-conflict`, `processor-state-conflict`, `processors-full`, \
+            `incompatible-schema`, `transaction-ended`"),
+        (status = 412, description = "The expected offset is not the next offset"),
         (status = 422, description = "`invalid-sql`, `sql-too-large`, `incomplete-result`, `invalid-field`, or a record or a topic is invalid"),
     ))]
 async fn run_sql(
@@ -162,8 +173,8 @@ async fn run_sql(
     let fields = if is_text { FieldsIn::Url } else { FieldsIn::Json };
     let lines = match form {
         Form::Lines(_) => {
-            let once = read_idempotence(&headers, &request)?;
-            backend.queries.run_once(&who, request, once).await
+            let options = read_write_options(&backend, &who, &headers, &request).await?;
+            backend.queries.run_with(&who, request, options).await
         }
         Form::Csv(_) => backend.queries.query(&who, request).await,
     };
@@ -269,11 +280,22 @@ async fn respond(
     }))
 }
 
-/// A retry has the same text and values. It may wait for another time.
-fn read_idempotence(headers: &HeaderMap, request: &SqlRequest) -> Result<Idempotence, Problem> {
-    let Some(key) = options::key(headers)? else { return Ok(Idempotence::No) };
-    let body = serde_json::to_vec(&(&request.sql, &request.params)).expect("plain data has a JSON form");
-    Ok(Idempotence::Key { key: key.to_owned(), body_digest: Sha256::digest(body).into() })
+/// Reads the options of the statements that write, and checks that `who` may use their transaction.
+async fn read_write_options(
+    backend: &Backend,
+    who: &Principal,
+    headers: &HeaderMap,
+    request: &SqlRequest,
+) -> Result<SqlWriteOptions, Problem> {
+    // A retry has the same text and values. It may wait for another time.
+    let options = WriteOptions::read(Endpoint::Sql, headers, Acks::All)?.with_digest(|| {
+        let body = serde_json::to_vec(&(&request.sql, &request.params)).expect("plain data has a JSON form");
+        Sha256::digest(body).into()
+    });
+    if let Some(transaction) = options.transaction() {
+        backend.engine.authorize_transaction(who, transaction).await.map_err(transactions::problem)?;
+    }
+    Ok(SqlWriteOptions { once: options.once, expected_offset: options.expected_offset })
 }
 
 /// Reads the form that the client prefers, and rejects the parameters that are left.

@@ -34,6 +34,7 @@ use levada_model::limits::{
 use crate::openapi::{ApiRouter, operation};
 use crate::request::{Params, user_agent};
 use crate::response::ProblemResponse;
+use crate::routes::produce::options::Endpoint;
 use crate::state::{AppState, Caller, OpenEngine};
 use session::Session;
 use socket::Socket;
@@ -77,6 +78,7 @@ async fn open_socket(
     params.finish()?;
     let (mut parts, _) = request.into_parts();
     let offer = handshake::read(&mut parts)?;
+    Endpoint::Socket.check(&parts.headers)?;
     let client = user_agent(&parts.headers);
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;

@@ -34,9 +34,9 @@ use self::definitions::Definition;
 use self::imagined::imagine_change;
 use self::phases::Phase;
 use self::step::{Outcome, Step};
-use super::Attempt;
 use super::declarations::user_topic;
 use super::texts::{StoredText, statement_of};
+use super::{Attempt, SqlWriteOptions};
 use crate::error::{ApplyError, QueryCause};
 use crate::service::QueryService;
 
@@ -155,7 +155,7 @@ impl<'a> Attempt<'a> {
         loop {
             let planned = self.plan_in(&self.service.engine.image(), definition).await?;
             let attempt = Attempt { used_names: planned.used_names, ..self.of_definition(planned.image, definition) };
-            if attempt.run(planned.plan).await?.is_some() {
+            if attempt.run(planned.plan, &SqlWriteOptions::default()).await?.is_some() {
                 return Ok(());
             }
         }

@@ -2,14 +2,14 @@
 //! quotas. Not here: the statements that read their rows first (`changes`).
 
 use levada_api::SqlDone;
-use levada_engine::{Encoding, ProduceError, ProduceRecord, ProduceRequest};
+use levada_engine::{Encoding, Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
 use levada_processors::{StatementChange, make_local, stored_declaration};
-use levada_sql::Span;
 use levada_sql::plan::{NewRecord, WrittenSchemas};
+use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
 
-use super::{Answer, Attempt, Attempted, checked_name, done};
+use super::{Answer, Attempt, Attempted, SqlWriteOptions, checked_name, done};
 use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::service::QueryService;
@@ -38,12 +38,18 @@ impl Attempt<'_> {
         topic: &str,
         records: Vec<NewRecord>,
         mut schemas: WrittenSchemas,
+        options: &SqlWriteOptions,
     ) -> Attempted {
         let topic = checked_name(TopicName::new(topic), self.span)?;
         self.authorize(Operation::Write, Resource::Topic(&topic))?;
         // A produce would create it again, without the settings of a table.
         if !self.image.topics.contains_key(&topic) {
             return Err(ProduceError::NotFound(topic).into());
+        }
+        let SqlWriteOptions { once, expected_offset } = options.clone();
+        if expected_offset.is_some() && self.image.topics[&topic].active_count() > 1 {
+            let detail = format!("the header Expected-Offset needs a topic with one partition, and {topic} has more");
+            return Err(SqlError::invalid(self.span, detail).into());
         }
         let done =
             SqlDone { topic: Some(topic.clone().into()), ..done(if is_delete { "DELETE" } else { "INSERT" }, &name) };
@@ -65,7 +71,8 @@ impl Attempt<'_> {
             timestamp: timestamp.map(Timestamp),
             partition: None,
         });
-        let request = ProduceRequest { records: records.collect(), encoding, ..ProduceRequest::default() };
+        let request =
+            ProduceRequest { records: records.collect(), encoding, once, expected_offset, ..ProduceRequest::default() };
         let rows = Some(request.records.len() as u64);
         if is_delete {
             self.delete(&name, &topic, request).await?;
@@ -81,6 +88,12 @@ impl Attempt<'_> {
         let engine = &self.service.engine;
         let topic =
             engine.open_topic(self.image.topics[topic].id).await.ok_or(ProduceError::NotFound(topic.clone()))?;
+        // A retry may find the keys in other partitions than the first attempt did.
+        if let Idempotence::Key { key, body_digest } = &request.once
+            && engine.has_idempotency_key(self.who, &topic, key, *body_digest).await?
+        {
+            return Ok(());
+        }
         let state = topic.state_full();
         let row =
             TopicName::new(name).ok().and_then(|name| stored_declaration(&self.image, &name)).map(|table| table.row);
@@ -100,11 +113,22 @@ impl Attempt<'_> {
         if !has_one_partition {
             records.iter_mut().for_each(|tombstone| make_local(&mut tombstone.record));
         }
-        if has_one_partition || records.len() == 1 {
-            self.produce(topic.name(), ProduceRequest { records, is_erasure: true, ..ProduceRequest::default() })
-                .await?;
-        } else {
-            engine.erase_in_transaction(self.who, topic.name(), records).await?;
+        match &request.once {
+            Idempotence::No if !has_one_partition && records.len() > 1 => {
+                engine.erase_in_transaction(self.who, topic.name(), records, None).await?;
+            }
+            // Also for one tombstone: two attempts at the same time must meet, whichever partitions they have found.
+            Idempotence::Key { key, body_digest } if !has_one_partition => {
+                let key = (format!("{key} in {}", topic.id()), *body_digest);
+                engine.erase_in_transaction(self.who, topic.name(), records, Some(key)).await?;
+            }
+            Idempotence::No
+            | Idempotence::Key { .. }
+            | Idempotence::Producer { .. }
+            | Idempotence::Transaction { .. } => {
+                let erasure = ProduceRequest { records, encoding: None, is_erasure: true, ..request };
+                self.produce(topic.name(), erasure).await?;
+            }
         }
         if !has_one_partition {
             pass_millisecond().await;

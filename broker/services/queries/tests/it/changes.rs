@@ -8,7 +8,7 @@ use levada_engine::{Conflicts, Idempotence, ProduceRequest, StartPosition, Trans
 use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
 use levada_harness::{Calls, Effect, fetch, me, name, pass, produce, record, request, simulate};
 use levada_model::{FEATURE_LEVEL, Feature, Header, Offset, Record, SchemaType, Timestamp, TransactionalId};
-use levada_queries::{QueryCause, QueryError};
+use levada_queries::{QueryCause, QueryError, SqlWriteOptions};
 use serde_json::{Value, json};
 
 use crate::cases::check;
@@ -372,7 +372,8 @@ fn an_error_after_some_rows_says_how_many_are_changed() {
 
 async fn run_with_key(node: &Node, sql: &str, key: &str) -> Result<String, QueryError> {
     let once = Idempotence::Key { key: key.to_owned(), body_digest: [1; 32] };
-    let chunk = node.queries.run_once(&me(), sql_request(sql), once).await?.next().await.expect("a line")?;
+    let options = SqlWriteOptions { once, expected_offset: None };
+    let chunk = node.queries.run_with(&me(), sql_request(sql), options).await?.next().await.expect("a line")?;
     let (_, line) = chunk.iter().next().expect("a line");
     Ok(serde_json::from_slice::<Value>(line).expect("JSON")["rows"].to_string())
 }

@@ -189,6 +189,12 @@ pub struct Produce {
     pub topic: String,
     /// When the response is sent.
     pub acks: AcksWord,
+    /// As the header `Idempotency-Key`.
+    pub idempotency_key: Option<String>,
+    /// As the header `Expected-Offset`.
+    pub expected_offset: Option<u64>,
+    /// As the header `Transaction`.
+    pub transaction: Option<String>,
     /// The list of records as JSON text, for [`parse_record_list`](crate::parse_record_list). It shares the memory of
     /// the frame.
     pub records: Bytes,

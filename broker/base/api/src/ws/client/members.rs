@@ -14,7 +14,7 @@ use crate::ws::FrameId;
 use crate::{ErrorCode, Problem};
 
 /// The names of all fields of all frames.
-const NAMES: [&str; 39] = [
+const NAMES: [&str; 42] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -37,6 +37,9 @@ const NAMES: [&str; 39] = [
     "bytes",
     "topic",
     "acks",
+    "idempotency_key",
+    "expected_offset",
+    "transaction",
     "token",
     "sql",
     "name",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_access::{Owner, Quota, QuotaExceeded};
 use levada_coordinator::{Committed, Producer, TransactionHandle};
-use levada_engine_errors::{FetchError, ProduceError, TransactionError};
+use levada_engine_errors::{FetchError, ProduceError, StoreError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{
@@ -23,7 +23,7 @@ use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
 use crate::write::dead_letters::{DeadLetterError, RecordLocation};
 use crate::write::execute::{ExecuteRecord, ExecuteRequest};
-use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_key, has_lasting_key};
+use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_lasting_key, is_replay};
 
 /// Reading.
 impl EngineHandle {
@@ -163,7 +163,8 @@ impl EngineHandle {
         self.context.disks.check_topic(&topic.state())
     }
 
-    /// Stores records as [`Engine::produce`](crate::Engine::produce) does for a client without a transaction.
+    /// Stores records as [`Engine::produce`](crate::Engine::produce) does. If the request has a transaction, the
+    /// caller must have [authorized](crate::Engine::authorize_transaction) the client for it.
     #[boxed]
     pub async fn produce_for_client(
         &self,
@@ -175,19 +176,21 @@ impl EngineHandle {
         Ok(self.writer.begin(who, topic, request).await?.produced().await)
     }
 
-    /// Stores the tombstones of an [erasure](ProduceRequest::is_erasure) for a client, in one transaction.
+    /// Stores the tombstones of an [erasure](ProduceRequest::is_erasure) for a client, in one transaction. With a
+    /// `key`, which is as in [`ExecuteRequest`], a retry stores nothing.
     #[boxed]
     pub async fn erase_in_transaction(
         &self,
         who: &Principal,
         topic: &TopicName,
         tombstones: Vec<ProduceRecord>,
+        key: Option<(String, [u8; 32])>,
     ) -> Result<(), ProduceError> {
         self.context.authorize(who, Operation::Write, Resource::Topic(topic))?;
         let records = tombstones.into_iter().map(|record| ExecuteRecord { topic: topic.clone(), record }).collect();
         match self
             .executor
-            .execute(who, ExecuteRequest { records, is_erasure: true, ..ExecuteRequest::default() })
+            .execute(who, ExecuteRequest { records, key, is_erasure: true, ..ExecuteRequest::default() })
             .await
         {
             Ok(_) => Ok(()),
@@ -205,8 +208,8 @@ impl EngineHandle {
         self.context.catalog.routes().turns.take(topic.id(), keys, keeper).await
     }
 
-    /// Whether a partition of the topic has committed one record of this principal with this `Idempotency-Key` and
-    /// digest.
+    /// Whether a partition of the topic has committed records of this principal with this `Idempotency-Key` and
+    /// digest. It fails as an append does if the key was used with another digest.
     #[boxed]
     pub async fn has_idempotency_key(
         &self,
@@ -214,8 +217,8 @@ impl EngineHandle {
         topic: &Topic,
         key: &str,
         digest: [u8; 32],
-    ) -> Result<bool, ClusterError> {
-        has_key(who, topic, key, digest).await
+    ) -> Result<bool, Arc<StoreError>> {
+        is_replay(who, topic, key, digest).await
     }
 
     /// Whether a partition of the topic has committed records with this [lasting key](crate::Idempotence::lasting_key).

@@ -2,9 +2,13 @@
 //!
 //! All of them have the same numbers in the place of a digest, by which the log recognizes them.
 
+use std::sync::Arc;
+
 use futures_util::future::try_join_all;
-use levada_log::AppendNumbers;
+use levada_engine_errors::StoreError;
+use levada_log::{AppendError, AppendNumbers};
 use levada_model::{ClusterError, Principal};
+use levada_partition::{AppendResult, PartitionError};
 use levada_topic_catalog::{SearchDepth, Topic};
 
 use super::append::keyed_producer;
@@ -17,6 +21,32 @@ pub(crate) async fn has_lasting_key(topic: &Topic, key: &str) -> Result<bool, Cl
 
 /// The same for any idempotency key.
 pub(crate) async fn has_key(who: &Principal, topic: &Topic, key: &str, digest: [u8; 32]) -> Result<bool, ClusterError> {
+    Ok(find_appends(who, topic, key, digest).await?.iter().any(Result::is_ok))
+}
+
+/// As [`has_key`], but a key that was used with another digest is an error.
+pub(crate) async fn is_replay(
+    who: &Principal,
+    topic: &Topic,
+    key: &str,
+    digest: [u8; 32],
+) -> Result<bool, Arc<StoreError>> {
+    let appends = find_appends(who, topic, key, digest).await;
+    let appends = appends.map_err(|error| Arc::new(StoreError::from(PartitionError::from(error))))?;
+    match appends.into_iter().min_by_key(Result::is_err) {
+        None => Ok(false),
+        Some(Ok(_)) => Ok(true),
+        Some(Err(reused)) => Err(Arc::new(reused.into())),
+    }
+}
+
+/// The answer of each partition that knows the key.
+async fn find_appends(
+    who: &Principal,
+    topic: &Topic,
+    key: &str,
+    digest: [u8; 32],
+) -> Result<Vec<Result<AppendResult, AppendError>>, ClusterError> {
     let (producer_id, producer_epoch, base_sequence) = keyed_producer(who, topic, key.as_bytes(), digest);
     let numbers = AppendNumbers { producer_id, producer_epoch, base_sequence, record_count: 1 };
     let state = topic.state_full();
@@ -25,5 +55,5 @@ pub(crate) async fn has_key(who: &Principal, topic: &Topic, key: &str, digest: [
         searches.push(partition.find_repeats(vec![numbers], SearchDepth::Committed));
     }
     let repeats = try_join_all(searches).await?;
-    Ok(repeats.iter().flatten().any(|repeat| matches!(repeat, Ok(Some(_)))))
+    Ok(repeats.into_iter().flatten().filter_map(Result::transpose).collect())
 }

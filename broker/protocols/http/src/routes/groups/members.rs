@@ -20,6 +20,7 @@ use crate::problems::groups::member_problem;
 use crate::problems::invalid_field;
 use crate::request::{GroupPath, JsonBody, MemberPath, NoParams, user_agent};
 use crate::response::{Json, ProblemResponse};
+use crate::routes::produce::options::NoWriteOptions;
 use crate::state::{Caller, OpenEngine};
 
 /// All but the unreserved characters of URLs (RFC 3986).
@@ -107,7 +108,7 @@ pub(super) async fn commit(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     MemberPath(group, member): MemberPath,
-    _: NoParams,
+    _: NoWriteOptions,
     JsonBody(commit): JsonBody<CommitGroup>,
 ) -> Result<Json<CommittedGroup>, ProblemResponse> {
     let has_cursor = matches!(commit, CommitGroup::Cursor { .. });
@@ -166,7 +167,7 @@ pub(super) async fn reject(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     MemberPath(group, member): MemberPath,
-    _: NoParams,
+    _: NoWriteOptions,
     JsonBody(reject): JsonBody<RejectRecords>,
 ) -> Result<Json<DeadLetters>, ProblemResponse> {
     let copies = engine.reject(&who, &group, &member, reject_request(reject)?).await;

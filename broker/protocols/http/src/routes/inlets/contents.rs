@@ -16,7 +16,7 @@ use levada_threads::{CpuWork, run_for};
 
 use crate::problems::inlets::not_decoded;
 use crate::request::{BodyBytes, Params, memory_full};
-use crate::routes::produce::options::Trace;
+use crate::routes::produce::options::{IDEMPOTENCY_KEY, Trace};
 use crate::routes::produce::{OnError, Target, Values, ValuesReader};
 use crate::state::AppState;
 
@@ -29,7 +29,7 @@ pub(super) const BODY_OMITTED: HeaderName = HeaderName::from_static("levada-body
 
 /// The contents of a request.
 pub(super) struct Contents {
-    /// The id of the whole request.
+    /// The id of the whole request. If the inlet's settings find none, it comes from the `Idempotency-Key`.
     pub(super) id: Option<String>,
     /// The records to store, and the values that will be dead letters.
     pub(super) values: Values,
@@ -141,7 +141,12 @@ impl Envelope {
     }
 
     fn into_contents(self, (values, response): Found, on_error: OnError) -> Contents {
-        Contents { id: self.id, values, is_strict: on_error == OnError::Fail, whole: self.request, response }
+        // That header is not signed. The prefix keeps it from taking the id of another delivery.
+        let id = self.id.or_else(|| {
+            let key = Place::Header(IDEMPOTENCY_KEY).in_request(&self.request)?;
+            Some(format!("{IDEMPOTENCY_KEY}: {key}"))
+        });
+        Contents { id, values, is_strict: on_error == OnError::Fail, whole: self.request, response }
     }
 
     /// None if the inlet has no decoder, or the decoder lets the request pass.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::{HeaderValue, header};
 use levada_access::{Quota, QuotaExceeded};
 use levada_api::{ErrorCode, InletDelivery, Problem};
+use levada_engine::Acks;
 use levada_inlets::{InletRequest, InletResponse, OpenInlet, Place};
 use levada_input_formats::decode_document;
 use levada_model::{BYTE_ORDER_MARK, Principal};
@@ -61,14 +62,15 @@ pub(super) async fn store(
     target: &Target,
     inlet: &Arc<OpenInlet>,
     mut contents: Contents,
+    acks: Acks,
     delivery: &mut InletDelivery,
 ) -> Result<Option<InletResponse>, Problem> {
     let node = state.backend()?.processors.engine();
     let mut stored = StoreReport::default();
-    let result = Storing { node, target, inlet, redriven: None }.store(&mut contents, &mut stored).await;
+    let result = Storing { node, target, inlet, acks, redriven: None }.store(&mut contents, &mut stored).await;
     delivery.counts.stored = stored.new as u64;
     delivery.counts.repeated = stored.repeated as u64;
-    if delivery.id.is_none() && delivery.counts.stored > 0 && inlet.settings.expects_id {
+    if delivery.id.is_none() && contents.id.is_none() && delivery.counts.stored > 0 && inlet.settings.expects_id {
         let hint = match inlet.settings.id {
             Place::Body(_) => "; an id in a form or in each of several values needs the place value:, not body:",
             _ => "",

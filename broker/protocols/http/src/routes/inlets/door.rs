@@ -25,6 +25,7 @@ use crate::rejections::Causes;
 use crate::request::{BodyBytes, split_inlet_path};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::Target;
+use crate::routes::produce::options::{self, Endpoint};
 use crate::state::AppState;
 
 /// A response has the origin of the dashboard, and a sender or a module chooses its body.
@@ -163,13 +164,15 @@ async fn deliver(
     let backend = state.backend()?;
     let target =
         Target { engine: backend.engine.clone(), who: backend.inlets.owner(inlet)?, topic: inlet.topic().clone() };
+    Endpoint::Inlet.check_except(&request.headers, |name| inlet.settings.stores_header(name))?;
+    let acks = options::acks_in_foreign_query(&request.query)?;
     let memory = state.incoming().of(&target.who);
     let contents = {
         let reading = pin!(delivery::read(state, &target, inlet, request, body, delivery));
         sender.finish_work(&memory, reading).await?
     };
-    let has_id = delivery.id.is_some() || matches!(inlet.settings.id, Place::Value(_));
-    let storing = pin!(delivery::store(state, &target, inlet, contents, delivery));
+    let has_id = contents.id.is_some() || matches!(inlet.settings.id, Place::Value(_));
+    let storing = pin!(delivery::store(state, &target, inlet, contents, acks, delivery));
     let stored =
         if has_id { sender.finish_work(&memory, storing).await } else { sender.work_until_hang_up(storing).await };
     Ok(stored?)

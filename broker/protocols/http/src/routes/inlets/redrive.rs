@@ -3,7 +3,7 @@
 
 use futures_util::future::BoxFuture;
 use levada_api::InletDelivery;
-use levada_engine::{InletDoor, Passage, RequestLetter};
+use levada_engine::{Acks, InletDoor, Passage, RequestLetter};
 use levada_inlets::InletRequest;
 use levada_model::Principal;
 
@@ -42,7 +42,8 @@ async fn pass(state: &AppState, who: &Principal, letter: RequestLetter) -> Resul
     contents.is_strict |= letter.to != *inlet.topic();
     let mut stored = StoreReport::default();
     let node = backend.processors.engine();
-    Storing { node, target: &target, inlet: &inlet, redriven: Some(&letter) }.store(&mut contents, &mut stored).await?;
+    let storing = Storing { node, target: &target, inlet: &inlet, acks: Acks::All, redriven: Some(&letter) };
+    storing.store(&mut contents, &mut stored).await?;
     Ok(match stored.causes.first() {
         _ if stored.new > 0 => Passage::Stored,
         Some(problem) => Passage::Failed(format!("it has failed again, and is a new dead letter: {}", problem.detail)),

@@ -14,7 +14,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
 use levada_api::{Effect, Problem};
-use levada_engine::{EngineHandle, Idempotence, InvalidRecord, PendingRecord, RequestLetter, StorePlan, StorePlanner};
+use levada_engine::{
+    Acks, EngineHandle, Idempotence, InvalidRecord, PendingRecord, ProduceRequest, RequestLetter, StorePlan,
+    StorePlanner,
+};
 use levada_inlets::{OpenInlet, Place};
 use levada_model::dead_letter::{InletOrigin, RefusedOrigin, RefusedRecord, count_header, part_key};
 use levada_model::{Feature, Record};
@@ -24,16 +27,14 @@ use sha2::{Digest, Sha256};
 use super::contents::{Contents, EVENT_ID, label};
 use crate::problems::access::quota_exceeded;
 use crate::problems::cluster;
-use crate::routes::produce::{StoreReport, Target, add_part, letter_of};
-
-/// Appends of one delivery that wait at the same time. They leave room in the queue of a partition.
-const OPEN_APPENDS_MAX: usize = 256;
+use crate::routes::produce::{OPEN_APPENDS_MAX, StoreReport, Target, add_part, letter_of};
 
 /// Where a delivery is stored.
 pub(super) struct Storing<'a> {
     pub(super) node: &'a EngineHandle,
     pub(super) target: &'a Target,
     pub(super) inlet: &'a Arc<OpenInlet>,
+    pub(super) acks: Acks,
     /// The dead letter that the delivery comes from, if it is redriven.
     pub(super) redriven: Option<&'a RequestLetter>,
 }
@@ -81,7 +82,7 @@ impl Storing<'_> {
             total = 1;
         }
         loop {
-            let request = take(&mut contents.values.request);
+            let request = ProduceRequest { acks: self.acks, ..take(&mut contents.values.request) };
             let unreadable = take(&mut contents.values.unreadable);
             let planner = Planner { storing: self, contents, total, is_unread };
             stored.store_portion(self.target, request, unreadable, &planner).await;
@@ -179,16 +180,16 @@ impl Planner<'_> {
     /// Each value has its own id, and so its own append. Open appends to different partitions do not see each other's
     /// ids, so a repeated id comes after all first ones.
     fn append_each(&self, pending: &[PendingRecord]) -> Stages {
-        let Storing { inlet, redriven, .. } = self.storing;
+        let inlet = self.storing.inlet;
         let mut seen = HashSet::new();
         let mut firsts: Vec<(Range<usize>, Idempotence)> = Vec::new();
         let mut repeats = Vec::new();
         for (index, PendingRecord { position, sent, .. }) in pending.iter().enumerate() {
             let id = label(&sent.record, EVENT_ID);
-            // A redrive stores also the values without an id only once.
+            // In a redrive, or with an `Idempotency-Key`, the values without an id are also stored only once.
             let part = self.contents.values.before + position;
-            let of_letter = redriven.map(|letter| part_key(&inlet.key_of(&letter.id), part));
-            let key = id.as_deref().map(|id| inlet.key_of(id)).or(of_letter);
+            let of_request = self.contents.id.as_deref().map(|id| part_key(&inlet.key_of(id), part));
+            let key = id.as_deref().map(|id| inlet.key_of(id)).or(of_request);
             let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
             let appends = if id.is_none_or(|id| seen.insert(id)) { &mut firsts } else { &mut repeats };
             match appends.last_mut() {

@@ -19,13 +19,13 @@ use futures_util::{StreamExt, stream};
 use http::header;
 use levada_api::media::NDJSON;
 use levada_api::{InvalidRecords, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
-use levada_engine::{Acks, Encoding, Idempotence, Placed, ProduceRequest};
+use levada_engine::{Encoding, Placed, ProduceRequest};
 use levada_model::PartitionIndex;
 use tokio::time::timeout;
 
 use super::intake::Intake;
 use super::lines::{Boundary, Line};
-use super::options::{self, Trace};
+use super::options::{self, Endpoint, WriteOptions};
 use super::refusal::Refusal;
 use super::skipping::{self, OnError};
 use super::stored::{Outcome, StoreReport};
@@ -52,21 +52,14 @@ pub(super) async fn produce(
     let encoding = encoding::read(&mut params)?;
     options::finish_without_partition(params)?;
     let headers = request.headers();
-    let rule = "with NDJSON, since a stream is stored in many appends";
-    options::reject(headers, &options::IN_BATCHES, rule)?;
-    options::reject(headers, &[options::EXPECTED_OFFSET], rule)?;
-    let transaction = options::transaction(headers, acks)?;
-    let trace = Trace::of(headers);
+    let options = WriteOptions::read(Endpoint::Ndjson, headers, acks)?;
     let has_length = headers.contains_key(header::CONTENT_LENGTH);
     let mut upload = Upload {
         intake: Intake::open(&target, state, request, Boundary::LineBreak).await?,
         target,
-        acks,
+        options,
         results,
         encoding,
-        once: transaction
-            .map_or(Idempotence::No, |transaction| Idempotence::Transaction { transaction, sequence: None }),
-        trace,
         app: state.clone(),
         keyless_to: None,
         accepted: 0,
@@ -98,11 +91,9 @@ impl Sent {
 struct Upload {
     target: Target,
     intake: Intake,
-    acks: Acks,
+    options: WriteOptions,
     results: ResultsWord,
     encoding: Encoding,
-    once: Idempotence,
-    trace: Trace,
     app: AppState,
     /// The partition of the first record without a key; the others of the request go there too.
     keyless_to: Option<PartitionIndex>,
@@ -186,10 +177,6 @@ impl Upload {
             }),
             None => Err(self.intake.too_long()),
         };
-        let record = record.map(|mut sent| {
-            self.trace.add_to(&mut sent.record);
-            sent
-        });
         Sent { line: sent.number, record }
     }
 
@@ -199,14 +186,8 @@ impl Upload {
         let keyless: Vec<_> = sent.iter().map(Sent::is_keyless).collect();
         let (records, unreadable) = skipping::separate(sent.into_iter().map(|sent| sent.record));
         let (records, encoding) = encoding::convert_all(records, self.encoding.clone());
-        let request = ProduceRequest {
-            records,
-            encoding,
-            acks: self.acks,
-            once: self.once.clone(),
-            keyless_to: self.keyless_to,
-            ..ProduceRequest::default()
-        };
+        let request = self.options.clone().into_request(records, encoding);
+        let request = ProduceRequest { keyless_to: self.keyless_to, ..request };
         let stored = StoreReport::of_request(&self.target, request, unreadable, OnError::Skip).await;
         let outcomes: Vec<_> = stored.outcomes.into_iter().map(Outcome::into_result).collect();
         let mut of_keyless = outcomes.iter().zip(keyless).filter(|(_, is_keyless)| *is_keyless);

@@ -1,34 +1,154 @@
-//! The options of a produce besides its records: `acks`, the headers that store it once, at one offset, or in a
+//! The options of a write besides its records: `acks`, the headers that store it once, at one offset, or in a
 //! transaction, and the trace that it belongs to.
+//!
+//! An endpoint honours an option or rejects it by name. It reads its options as an [`Endpoint`], which lists the
+//! headers that it honours. So a new header is rejected wherever it is not listed.
 
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use levada_api::{AcksWord, ErrorCode, Problem};
-use levada_engine::{Acks, Idempotence, TransactionHandle};
+use levada_engine::{Acks, Encoding, Idempotence, ProduceRecord, ProduceRequest, TransactionHandle};
 use levada_model::limits::{IDEMPOTENCY_KEY_BYTES_MAX, JSON_INTEGER_MAX};
 use levada_model::{Header, Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
 
 use super::headers::header;
-use crate::request::{Params, digits, invalid_value, transaction_handle};
+use crate::request::{NoParams, Params, digits, invalid_value, transaction_handle};
+use crate::response::ProblemResponse;
 
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
 const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
 const PRODUCER_SEQUENCE: HeaderName = HeaderName::from_static("producer-sequence");
-pub(super) const EXPECTED_OFFSET: HeaderName = HeaderName::from_static("expected-offset");
+const EXPECTED_OFFSET: HeaderName = HeaderName::from_static("expected-offset");
 pub(super) const TRANSACTION: HeaderName = HeaderName::from_static("transaction");
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 /// The longest `tracestate` that is stored. W3C Trace Context §3.3.1.5 asks for at least so much.
 const TRACESTATE_BYTES_MAX: usize = 512;
 
-/// Headers whose values record batches contain themselves.
-pub(super) const IN_BATCHES: [HeaderName; 4] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE];
+/// The headers of all options.
+static OPTION_HEADERS: [HeaderName; 6] =
+    [IDEMPOTENCY_KEY, TRANSACTION, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE, EXPECTED_OFFSET];
 /// Headers that count on all records of a request being stored.
 pub(super) const OF_ALL_RECORDS: [HeaderName; 4] = [PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE, EXPECTED_OFFSET];
-/// Headers that are about one append.
-pub(crate) const OF_ONE_APPEND: [HeaderName; 5] =
-    [TRANSACTION, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQUENCE, EXPECTED_OFFSET];
+
+/// The kinds of endpoints that write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Endpoint {
+    /// The body is one produce: JSON at `/records`, `/values`, `/raw` and REST Proxy v2.
+    WholeBody,
+    Ndjson,
+    /// REST Proxy v3.
+    ProxyStream,
+    Batches,
+    Execute,
+    Sql,
+    Inlet,
+    /// The handshake of a WebSocket.
+    Socket,
+    /// A retry changes nothing, even without a key: a redrive, a reject, an acknowledgement or a commit.
+    Repeatable,
+}
+
+/// The options of a request, as far as its endpoint honours them.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub(crate) struct WriteOptions {
+    pub(crate) acks: Acks,
+    /// A key has no digest before [`with_digest`](Self::with_digest).
+    pub(crate) once: Idempotence,
+    pub(crate) expected_offset: Option<Offset>,
+    pub(crate) trace: Trace,
+}
+
+/// As [`NoParams`], for an [`Endpoint::Repeatable`]: it also rejects the headers that such an endpoint cannot honour.
+pub(crate) struct NoWriteOptions;
+
+impl Endpoint {
+    /// Rejects the options that this endpoint does not honour.
+    pub(crate) fn check(self, headers: &HeaderMap) -> Result<(), Problem> {
+        self.check_except(headers, |_| false)
+    }
+
+    /// The same for a request in which some of these headers are data, and no options.
+    pub(crate) fn check_except(
+        self,
+        headers: &HeaderMap,
+        is_data: impl Fn(&HeaderName) -> bool,
+    ) -> Result<(), Problem> {
+        let (honoured, rule): (&[HeaderName], _) = match self {
+            Self::WholeBody => return Ok(()),
+            Self::Ndjson => (&[TRANSACTION], "with NDJSON, since a stream is stored in many appends"),
+            Self::ProxyStream => (&[IDEMPOTENCY_KEY, TRANSACTION], "here, since a stream is stored in many appends"),
+            Self::Batches => {
+                (&[TRANSACTION, EXPECTED_OFFSET], "with record batches, which contain producer id, epoch and sequence")
+            }
+            Self::Execute => (&[IDEMPOTENCY_KEY], "here, since this request is the whole transaction"),
+            Self::Sql => (&[IDEMPOTENCY_KEY, TRANSACTION, EXPECTED_OFFSET], "with SQL, which names no partition"),
+            Self::Inlet => (&[IDEMPOTENCY_KEY], "at an inlet; if it is data, name it in the inlet's keep_headers"),
+            Self::Socket => {
+                (&[], "in a handshake; a produce frame has idempotency_key, expected_offset and transaction")
+            }
+            Self::Repeatable => (&[IDEMPOTENCY_KEY], "here, since this request takes effect by itself and at once"),
+        };
+        let others = OPTION_HEADERS.iter().filter(|name| !honoured.contains(name) && !is_data(name));
+        reject(headers, others, rule)
+    }
+}
+
+impl WriteOptions {
+    /// Reads the headers, and rejects those that the endpoint does not honour.
+    pub(crate) fn read(endpoint: Endpoint, headers: &HeaderMap, acks: Acks) -> Result<Self, Problem> {
+        // One pass over the names is faster than a search for each option, and most requests have no option.
+        if !headers.keys().any(|name| OPTION_HEADERS.contains(name) || name.as_str() == TRACEPARENT) {
+            return Ok(Self { acks, ..Self::default() });
+        }
+        endpoint.check(headers)?;
+        let once = once(headers, acks)?;
+        Ok(Self { acks, once, expected_offset: expected_offset(headers)?, trace: Trace::of(headers) })
+    }
+
+    /// Gives an idempotency key the digest by which it tells a retry from another request.
+    pub(crate) fn with_digest(mut self, digest: impl FnOnce() -> [u8; 32]) -> Self {
+        if let Idempotence::Key { body_digest, .. } = &mut self.once {
+            *body_digest = digest();
+        }
+        self
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        matches!(self.once, Idempotence::Key { .. })
+    }
+
+    pub(crate) fn transaction(&self) -> Option<TransactionHandle> {
+        if let Idempotence::Transaction { transaction, .. } = self.once { Some(transaction) } else { None }
+    }
+
+    /// The request that stores these records with all options.
+    pub(crate) fn into_request(
+        self,
+        mut records: Vec<ProduceRecord>,
+        encoding: Option<Arc<Encoding>>,
+    ) -> ProduceRequest {
+        let Self { acks, once, expected_offset, trace } = self;
+        records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
+        ProduceRequest { records, acks, once, expected_offset, encoding, ..ProduceRequest::default() }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for NoWriteOptions {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
+        NoParams::from_request_parts(parts, state).await?;
+        Endpoint::Repeatable.check(&parts.headers)?;
+        Ok(Self)
+    }
+}
 
 /// Rejects the other parameters of a produce whose records name their partitions.
 pub(super) fn finish_without_partition(params: Params) -> Result<(), Problem> {
@@ -48,6 +168,13 @@ pub(super) fn acks(params: &mut Params) -> Result<Acks, Problem> {
     Ok(engine_acks(params.value("acks", AcksWord::read)?.unwrap_or_default()))
 }
 
+/// Reads `acks` from a query whose other parameters are not the broker's, and may have any form.
+pub(crate) fn acks_in_foreign_query(query: &str) -> Result<Acks, Problem> {
+    let value = query.split('&').find_map(|pair| pair.strip_prefix("acks="));
+    let pairs = value.map(|value| ("acks".to_owned(), value.to_owned()));
+    acks(&mut Params::from_pairs(pairs.into_iter().collect()))
+}
+
 /// The engine's value for `acks`.
 pub(crate) fn engine_acks(acks: AcksWord) -> Acks {
     match acks {
@@ -58,51 +185,19 @@ pub(crate) fn engine_acks(acks: AcksWord) -> Acks {
 }
 
 /// Rejects those of `names` that the request has; `rule` says why.
-pub(crate) fn reject(headers: &HeaderMap, names: &[HeaderName], rule: &str) -> Result<(), Problem> {
-    match names.iter().find(|name| headers.contains_key(*name)) {
+pub(super) fn reject<'n>(
+    headers: &HeaderMap,
+    names: impl IntoIterator<Item = &'n HeaderName>,
+    rule: &str,
+) -> Result<(), Problem> {
+    match names.into_iter().find(|name| headers.contains_key(*name)) {
         Some(name) => Err(invalid(format!("the header {name} is not accepted {rule}"))),
         None => Ok(()),
     }
 }
 
-/// How a produce is stored once, before its body has been read.
-#[derive(Debug)]
-pub(super) struct OnceHeaders(pub(super) Idempotence);
-
-impl OnceHeaders {
-    /// The option for the engine. It needs the `digest` of the body only if there is an `Idempotency-Key`.
-    pub(super) fn of_body(self, digest: impl FnOnce() -> [u8; 32]) -> Idempotence {
-        match self.0 {
-            Idempotence::Key { key, .. } => Idempotence::Key { key, body_digest: digest() },
-            other => other,
-        }
-    }
-}
-
-/// What the headers say about a produce whose body is no stream and no record batch.
-pub(super) fn of_headers(headers: &HeaderMap, acks: Acks) -> Result<(OnceHeaders, Option<Offset>, Trace), Problem> {
-    // One pass over the names is faster than a search for each option, and most requests have no option.
-    if !headers.keys().any(is_option) {
-        return Ok((OnceHeaders(Idempotence::No), None, Trace::default()));
-    }
-    Ok((once(headers, acks)?, expected_offset(headers)?, Trace::of(headers)))
-}
-
-fn is_option(name: &HeaderName) -> bool {
-    static OPTIONS: [HeaderName; 7] = [
-        IDEMPOTENCY_KEY,
-        TRANSACTION,
-        PRODUCER_ID,
-        PRODUCER_EPOCH,
-        PRODUCER_SEQUENCE,
-        EXPECTED_OFFSET,
-        HeaderName::from_static(TRACEPARENT),
-    ];
-    OPTIONS.contains(name)
-}
-
 /// Reads `Idempotency-Key`, `Transaction` and the three `Producer-` headers.
-pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Problem> {
+fn once(headers: &HeaderMap, acks: Acks) -> Result<Idempotence, Problem> {
     let transaction = transaction(headers, acks)?;
     let key = key(headers)?;
     let id = number(headers, &PRODUCER_ID, JSON_INTEGER_MAX.cast_signed())?;
@@ -116,18 +211,16 @@ pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Probl
             ));
         }
         check_producer(transaction, id, epoch)?;
-        return Ok(OnceHeaders(Idempotence::Transaction { transaction, sequence: sequence.map(Sequence) }));
+        return Ok(Idempotence::Transaction { transaction, sequence: sequence.map(Sequence) });
     }
     match (key, id, epoch, sequence) {
-        (None, None, None, None) => Ok(OnceHeaders(Idempotence::No)),
-        (Some(key), None, None, None) => {
-            Ok(OnceHeaders(Idempotence::Key { key: key.to_owned(), body_digest: [0; 32] }))
-        }
+        (None, None, None, None) => Ok(Idempotence::No),
+        (Some(key), None, None, None) => Ok(Idempotence::Key { key: key.to_owned(), body_digest: [0; 32] }),
         (None, Some(id), Some(epoch), Some(sequence)) => {
             let id = ProducerId(id);
             let epoch = ProducerEpoch(epoch);
             let sequence = Sequence(sequence);
-            Ok(OnceHeaders(Idempotence::Producer { id, epoch, sequence }))
+            Ok(Idempotence::Producer { id, epoch, sequence })
         }
         (None, ..) => Err(invalid("Producer-Id, Producer-Epoch and Producer-Sequence need each other")),
         (Some(_), ..) => Err(invalid("Idempotency-Key and the Producer- headers exclude each other")),
@@ -135,7 +228,7 @@ pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Probl
 }
 
 /// Reads `Idempotency-Key`.
-pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let key = text(headers, &IDEMPOTENCY_KEY)?;
     match key {
         Some(key) if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX => Err(invalid(format!(
@@ -146,7 +239,7 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     }
 }
 
-pub(super) fn transaction(headers: &HeaderMap, acks: Acks) -> Result<Option<TransactionHandle>, Problem> {
+fn transaction(headers: &HeaderMap, acks: Acks) -> Result<Option<TransactionHandle>, Problem> {
     let transaction = text(headers, &TRANSACTION)?.map(transaction_handle).transpose()?;
     if transaction.is_some() && acks != Acks::All {
         // Otherwise the transaction could be committed without records that were lost unnoticed.
@@ -168,7 +261,7 @@ fn check_producer(transaction: TransactionHandle, id: Option<i64>, epoch: Option
     Ok(())
 }
 
-pub(super) fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
+fn expected_offset(headers: &HeaderMap) -> Result<Option<Offset>, Problem> {
     Ok(number(headers, &EXPECTED_OFFSET, JSON_INTEGER_MAX)?.map(Offset))
 }
 
@@ -247,9 +340,8 @@ mod tests {
         headers
     }
 
-    /// The option of a request without an `Idempotency-Key`.
     fn once_of(list: &[(HeaderName, &str)]) -> Idempotence {
-        once(&headers(list), Acks::All).expect("well-formed").of_body(|| unreachable!("there is no key"))
+        once(&headers(list), Acks::All).expect("well-formed")
     }
 
     #[test]

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use levada_api::media::JSON;
 use levada_api::{AcksWord, RawAnswer};
-use levada_engine::{ProduceRecord, ProduceRequest};
+use levada_engine::ProduceRecord;
 use levada_model::Record;
 use levada_threads::{CpuWork, run_for};
 
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
 use super::headers::{header, kept_headers, record_headers};
-use super::options;
+use super::options::{self, Endpoint, WriteOptions};
 use super::response::{self, Partial, RequestInfo};
 use crate::openapi::Binary;
 use crate::problems::produce;
@@ -88,7 +88,7 @@ pub(super) async fn produce_raw(
     kept.retain(|kept| kept.name != CONTENT_TYPE.as_str());
     params.finish()?;
     let headers = request.headers();
-    let (once, expected_offset, trace) = options::of_headers(headers, acks)?;
+    let options = WriteOptions::read(Endpoint::WholeBody, headers, acks)?;
     let content_type = headers.get(CONTENT_TYPE).filter(|value| !value.is_empty());
     let content_type = content_type.map(|value| header(CONTENT_TYPE.to_string(), value.as_bytes()));
     let record_headers = content_type.into_iter().chain(record_headers(headers)).chain(kept).collect();
@@ -99,14 +99,12 @@ pub(super) async fn produce_raw(
     let sent = ProduceRecord { record, timestamp, partition };
     let size_bytes = sent.record.size_bytes();
     let digested = run_for(&who, CpuWork::Parse, size_bytes, move || {
-        let once = once.of_body(|| digest(std::slice::from_ref(&sent), &[]));
-        (sent, once)
+        // A retry may belong to another trace, so the digest does not include the trace.
+        let options = options.with_digest(|| digest(std::slice::from_ref(&sent), &[]));
+        options.into_request(vec![sent], encoding)
     });
-    let (mut sent, once) = digested.await;
-    // A retry may belong to another trace, so the digest does not include the trace.
-    trace.add_to(&mut sent.record);
-    let request_info = RequestInfo::new(acks, &once, Partial::Fail);
-    let request = ProduceRequest { records: vec![sent], acks, once, expected_offset, encoding, ..Default::default() };
+    let request = digested.await;
+    let request_info = RequestInfo::new(acks, &request.once, Partial::Fail);
     let produced = engine.produce(&who, &topic, request).await;
     let produced = produced.map_err(|error| produce::problem(error, produce::no_pointer))?;
     Ok(response::raw(&produced, request_info)?)

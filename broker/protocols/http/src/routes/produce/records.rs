@@ -10,7 +10,7 @@ use levada_api::{
     AcksWord, ErrorCode, InvalidRecords, LineAnswer, Problem, ProduceAnswer, ProduceBody, ProduceRecord, RecordIn,
     ResultsWord, parse_record, parse_records, timestamp_note,
 };
-use levada_engine::{BatchesRequest, Idempotence, ProduceRequest};
+use levada_engine::{BatchesRequest, Idempotence};
 use levada_model::limits::REQUEST_RECORDS_MAX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -18,6 +18,7 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::encoding::{self, EncodingParams};
+use super::options::{Endpoint, WriteOptions};
 use super::response::{self, Partial, RequestInfo};
 use super::skipping::{self, OnError, OnErrorParams, Unreadable};
 use super::stored::StoreReport;
@@ -163,19 +164,18 @@ async fn produce_json(
     let on_error = OnError::read(&mut params, request.headers(), &target)?;
     let partial = Partial::read(&mut params, on_error)?;
     options::finish_without_partition(params)?;
-    let (once, expected_offset, trace) = options::of_headers(request.headers(), acks)?;
+    let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
 
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let parsed = read_json(request, state, move |body| {
         let (parsed, unreadable) = parse_body(body, on_error)?;
-        Ok((parsed, unreadable, once.of_body(|| Sha256::digest(body).into())))
+        Ok((parsed, unreadable, options.with_digest(|| Sha256::digest(body).into())))
     });
-    let ((mut parsed, unreadable, once), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
-    let request_info = RequestInfo::new(acks, &once, partial);
+    let ((parsed, unreadable, options), _held) = parsed.await.map_err(|problem| with_remedy(problem, &target))?;
+    let request_info = RequestInfo::new(acks, &options.once, partial);
     let notes = parsed.iter().find_map(|sent| sent.timestamp.and_then(timestamp_note)).into_iter().collect();
-    parsed.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
     let (records, encoding) = encoding::convert_all(parsed, encoding);
-    let request = ProduceRequest { records, acks, once, expected_offset, encoding, ..Default::default() };
+    let request = options.into_request(records, encoding);
     if on_error != OnError::Fail {
         // The share of the body has counted only the records that are objects.
         let mut of_unreadable = state.incoming().of(&target.who).join();
@@ -243,11 +243,9 @@ async fn produce_batches(
     let partition = partition.ok_or_else(|| {
         Problem::new(ErrorCode::InvalidParameter, "record batches need the query parameter partition")
     })?;
-    let headers = request.headers();
-    let rule = "with record batches, which contain producer id, epoch and sequence";
-    options::reject(headers, &options::IN_BATCHES, rule)?;
-    let transaction = options::transaction(headers, acks)?;
-    let expected_offset = options::expected_offset(headers)?;
+    let options = WriteOptions::read(Endpoint::Batches, request.headers(), acks)?;
+    let transaction = options.transaction();
+    let expected_offset = options.expected_offset;
 
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let BodyBytes(bytes, _held) = BodyBytes::from_request(request, state).await?;

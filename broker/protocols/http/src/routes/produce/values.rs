@@ -22,7 +22,7 @@ use levada_model::{Feature, Operation, Resource};
 
 use super::Target;
 use super::encoding::EncodingParams;
-use super::options::{self, OnceHeaders};
+use super::options::{self, Endpoint, WriteOptions};
 use super::response::{self, Partial, RequestInfo};
 use super::skipping::{OnError, OnErrorParams, OneAppend};
 use super::stored::StoreReport;
@@ -125,8 +125,9 @@ pub(super) async fn produce_values(
     }
     let partial = Partial::read(&mut params, on_error)?;
     params.finish()?;
-    let OnceHeaders(once) = options::once(headers, acks)?;
-    let expected_offset = options::expected_offset(headers)?;
+    // The reader adds the trace and the digest to each portion.
+    let WriteOptions { acks, once, expected_offset, trace: _ } =
+        WriteOptions::read(Endpoint::WholeBody, headers, acks)?;
     let request_info = RequestInfo::new(acks, &once, partial);
 
     let Target { engine, who, topic } = &target;

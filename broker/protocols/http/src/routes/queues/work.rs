@@ -1,6 +1,7 @@
 //! The two calls of a worker: receive and acknowledge.
 
 use axum::response::Response;
+use http::HeaderMap;
 use levada_api::{Acknowledge, Acknowledged, Effect, Receive, ReceivedRecords};
 use levada_engine::QueueError;
 
@@ -9,6 +10,7 @@ use super::conversion::{acknowledgement, receipt_lists, receive_request};
 use crate::problems::queues::problem_with_receipts;
 use crate::request::{JsonBody, NoParams, OptionalJsonBody, QueuePath};
 use crate::response::{Json, ProblemResponse};
+use crate::routes::produce::options::{Endpoint, NoWriteOptions};
 use crate::routes::read::params::form_of;
 use crate::routes::read::{PieceWriter, received_json};
 use crate::routes::throttle::ReadQuota;
@@ -35,10 +37,14 @@ pub(super) async fn receive(
     QueuePath(name): QueuePath,
     ReadQuota(throttle): ReadQuota,
     _: NoParams,
+    headers: HeaderMap,
     OptionalJsonBody(body): OptionalJsonBody<Receive>,
 ) -> Result<Response, ProblemResponse> {
     let form = form_of(body.format);
     let has_accepts = !body.accept.is_empty();
+    if has_accepts {
+        Endpoint::Repeatable.check(&headers)?;
+    }
     let received = engine.receive(&who, &name, receive_request(body)?).await.map_err(|error| {
         // These errors can also end the wait, which begins after the accepts are stored.
         let may_be_late = matches!(error, QueueError::Read(_) | QueueError::Denied(_) | QueueError::Group(_));
@@ -67,7 +73,7 @@ pub(super) async fn acknowledge(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     QueuePath(name): QueuePath,
-    _: NoParams,
+    _: NoWriteOptions,
     JsonBody(body): JsonBody<Acknowledge>,
 ) -> Result<Json<Acknowledged>, ProblemResponse> {
     let refused = engine.acknowledge(&who, &name, acknowledgement(&body)?).await;

@@ -2,14 +2,16 @@
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use levada_api::{ErrorCode, InvalidRecords, Problem, strict};
-use levada_engine::{Encoding, Input, ProduceError, ProduceRecord, ProduceRequest};
+use levada_api::{AcksWord, ErrorCode, InvalidRecords, Problem, strict};
+use levada_engine::{Encoding, Idempotence, Input, ProduceError, ProduceRecord};
 use levada_model::limits::REQUEST_RECORDS_MAX;
 use levada_model::{PartitionIndex, Record, RecordPart, SchemaChoice, SchemaId, SchemaType, WireFormat, json};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
+use sha2::{Digest, Sha256};
+use utoipa::{IntoParams, ToSchema};
 
 use super::keys;
 use super::parts::{ProxyFormat, checked, invalid, number};
@@ -19,8 +21,8 @@ use crate::problems::produce;
 use crate::rejections::Causes;
 use crate::request::{PartitionPath, TopicPath, content_type, read_json, unsupported_media_type};
 use crate::response::{ConfluentProblem, to_line};
-use crate::routes::produce::Target;
-use crate::routes::produce::options::Trace;
+use crate::routes::produce::options::{self, Endpoint, WriteOptions};
+use crate::routes::produce::{IDEMPOTENT_REPLAYED, Target, placements};
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
 
@@ -34,6 +36,32 @@ const MEDIA_TYPES: [(&str, ProxyFormat); 6] = [
     ("application/vnd.kafka.jsonschema.v2+json", ProxyFormat::JsonSchema),
     (V2, ProxyFormat::Binary),
 ];
+
+/// The write options, for the OpenAPI document.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "`WriteOptions::read` takes the headers from the request")]
+struct OptionHeaders {
+    /// Store the records only once, even if the request is retried
+    #[param(rename = "Idempotency-Key", min_length = 1, max_length = 255)]
+    idempotency_key: Option<String>,
+    /// Store the records only once, using the producer's sequence numbers. Requires `Producer-Epoch` and
+    /// `Producer-Sequence`, and all records must name the same partition
+    #[param(rename = "Producer-Id")]
+    producer_id: Option<u64>,
+    /// The epoch that came with the producer id
+    #[param(rename = "Producer-Epoch")]
+    producer_epoch: Option<u64>,
+    /// The sequence number of the first record
+    #[param(rename = "Producer-Sequence")]
+    producer_sequence: Option<u64>,
+    /// Store the records in this transaction. Not with `Idempotency-Key`; `Producer-Sequence` makes a retry safe
+    #[param(rename = "Transaction")]
+    transaction: Option<String>,
+    /// Store the records only if this is the partition's next offset
+    #[param(rename = "Expected-Offset")]
+    expected_offset: Option<u64>,
+}
 
 /// The records to produce. The schema fields apply only to formats that use schemas.
 #[derive(Deserialize, ToSchema)]
@@ -102,6 +130,9 @@ struct ProxyOffset {
     tag = "REST Proxy",
     params(
         ("topic" = String, Path, description = "The topic's name"),
+        ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
+            `none`. With `none`, the offsets are null"),
+        OptionHeaders,
     ),
     request_body(content(
         (ProxyRecords = "application/vnd.kafka.json.v2+json"),
@@ -113,10 +144,14 @@ struct ProxyOffset {
     )),
     responses(
         (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
-        (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist"),
-        (status = 409, description = "The schema is not compatible with its subject"),
+        (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist; \
+            404: the transaction does not exist"),
+        (status = 409, description = "The schema is not compatible with its subject, the sequence is out of order, \
+            or the transaction has ended"),
+        (status = 412, description = "The expected offset is not the next offset"),
         (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: \
-            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid"),
+            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid, or a \
+            different request has used the idempotency key"),
     )
 )]
 pub(super) async fn produce_to_topic(
@@ -140,6 +175,9 @@ pub(super) async fn produce_to_topic(
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition for records that do not specify one"),
+        ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
+            `none`. With `none`, the offsets are null"),
+        OptionHeaders,
     ),
     request_body(content(
         (ProxyRecords = "application/vnd.kafka.json.v2+json"),
@@ -151,10 +189,14 @@ pub(super) async fn produce_to_topic(
     )),
     responses(
         (status = 200, description = "The result of each record", body = ProxyOffsets, content_type = "application/vnd.kafka.v2+json"),
-        (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist"),
-        (status = 409, description = "The schema is not compatible with its subject"),
+        (status = 404, description = "40401: the topic does not exist; 40402: the partition does not exist; \
+            404: the transaction does not exist"),
+        (status = 409, description = "The schema is not compatible with its subject, the sequence is out of order, \
+            or the transaction has ended"),
+        (status = 412, description = "The expected offset is not the next offset"),
         (status = 422, description = "Nothing was stored. 42201, 42202: the keys or the values have no schema; 42203: \
-            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid"),
+            a record does not match its schema; 42205: the schema is invalid; 422: another field is invalid, or a \
+            different request has used the idempotency key"),
     )
 )]
 pub(super) async fn produce_to_partition(
@@ -177,20 +219,28 @@ async fn store(
     let known = MEDIA_TYPES.into_iter().find(|(name, _)| Some(*name) == media.as_deref());
     let (_, format) =
         known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|known| known.0)))?;
-    let trace = Trace::of(request.headers());
+    let acks = options::acks_in_foreign_query(request.uri().query().unwrap_or_default())?;
+    let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
+    let has_key = options.has_key();
+    let is_conditional = options.once != Idempotence::No || options.expected_offset.is_some();
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let wire = target.engine.wire_format(&target.who, &target.topic).await.map_err(refusal)?;
-    let ((body, mut records), _held) =
-        read_json(request, state, move |body| parse(body, format, wire, partition)).await?;
+    let read = read_json(request, state, move |body| {
+        Ok((parse(body, format, wire, partition)?, options.with_digest(|| digest(body, format, partition))))
+    });
+    let (((body, records), options), _held) = read.await?;
     let schemas = match format.schema_type() {
         Some(kind) => find_schemas(&target, kind, body, &records).await?,
         None => [None, None],
     };
     let [key_schema_id, value_schema_id] = schemas.each_ref().map(|choice| Some(choice.as_ref()?.id?.0));
     let encoding = Encoding { all: schemas, input: Input::RestProxy, ..Encoding::default() }.shared();
-    records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
-    let request = ProduceRequest { records, encoding, ..ProduceRequest::default() };
+    let request = options.into_request(records, encoding);
     let produced = target.engine.produce(&target.who, &target.topic, request).await.map_err(refusal)?;
+    // REST Proxy responds with 200 even if no record is stored. A client that sets a condition expects its status.
+    if is_conditional {
+        placements(&produced).map_err(with_code)?;
+    }
     let mut causes = Causes::default();
     let offsets = produced.records.into_iter().map(|result| match result {
         Ok(placed) => ProxyOffset {
@@ -211,7 +261,17 @@ async fn store(
     });
     let answer = ProxyOffsets { offsets: offsets.collect(), key_schema_id, value_schema_id };
     state.note_rejections(&target.topic, causes);
-    Ok(([(CONTENT_TYPE, V2)], to_line(&answer)).into_response())
+    let mut response = ([(CONTENT_TYPE, V2)], to_line(&answer)).into_response();
+    if produced.duplicate && has_key {
+        response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("true"));
+    }
+    Ok(response)
+}
+
+/// The same body gives other records with another format, or with another partition in the path.
+fn digest(body: &[u8], format: ProxyFormat, partition: Option<PartitionIndex>) -> [u8; 32] {
+    let head = serde_json::to_vec(&(format, partition.map(|partition| partition.0))).expect("it is plain data");
+    Sha256::new_with_prefix(head).chain_update(body).finalize().into()
 }
 
 /// The body without its records, and the records.

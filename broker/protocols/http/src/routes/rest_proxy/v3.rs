@@ -2,6 +2,9 @@
 //!
 //! As with NDJSON, the objects that have arrived are stored together, and the next ones are read after their results
 //! are written.
+//!
+//! A retry may arrive in other pieces than the first attempt. So with an `Idempotency-Key`, each object is an append of
+//! its own, whose key has the object's position.
 
 mod object;
 
@@ -14,12 +17,17 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
 use levada_api::media::JSON;
-use levada_api::{ErrorCode, Problem, echo};
-use levada_engine::{Encoding, FoundVersion, Input, PartEncoding, Placed, ProduceError, ProduceRecord, ProduceRequest};
+use levada_api::{AcksWord, ErrorCode, Problem, echo};
+use levada_engine::{
+    Accepted, Encoding, FoundVersion, Idempotence, Input, PartEncoding, Placed, ProduceError, ProduceRecord,
+    ProduceRequest,
+};
+use levada_model::limits::REQUEST_RECORDS_MAX;
 use levada_model::{Principal, RecordPart, WireFormat};
 use levada_threads::{CpuWork, run_for};
 use serde::Serialize;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
 use super::keys;
@@ -29,8 +37,8 @@ use super::{common_code, missing_partition};
 use crate::problems::produce;
 use crate::request::{TopicPath, is_json, unsupported_media_type};
 use crate::response::{ConfluentProblem, Json, streamed};
-use crate::routes::produce::options::Trace;
-use crate::routes::produce::{Boundary, Intake, Line, Nesting, Target};
+use crate::routes::produce::options::{self, Endpoint, WriteOptions};
+use crate::routes::produce::{Boundary, Intake, Line, Nesting, OPEN_APPENDS_MAX, Target};
 use crate::routes::throttle::pause;
 use crate::state::{AppState, Caller, OpenEngine};
 use object::{Form, ProxyObject};
@@ -82,9 +90,17 @@ struct ProxyPartReport {
     schema_version: Option<u32>,
 }
 
+/// An object of the request.
+struct Parsed {
+    record: ProduceRecord,
+    forms: [Option<Form>; 2],
+    once: Idempotence,
+}
+
 /// A record whose schemas are known.
 struct Prepared {
     record: ProduceRecord,
+    once: Idempotence,
     /// For the key and the value, if the object has them.
     parts: [Option<(ProxyFormat, Option<FoundVersion>)>; 2],
 }
@@ -96,13 +112,14 @@ type Known = BTreeMap<(usize, Selection), Result<FoundVersion, Problem>>;
 struct Destination {
     target: Target,
     cluster: String,
-    trace: Trace,
+    options: WriteOptions,
 }
 
 struct Upload {
     to: Destination,
     intake: Intake,
-    is_empty: bool,
+    /// The objects that have arrived.
+    count: usize,
     /// After malformed JSON, nothing shows where the next object begins.
     is_lost: bool,
 }
@@ -144,13 +161,20 @@ pub(super) async fn list_clusters(OpenEngine(engine): OpenEngine) -> Json<Value>
         ("cluster" = String, Path, description = "Any cluster id is accepted, so a producer can keep the id of its old \
             cluster"),
         ("topic" = String, Path, description = "The topic's name"),
+        ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
+            `none`. With `none`, the lines have no offset"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Store each object only once, even if the request \
+            is retried. The request may then have at most 100,000 objects, and each of them counts as one of its \
+            partition's keys (topic setting `max.idempotency.keys`)", min_length = 1, max_length = 255),
+        ("Transaction" = Option<String>, Header, description = "Store the records in this transaction. Not with \
+            `Idempotency-Key`"),
     ),
     request_body = ProxyObject,
     responses(
         (status = 200, description = "One line per object. If the request has no Content-Length, errors that would \
             otherwise set the status are also reported as lines", body = ProxyReport),
         (status = 404, description = "40403: the topic does not exist"),
-        (status = 422, description = "The body is empty"),
+        (status = 422, description = "The body is empty, or a different request has used the idempotency key"),
     )
 )]
 pub(super) async fn produce_stream(
@@ -166,15 +190,16 @@ pub(super) async fn produce_stream(
     }
     let has_length = request.headers().contains_key(CONTENT_LENGTH) || http_body::Body::is_end_stream(request.body());
     let target = Target { engine, who, topic: topic.clone() };
-    let trace = Trace::of(request.headers());
+    let acks = options::acks_in_foreign_query(request.uri().query().unwrap_or_default())?;
+    let options = WriteOptions::read(Endpoint::ProxyStream, request.headers(), acks)?;
     let intake = Intake::open(&target, &state, request, Boundary::JsonEnd(Nesting::default())).await?;
-    let to = Destination { target, cluster: echo(&cluster).into(), trace };
-    let mut upload = Upload { to, intake, is_empty: true, is_lost: false };
+    let to = Destination { target, cluster: echo(&cluster).into(), options };
+    let mut upload = Upload { to, intake, count: 0, is_lost: false };
     let first = if has_length { upload.step().await } else { None };
     if let Some(results @ [Err(refusal), ..]) = first.as_deref()
         && results
             .iter()
-            .all(|result| result.as_ref().is_err_and(|refusal| is_about_request(&refusal.problem, upload.is_empty)))
+            .all(|result| result.as_ref().is_err_and(|refusal| is_about_request(&refusal.problem, upload.count == 0)))
     {
         return Err(ConfluentProblem { problem: refusal.problem.clone(), code: refusal.code });
     }
@@ -197,17 +222,18 @@ impl Upload {
         let lines = self.intake.collect_lines().await;
         if lines.is_empty() {
             let empty = Problem::new(ErrorCode::InvalidField, "the body is empty: expected a JSON object");
-            let problem = self.intake.finish()?.map(|problem| *problem).or(self.is_empty.then_some(empty))?;
+            let problem = self.intake.finish()?.map(|problem| *problem).or((self.count == 0).then_some(empty))?;
             return Some(vec![Err(problem.into())]);
         }
-        self.is_empty = false;
+        let first = self.count;
+        self.count += lines.len();
         let mut prepared = Vec::with_capacity(lines.len());
         let mut known = Known::new();
         let Target { engine, who, topic } = &self.to.target;
         let wire = engine.wire_format(who, topic).await.map_err(|error| produce::problem(error, produce::no_pointer));
-        for parsed in parse_all(who, lines, self.intake.too_long()).await {
+        for parsed in parse_all(who, lines, first, self.to.options.once.clone(), self.intake.too_long()).await {
             prepared.push(match parsed.and_then(|parsed| Ok((parsed, wire.clone()?))) {
-                Ok(((record, forms), wire)) => self.to.prepare(record, forms, wire, &mut known).await,
+                Ok((parsed, wire)) => self.to.prepare(parsed, wire, &mut known).await,
                 Err(problem) if problem.code == ErrorCode::InvalidJson => {
                     self.is_lost = true;
                     Err(problem.hint("the rest of the body is ignored"))
@@ -227,8 +253,7 @@ impl Upload {
 impl Destination {
     async fn prepare(
         &self,
-        mut record: ProduceRecord,
-        forms: [Option<Form>; 2],
+        Parsed { mut record, forms, once }: Parsed,
         wire: WireFormat,
         known: &mut Known,
     ) -> Result<Prepared, Problem> {
@@ -246,8 +271,7 @@ impl Destination {
         if let Some((format, _)) = parts[RecordPart::Key as usize] {
             keys::respell(&mut record.record, format, wire);
         }
-        self.trace.add_to(&mut record.record);
-        Ok(Prepared { record, parts })
+        Ok(Prepared { record, once, parts })
     }
 
     async fn resolve(
@@ -270,22 +294,37 @@ impl Destination {
 
     async fn store(&self, prepared: &[Result<Prepared, Problem>]) -> Vec<Result<ProxyReport, Problem>> {
         let mut results: Vec<_> = prepared.iter().map(|record| record.as_ref().err().cloned().map(Err)).collect();
-        loop {
-            let waiting = prepared.iter().enumerate().filter(|(at, _)| results[*at].is_none());
-            let waiting: Vec<_> = waiting.filter_map(|(at, record)| Some((at, record.as_ref().ok()?))).collect();
-            if waiting.is_empty() {
-                return results.into_iter().flatten().collect();
+        let valid = prepared.iter().enumerate().filter_map(|(at, record)| Some((at, record.as_ref().ok()?)));
+        let valid: Vec<_> = valid.collect();
+        let records_per_append = if self.options.has_key() { 1 } else { valid.len().max(1) };
+        for stage in valid.chunks(records_per_append * OPEN_APPENDS_MAX) {
+            let mut begun = Vec::new();
+            for records in stage.chunks(records_per_append) {
+                begun.extend(self.begin(records.to_vec(), &mut results).await);
             }
-            match self.target.engine.begin_produce(&self.target.who, &self.target.topic, request_of(&waiting)).await {
-                Ok(accepted) => {
-                    let sizes = accepted.part_bytes().to_vec();
-                    let records = accepted.produced().await.records;
-                    for (index, (placed, (at, sent))) in records.into_iter().zip(waiting).enumerate() {
-                        let sizes = sizes.get(index).copied().unwrap_or_default();
-                        let report = placed.map(|placed| self.report(sent, placed, sizes));
-                        results[at] = Some(report.map_err(|error| produce::append(&error)));
-                    }
+            for (accepted, records) in begun {
+                let sizes = accepted.part_bytes().to_vec();
+                let produced = accepted.produced().await;
+                for (index, (placed, (at, sent))) in produced.records.into_iter().zip(records).enumerate() {
+                    let sizes = sizes.get(index).copied().unwrap_or_default();
+                    let report = placed.map(|placed| self.report(sent, placed, sizes));
+                    results[at] = Some(report.map_err(|error| produce::append(&error)));
                 }
+            }
+        }
+        results.into_iter().flatten().collect()
+    }
+
+    /// Begins one append with those records that the topic accepts, and returns them. The others get their results.
+    async fn begin<'p>(
+        &self,
+        mut waiting: Vec<(usize, &'p Prepared)>,
+        results: &mut [Option<Result<ProxyReport, Problem>>],
+    ) -> Option<(Accepted, Vec<(usize, &'p Prepared)>)> {
+        let Target { engine, who, topic } = &self.target;
+        while !waiting.is_empty() {
+            match engine.begin_produce(who, topic, request_of(&waiting, &self.options)).await {
+                Ok(accepted) => return Some((accepted, waiting)),
                 // The others are sent again.
                 Err(ProduceError::Records(faults)) => {
                     for (index, fault) in &faults {
@@ -299,7 +338,9 @@ impl Destination {
                     waiting.iter().for_each(|(at, _)| results[*at] = Some(Err(problem.clone())));
                 }
             }
+            waiting.retain(|(at, _)| results[*at].is_none());
         }
+        None
     }
 
     /// `sizes` are those of the key and the value, as they are stored.
@@ -328,20 +369,42 @@ impl Destination {
     }
 }
 
+/// `first` is the position of the first line among the objects of the request.
 async fn parse_all(
     who: &Principal,
     lines: Vec<Line>,
+    first: usize,
+    once: Idempotence,
     too_long: Problem,
-) -> Vec<Result<(ProduceRecord, [Option<Form>; 2]), Problem>> {
+) -> Vec<Result<Parsed, Problem>> {
     let bytes = lines.iter().flat_map(|line| &line.text).map(|text| text.len()).sum();
     run_for(who, CpuWork::Parse, bytes, move || {
-        let texts = lines.into_iter().map(|line| line.text.ok_or_else(|| too_long.clone()));
-        texts.map(|text| object::parse(&text?)).collect()
+        let parsed = lines.into_iter().zip(first..).map(|(line, position)| -> Result<Parsed, Problem> {
+            let text = line.text.ok_or_else(|| too_long.clone())?;
+            let (record, forms) = object::parse(&text)?;
+            Ok(Parsed { record, forms, once: idempotence_of_object(&once, position, &text)? })
+        });
+        parsed.collect()
     })
     .await
 }
 
-fn request_of(waiting: &[(usize, &Prepared)]) -> ProduceRequest {
+/// How a retry of the object at this position is recognized.
+fn idempotence_of_object(of_request: &Idempotence, position: usize, text: &[u8]) -> Result<Idempotence, Problem> {
+    let Idempotence::Key { key, .. } = of_request else { return Ok(of_request.clone()) };
+    // By default, a partition remembers so many keys. Further ones would displace those of the first objects.
+    if position >= REQUEST_RECORDS_MAX {
+        let detail = format!(
+            "a request with an Idempotency-Key has at most {REQUEST_RECORDS_MAX} objects: send the others with a new key"
+        );
+        return Err(Problem::new(ErrorCode::BodyTooLarge, detail));
+    }
+    let body_digest = Sha256::digest(text.trim_ascii()).into();
+    Ok(Idempotence::Key { key: format!("{key} object {position}"), body_digest })
+}
+
+/// `waiting` has at least one record, and only one if the request has a key.
+fn request_of(waiting: &[(usize, &Prepared)], options: &WriteOptions) -> ProduceRequest {
     let mut encoding = Encoding { input: Input::RestProxy, ..Encoding::default() };
     for (index, (_, sent)) in waiting.iter().enumerate() {
         let parts = sent.parts.each_ref().map(|part| Some(PartEncoding::Schema(choice(part.as_ref()?.1.as_ref()?))));
@@ -350,7 +413,7 @@ fn request_of(waiting: &[(usize, &Prepared)]) -> ProduceRequest {
         }
     }
     let records = waiting.iter().map(|(_, sent)| sent.record.clone()).collect();
-    ProduceRequest { records, encoding: encoding.shared(), ..ProduceRequest::default() }
+    WriteOptions { once: waiting[0].1.once.clone(), ..options.clone() }.into_request(records, encoding.shared())
 }
 
 /// Whether the status of the response reports a problem. That of a record is only in its line, as REST Proxy has it.
@@ -358,7 +421,11 @@ fn is_about_request(problem: &Problem, has_no_object: bool) -> bool {
     has_no_object
         || matches!(
             problem.code,
-            ErrorCode::Denied | ErrorCode::TopicNotFound | ErrorCode::BodyTooLarge | ErrorCode::RecordTooLarge
+            ErrorCode::Denied
+                | ErrorCode::TopicNotFound
+                | ErrorCode::BodyTooLarge
+                | ErrorCode::RecordTooLarge
+                | ErrorCode::IdempotencyKeyReused
         )
 }
 

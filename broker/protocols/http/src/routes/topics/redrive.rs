@@ -11,6 +11,7 @@ use levada_model::{Timestamp, TopicName, limits};
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, TopicPath};
 use crate::response::{Json, ProblemResponse};
+use crate::routes::produce::options::NoWriteOptions;
 use crate::state::{AppState, Caller, OpenEngine};
 
 /// Redrive dead letters (DLQ) to their original topic
@@ -49,7 +50,7 @@ pub(super) async fn redrive(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     TopicPath(topic): TopicPath,
-    _: NoParams,
+    _: NoWriteOptions,
     JsonBody(request): JsonBody<Redrive>,
 ) -> Result<Json<RedriveReport>, ProblemResponse> {
     Ok(Json(engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?, Some(&state)).await?))

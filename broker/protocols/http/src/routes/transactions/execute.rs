@@ -5,7 +5,9 @@ use axum::response::{IntoResponse, Response};
 use http::HeaderValue;
 use levada_api::media::JSON;
 use levada_api::{ExecuteBody, ExecuteIn, ExecutedRecord, ExecutedTransaction, Problem, parse_execute};
-use levada_engine::{Encoding, ExecuteRecord, ExecuteRequest, Executed, TransactionAccept, TransactionError};
+use levada_engine::{
+    Acks, Encoding, ExecuteRecord, ExecuteRequest, Executed, Idempotence, TransactionAccept, TransactionError,
+};
 use levada_model::{GroupName, TopicName};
 use sha2::{Digest, Sha256};
 
@@ -17,7 +19,7 @@ use crate::request::{NoParams, content_type, read_json, unsupported_media_type};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::IDEMPOTENT_REPLAYED;
 use crate::routes::produce::encoding::convert;
-use crate::routes::produce::options::{self, Trace};
+use crate::routes::produce::options::{Endpoint, WriteOptions};
 use crate::routes::queues::receipts;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, Caller, OpenEngine};
@@ -66,16 +68,15 @@ pub(super) async fn execute(
     if content_type(headers).as_deref() != Some(JSON) {
         return Err(unsupported_media_type(headers, &[JSON]).into());
     }
-    options::reject(headers, &options::OF_ONE_APPEND, "here, since this request is the whole transaction")?;
-    let key = options::key(headers)?.map(str::to_owned);
-    let trace = Trace::of(headers);
+    let options = WriteOptions::read(Endpoint::Execute, headers, Acks::All)?;
 
     let request = Throttle::admit_body(&engine, &who, request)?;
     let parsed = read_json(request, &state, move |body| {
         let parsed = parse_execute(body).map_err(produce::body)?;
-        Ok((parsed, key.map(|key| (key, Sha256::digest(body).into()))))
+        Ok((parsed, options.with_digest(|| Sha256::digest(body).into())))
     });
-    let ((mut parsed, key), _held) = parsed.await?;
+    let ((mut parsed, WriteOptions { once, trace, .. }), _held) = parsed.await?;
+    let key = if let Idempotence::Key { key, body_digest } = once { Some((key, body_digest)) } else { None };
     parsed.records.iter_mut().for_each(|(_, sent)| trace.add_to(&mut sent.record));
     let group_offsets =
         parsed.group_offsets.as_ref().map(|offsets| offsets_request(offsets, GROUP_OFFSETS)).transpose()?;

@@ -1,19 +1,19 @@
 //! Produces of a socket: started one after the other, with responses in the same order, many at a time.
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
-use levada_api::{AcksWord, FrameId, Problem, Produce, ServerFrame, parse_record_list};
-use levada_engine::{Encoding, Engine, ProduceRequest};
-use levada_model::{Principal, TopicName};
+use levada_api::{FrameId, Problem, Produce, ServerFrame, parse_record_list};
+use levada_engine::{Encoding, Engine, Idempotence};
+use levada_model::{Offset, Principal, TopicName};
 use levada_threads::{CpuWork, run_for};
+use sha2::{Digest, Sha256};
 
 use crate::metrics::Metrics;
 use crate::problems::access::{quota_exceeded, too_large_for_subject};
 use crate::problems::{produce, topic_name};
 use crate::rejections::Causes;
-use crate::request::memory_full;
-use crate::routes::produce::options::engine_acks;
+use crate::request::{memory_full, transaction_handle};
+use crate::routes::produce::options::{Trace, WriteOptions, engine_acks};
 use crate::routes::produce::{encoding, failures, placements};
 use crate::state::AppState;
 
@@ -38,11 +38,11 @@ pub(super) async fn begin(
     produce: Produce,
     frame_bytes: usize,
 ) -> (PendingProduce, usize) {
-    let Produce { id, topic, acks, records } = produce;
     let begun = match admit(engine, state.metrics(), who, frame_bytes) {
-        Ok(()) => begin_records(engine, state, who, &topic, acks, records).await,
+        Ok(()) => begin_records(engine, state, who, &produce).await,
         Err(problem) => Err(problem),
     };
+    let Produce { id, topic, .. } = produce;
     let (accepted, count) = match begun {
         Ok(accepted) => accepted,
         Err(problem) => {
@@ -73,11 +73,11 @@ async fn begin_records(
     engine: &Engine,
     state: &AppState,
     who: &Principal,
-    topic: &str,
-    acks: AcksWord,
-    records: Bytes,
+    produce: &Produce,
 ) -> Result<(levada_engine::Accepted, usize), Problem> {
-    let topic = TopicName::new(topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
+    let topic = TopicName::new(&produce.topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
+    let options = read_options(produce)?;
+    let records = produce.records.clone();
     let size_bytes = records.len();
     // The message has arrived, but it stays in memory while it waits.
     let mut held = state.incoming().of(who).join();
@@ -86,13 +86,28 @@ async fn begin_records(
     }
     // Only until the partitions have the batches: the socket does not finish its earlier produces while it waits here.
     let _share = state.parsing().reserve_for(&records, b"{").await?;
-    let parsed = run_for(who, CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;
+    let read = run_for(who, CpuWork::Parse, size_bytes, move || {
+        (parse_record_list(&records), options.with_digest(|| Sha256::digest(&records).into()))
+    });
+    let (parsed, options) = read.await;
     let parsed = parsed.map_err(produce::body)?;
     let count = parsed.len();
     let (records, encoding) = encoding::convert_all(parsed, Encoding::default());
-    let request = ProduceRequest { records, acks: engine_acks(acks), encoding, ..ProduceRequest::default() };
+    let request = options.into_request(records, encoding);
     let accepted = engine.begin_produce(who, &topic, request).await;
     accepted.map(|accepted| (accepted, count)).map_err(|error| produce::problem(error, produce::in_records))
+}
+
+/// The options in a frame, whose parser has rejected those that exclude each other.
+fn read_options(produce: &Produce) -> Result<WriteOptions, Problem> {
+    let Produce { acks, idempotency_key, expected_offset, transaction, id: _, topic: _, records: _ } = produce;
+    let once = match (transaction, idempotency_key) {
+        (Some(text), _) => Idempotence::Transaction { transaction: transaction_handle(text)?, sequence: None },
+        (None, Some(key)) => Idempotence::Key { key: key.clone(), body_digest: [0; 32] },
+        (None, None) => Idempotence::No,
+    };
+    let expected_offset = expected_offset.map(Offset);
+    Ok(WriteOptions { acks: engine_acks(*acks), once, expected_offset, trace: Trace::default() })
 }
 
 /// Counts a frame as a request with its bytes. A rejected one does not count, so that its retry passes after the wait.

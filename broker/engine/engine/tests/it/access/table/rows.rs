@@ -102,6 +102,7 @@ fn transactions() -> Vec<Row> {
         "describe id x, describe topic t" => shows(w.describe_transactional_id(who, &id("x")).await, |found| {
             found.iter().flat_map(|producer| &producer.open).any(|open| !open.participants.partitions.is_empty())
         });
+        "write id x" => w.authorize_transaction(who, w.transaction).await;
         "write id x" => w.end_transaction(who, w.transaction, TransactionOutcome::Commit).await;
         "alter cluster" => w.end_transaction(who, w.other_transaction, TransactionOutcome::Abort).await;
         "write id y" => w.end_transaction(who, w.other_transaction, TransactionOutcome::Abort).await;
