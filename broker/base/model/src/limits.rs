@@ -247,6 +247,9 @@ pub const ASSIGN_MS_MAX: u64 = 30_000;
 pub const SEGMENT_BYTES_MIN: u64 = 1 << 10;
 /// Largest allowed value of `segment.bytes`, because positions within a segment are 32 bits wide.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
+/// Smallest size to which `retention.bytes` lowers `segment.bytes`. Each segment costs files and fsyncs, so a tiny
+/// limit must not give each write a segment.
+pub const RETENTION_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 /// Maximum size of an uploaded WebAssembly module. `--max-module-bytes` can lower it. Modules built from JavaScript or
 /// Python include their interpreter, which takes 2 to 20 MiB.
 pub const MODULE_BYTES_MAX: usize = 32 << 20;

@@ -344,8 +344,13 @@ impl LogDirectory {
         let local_ms = local_retention(config).and_then(|limits| limits.ms).unwrap_or(i64::MAX);
         // Retention removes only sealed segments, and a quiet topic fills none.
         let retention_ms = if config.cleanup.delete { config.retention_ms.unwrap_or(i64::MAX) } else { i64::MAX };
+        // Local retention loses no records, so it does not need small segments while appends are fast.
+        let local_bytes = local_retention(config).and_then(|limits| limits.bytes);
+        let local_roll_bytes = local_bytes.map(TopicConfig::segment_bytes_for);
+        let roll_bytes = config.size_limit().map(|limit| limit.min(TopicConfig::segment_bytes_for(limit)));
         LogOptions {
-            segment_bytes: config.segment_bytes.min(self.file_bytes_max),
+            segment_bytes: config.effective_segment_bytes().min(self.file_bytes_max),
+            roll_bytes: roll_bytes.into_iter().chain(local_roll_bytes).min(),
             segment_ms: if retiring { 1 } else { config.segment_ms.min(local_ms).min(retention_ms) },
             retention_bytes: config.retention_bytes,
             retention_ms: config.retention_ms,

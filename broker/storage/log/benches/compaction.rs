@@ -89,6 +89,7 @@ fn written(path: &Path, bytes: u64, keys: u64, memory_bytes: usize) -> Partition
     let options = LogOptions {
         segment_bytes: 64 * MIB,
         segment_ms: i64::MAX,
+        roll_bytes: None,
         retention_bytes: None,
         retention_ms: None,
         producer_expiration_ms: i64::MAX,

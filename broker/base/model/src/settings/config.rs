@@ -431,7 +431,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "retention.bytes",
         rule: "-1 (unlimited) or an integer from 0 to 2^53 - 1",
-        effect: "the size limit of each partition. Above it, the broker deletes the oldest segments",
+        effect: "the size limit of each partition. Above it, the broker deletes the oldest records, and keeps at least \
+                 half of this size",
         loss: Some(loss::RETENTION_BYTES),
         default: || json!(-1),
         check: |v| integer_in(v, -1, JSON_MAX),
@@ -466,7 +467,8 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "segment.bytes",
         rule: "an integer from 1024 to 1073741824",
-        effect: "the maximum size of a segment",
+        effect: "the maximum size of a segment. A quarter of retention.bytes takes precedence if it is lower, down \
+                 to 1 MiB",
         loss: None,
         default: || json!(limits::SEGMENT_BYTES_MAX),
         check: |v| integer_in(v, limits::SEGMENT_BYTES_MIN as i64, limits::SEGMENT_BYTES_MAX as i64),
@@ -576,6 +578,21 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
+    /// The size of the segments with which a partition stays close to a size limit.
+    pub fn segment_bytes_for(limit_bytes: u64) -> u64 {
+        (limit_bytes / 4).max(limits::RETENTION_SEGMENT_BYTES_MIN)
+    }
+
+    /// `retention.bytes`, if the cleanup policy applies it.
+    pub fn size_limit(&self) -> Option<u64> {
+        if self.cleanup.delete { self.retention_bytes } else { None }
+    }
+
+    /// `segment.bytes`, as `retention.bytes` lowers it.
+    pub fn effective_segment_bytes(&self) -> u64 {
+        self.segment_bytes.min(self.size_limit().map_or(u64::MAX, Self::segment_bytes_for))
+    }
+
     /// The setting whose default an operator can choose.
     pub const RETENTION: &str = "retention.ms";
     /// Its value in a topic that does not store one.

@@ -124,7 +124,7 @@ impl TieredLog {
         let limits = self.limits;
         let kept_from = self.kept_from;
         let judged =
-            run_blocking(move || replica.reader().retention_start(limits, now, start.max(local_start), kept_from));
+            run_blocking(move || replica.reader().expiry_start(limits, now, start.max(local_start), kept_from));
         let judged = judged.await.inspect_err(|error| tracing::warn!(%error, "retention cannot judge a segment"));
         start.max(judged.ok().flatten().unwrap_or_default())
     }

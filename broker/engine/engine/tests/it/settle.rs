@@ -14,6 +14,7 @@ fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
     let options = LogOptions {
         segment_bytes: 64 << 20,
         segment_ms: i64::MAX,
+        roll_bytes: None,
         retention_bytes: None,
         retention_ms: None,
         producer_expiration_ms: i64::MAX,

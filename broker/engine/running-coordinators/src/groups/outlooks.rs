@@ -113,7 +113,7 @@ fn read_retention(
         ms: options.retention_ms,
         bytes: options.retention_bytes,
         segment_ms: options.segment_ms,
-        segment_bytes: options.segment_bytes,
+        segment_bytes: options.segment_bytes.min(options.roll_bytes.unwrap_or(u64::MAX)),
         piece_bytes: options.segment_bytes.min(piece_bytes_max),
         pieces,
         active: part_from(segments.last()?, Offset(0)),

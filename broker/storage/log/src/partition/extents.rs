@@ -135,6 +135,36 @@ impl LogReader {
         }
         Ok(start)
     }
+
+    /// As [`retention_start`](Self::retention_start), for records that have no copy elsewhere. A segment can be much
+    /// larger than the size limit, so its removal could take even the newest records. If less than half of the limit
+    /// would be left, the log start moves into that segment instead, and its file stays until enough records follow.
+    ///
+    /// # Errors
+    /// When the file system fails.
+    pub fn expiry_start(
+        &self,
+        limits: RetentionLimits,
+        now: Timestamp,
+        counted_from: Offset,
+        removable_end: Offset,
+    ) -> Result<Option<Offset>, StorageError> {
+        let Some(start) = self.retention_start(limits, now, counted_from, removable_end)? else { return Ok(None) };
+        let Some(most) = limits.bytes else { return Ok(Some(start)) };
+        let state = self.state();
+        let segments = state.segments();
+        let (removed, kept) = segments.split_at(segments.partition_point(|segment| segment.base_offset() < start));
+        let Some(last) = removed.last() else { return Ok(Some(start)) };
+        let kept_bytes = kept.iter().map(|segment| segment.bytes(state)).sum::<Result<u64, _>>()?;
+        if kept_bytes >= (most / 2).max(1) || start <= counted_from || is_too_old(state, last, now, limits.ms)? {
+            return Ok(Some(start));
+        }
+        // Even the lowest limit keeps the newest batch.
+        let excess_bytes = (last.bytes(state)? + kept_bytes).saturating_sub(most.max(1));
+        let first_kept = last.boundary_at(state, excess_bytes)?.offset;
+        state.note_used(last);
+        Ok((first_kept > self.log_start()).then_some(first_kept))
+    }
 }
 
 fn extent(state: &State, segment: &Segment, newest: Timestamp) -> Result<SegmentExtent, StorageError> {

@@ -270,6 +270,21 @@ impl Segment {
         }
     }
 
+    /// Where the batch begins that holds the byte at `position`.
+    pub(super) fn boundary_at(&self, state: &State, position: u64) -> Result<BatchBoundary, StorageError> {
+        let near = self.with_index(state, |index| index.last_start(position, Offset(u64::MAX)))?;
+        let from = self.locate(state, near.map_or(self.base_offset(), |start| start.offset))?;
+        let mut walk = self.walk(state, from, WALK_WINDOW_BYTES)?;
+        loop {
+            let before = walk.boundary();
+            let step = walk.next().map_err(StorageError::at("read", &self.log_path))?;
+            let is_beyond = walk.boundary().position > position;
+            if step.is_none() || is_beyond || matches!(step, Some(Step::Gap(_)) if walk.is_stranded()) {
+                return Ok(before);
+            }
+        }
+    }
+
     /// The first stretch that ends after `from` and claims a timestamp of `time` or later: its start, proven in the
     /// log, and the offset after its last.
     pub(super) fn stretch_reaching(

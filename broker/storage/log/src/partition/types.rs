@@ -11,6 +11,8 @@ use crate::{Batch, BatchBuf, BatchHeader, ProducerMemory};
 pub struct LogOptions {
     /// Roll before the active segment grows beyond this.
     pub segment_bytes: u64,
+    /// Maintenance rolls an active segment that is larger, so that retention can remove it.
+    pub roll_bytes: Option<u64>,
     /// Roll when the active segment's first append is older.
     pub segment_ms: i64,
     /// Remove oldest segments while all hold more; none is unbounded.

@@ -25,6 +25,7 @@ pub(crate) fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 1 << 20,
         segment_ms: i64::MAX,
+        roll_bytes: None,
         retention_bytes: None,
         retention_ms: None,
         producer_expiration_ms: 60_000,

@@ -23,6 +23,7 @@ fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 1024,
         segment_ms: i64::MAX,
+        roll_bytes: None,
         retention_bytes: None,
         retention_ms: None,
         producer_expiration_ms: 1_000_000,

@@ -307,7 +307,7 @@ impl Upload {
 
     fn object_bytes_max(&self) -> usize {
         let bytes_max = limits::TIER_OBJECT_BYTES_MAX.min(MemoryBudget::Uploads.bytes());
-        self.topic.config.segment_bytes.min(bytes_max as u64) as usize
+        self.topic.config.effective_segment_bytes().min(bytes_max as u64) as usize
     }
 }
 

@@ -1,5 +1,5 @@
-//! Maintenance: rolls old segments, forgets old producers, and removes old segments. These go whole, the oldest first,
-//! and only after the log start that removes them is durable.
+//! Maintenance: rolls old or large segments, forgets old producers, and removes old segments. These go whole, the
+//! oldest first, and only after the log start that removes them is durable.
 
 use std::sync::Arc;
 
@@ -23,8 +23,7 @@ impl PartitionLog {
     pub fn postpone_maintenance(&mut self, now: TimeRange) -> bool {
         let end = self.active.end.offset;
         let is_trickle = end != self.maintained_end && self.unsnapshotted_bytes < POSTPONED_BYTES_MAX;
-        let has_work =
-            self.is_active_older(now, self.options.segment_ms) || self.is_settling() || !self.staged.is_empty();
+        let has_work = self.is_roll_due(now) || self.is_settling() || !self.staged.is_empty();
         if !is_trickle || has_work || !self.is_durable() {
             return false;
         }
@@ -33,8 +32,8 @@ impl PartitionLog {
         true
     }
 
-    /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends
-    /// begins to settle the end. The caller then [settles](Self::continue_settling) the log, applies
+    /// Begins the regular maintenance: rolls an old or large active segment, forgets expired producers, and after
+    /// enough appends begins to settle the end. The caller then [settles](Self::continue_settling) the log, applies
     /// [retention](Self::retain) and closes [quiet files](Self::close_quiet_files). Ages count up to the earliest time
     /// that it may be now.
     ///
@@ -42,7 +41,7 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
     /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
     pub fn begin_maintenance(&mut self, now: TimeRange) -> Result<(), Arc<StorageError>> {
-        let is_roll_due = self.is_active_older(now, self.options.segment_ms);
+        let is_roll_due = self.is_roll_due(now);
         if is_roll_due || self.is_snapshot_due(now.latest) || !self.staged.is_empty() {
             self.ready_to_roll()?;
         }
@@ -57,6 +56,11 @@ impl PartitionLog {
             }
             Ok(())
         })
+    }
+
+    fn is_roll_due(&self, now: TimeRange) -> bool {
+        self.is_active_older(now, self.options.segment_ms)
+            || self.options.roll_bytes.is_some_and(|most| self.active.end.position > most)
     }
 
     /// Whether the first append of the active segment is certainly more than `age_ms` ago.
@@ -74,10 +78,12 @@ impl PartitionLog {
             return Ok(Retained::default());
         }
         let limits = RetentionLimits { bytes: self.options.retention_bytes, ms: self.options.retention_ms };
-        self.retain_within(limits, now.into(), removable_end)
+        let start =
+            self.reader().expiry_start(limits, now.into().earliest, Offset(0), self.settled_below(removable_end));
+        self.retain_from(start)
     }
 
-    /// As [`retain`](Self::retain), with other limits than those of its options.
+    /// Removes the whole segments that other limits allow, for records that have a copy elsewhere.
     ///
     /// # Errors
     /// As [`begin_maintenance`](Self::begin_maintenance).
@@ -87,7 +93,12 @@ impl PartitionLog {
         now: TimeRange,
         removable_end: Offset,
     ) -> Result<Retained, Arc<StorageError>> {
-        match self.reader().retention_start(limits, now.earliest, Offset(0), self.settled_below(removable_end)) {
+        let start = self.reader().retention_start(limits, now.earliest, Offset(0), self.settled_below(removable_end));
+        self.retain_from(start)
+    }
+
+    fn retain_from(&mut self, start: Result<Option<Offset>, StorageError>) -> Result<Retained, Arc<StorageError>> {
+        match start {
             Ok(Some(start)) => {
                 self.ready_to_roll()?;
                 self.unless_poisoned(|log| log.move_start(start))
