@@ -170,6 +170,17 @@ impl Faults {
         self.doubt_part("a text among the numbers of ", subject, value_use.consequence(), text);
     }
 
+    /// Notes that the number of this record has met the text of an earlier one. A batch that has already warned of such
+    /// a text does not count each later number as well.
+    #[cold]
+    pub(crate) fn warn_of_earlier_text(&mut self, subject: &str, text: &Value<'_>) {
+        let reason = ValueUse::Order.consequence();
+        if !self.entries.iter().any(|entry| entry.fault.subject == subject && entry.reason == reason) {
+            let cause = &|| format!("compared with a text among the numbers of {subject} {reason}");
+            self.count(WarningCode::Misread, subject, reason, text, cause);
+        }
+    }
+
     /// Adds to the work for the record. All work that the size of the record does not bound must pass here.
     #[inline]
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Failure> {

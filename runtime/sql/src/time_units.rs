@@ -74,6 +74,7 @@ impl<'d> Doubts<'d> {
     fn counting(&self, ty: &Type) -> Counting {
         match (self, ty) {
             (Self::Settled, Type::Date) => Counting::CheckedDateColumn,
+            (Self::Counted(Subject { role: Role::Expression, .. }, _), Type::Date) => Counting::DateExpression,
             (_, Type::Date) => Counting::DateColumn,
             (Self::Settled, _) => Counting::Written(TimeUnit::Milliseconds),
             (Self::Counted(Subject { role: Role::Expression, .. }, _), _) => Counting::Expression,
@@ -123,7 +124,8 @@ impl Subject<'_> {
     fn warn(&self, doubt: TimeDoubt, number: &dyn fmt::Display, faults: &mut Faults) {
         let remedy =
             if self.role == Role::RowTime { "convert it in an earlier query".to_owned() } else { remedy(doubt) };
-        let reason = format!("that is read as milliseconds, but looks like {}: {remedy}", doubt.name());
+        let unit = if doubt == TimeDoubt::SpreadsheetDay { "days since 1970" } else { "milliseconds" };
+        let reason = format!("that is read as {unit}, but looks like {}: {remedy}", doubt.name());
         faults.doubt(&format!("a time in {self}"), &reason, &Value::Json(number.to_string().into()));
     }
 }

@@ -207,7 +207,11 @@ impl AggregateCall {
                     && let Some((_, first)) = state.lists[list].first(rule)?
                     && let Some(text) = text_beside_number(&first, &item)
                 {
-                    faults.warn_of_text(&self.label, text, ValueUse::Order);
+                    if text.kind() == item.kind() {
+                        faults.warn_of_text(&self.label, text, ValueUse::Order);
+                    } else {
+                        faults.warn_of_earlier_text(&self.label, text);
+                    }
                 }
                 match rule.keeps_all() {
                     true => state.whole_list(list, layout, tails).add(&item, 1),

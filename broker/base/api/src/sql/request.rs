@@ -31,8 +31,8 @@ pub struct SqlRequest {
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub wait_ms: Option<u64>,
-    /// Throttles the output. A push query sends at most one change per key in this interval, and a live query pauses
-    /// this long between versions. Defaults to 0.
+    /// Throttles the output. A push query whose result is a table sends at most one change per key in this interval,
+    /// and a live query pauses this long between versions. Other queries send every row, and warn. Defaults to 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub interval_ms: Option<u64>,

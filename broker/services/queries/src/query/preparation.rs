@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
 use levada_metadata::Image;
-use levada_model::{Principal, TopicName};
+use levada_model::{Principal, TopicName, Warning};
 use levada_processors::{ProcessorSpec, migrated_rows_warning, old_rows_warning};
 use levada_sql::limits::SQL_LISTED_TEXT_CHARS_MAX;
 use levada_sql::plan::{Plan, QueryPlan};
@@ -81,6 +81,13 @@ async fn prepare_now(
         slips.extend(
             specs.find_map(|spec| old_rows_warning(image, spec, &[]).or_else(|| migrated_rows_warning(image, spec))),
         );
+        let is_throttled = statement.is_live || (prepared.plan.is_push && prepared.plan.is_table);
+        if !is_throttled && prepared.interval_ms.is_some_and(|interval_ms| interval_ms > 0) {
+            slips.push(Warning::advice(
+                "interval_ms has no effect on this query, which sends every row: it throttles only live queries, and \
+                 push queries whose result is a table, such as one with GROUP BY",
+            ));
+        }
     }
     Ok(PreparedQuery { slips, is_sampled: planned.is_sampled, ..prepared })
 }

@@ -42,7 +42,9 @@ pub enum Counting {
     /// Days, as SQL writes a date; a large number is milliseconds. A text gives the day as it is written, whatever its
     /// offset.
     DateColumn,
-    /// The same in a row that an earlier step of SQL has checked. There is no doubt.
+    /// The same in an expression of SQL, where no declared type says that the days count from 1970.
+    DateExpression,
+    /// A date column in a row that an earlier step of SQL has checked. There is no doubt.
     CheckedDateColumn,
 }
 
@@ -72,7 +74,7 @@ pub enum TimeDoubt {
     Unit(TimeUnit),
     /// A date such as 20260131.
     CompactDate,
-    /// Days since 1900, such as 46053. Only a number for the field of a schema gets this doubt.
+    /// Days since 1900, such as 46053. Only a number for the field of a schema, or in an expression, gets this doubt.
     SpreadsheetDay,
     /// Days since 1970, such as 20484. Only a number in an [expression](Counting::Expression) gets this doubt.
     Days,
@@ -91,6 +93,15 @@ impl TimeReading {
             Counting::Stated(unit) | Counting::Written(unit) | Counting::Field(unit) => unit,
             Counting::DateField | Counting::WrittenDays => return Self::of_days(text, counting),
             Counting::DateColumn => return Self::of_day(text, Counting::Assumed),
+            Counting::DateExpression => {
+                let reading = Self::of_day(text, Counting::Assumed)?;
+                let is_doubted = Counting::days_in(text).is_some_and(|day| SPREADSHEET_DAYS.contains(&i64::from(day)));
+                return Ok(if is_doubted {
+                    Self { doubt: Some(TimeDoubt::SpreadsheetDay), ..reading }
+                } else {
+                    reading
+                });
+            }
             Counting::CheckedDateColumn => return Self::of_day(text, Counting::Written(TimeUnit::Milliseconds)),
         };
         let time = match ExactTime::of_number(text, unit) {
@@ -292,6 +303,8 @@ mod tests {
             ("1769860800", Counting::DateField, Err(Unit(Seconds))),
             ("20484", Counting::DateField, Ok(20_484 * DAY_MS)),
             ("46053", Counting::DateColumn, Ok(46_053 * DAY_MS)),
+            ("46053", Counting::DateExpression, Err(SpreadsheetDay)),
+            ("20484", Counting::DateExpression, Ok(20_484 * DAY_MS)),
             ("2026-01-31T00:30:00+01:00", Counting::DateColumn, Ok(20_484 * DAY_MS)),
             ("1769860800", Counting::DateColumn, Err(Unit(Seconds))),
             ("1769860800", Counting::CheckedDateColumn, Ok(1_769_860_800)),
