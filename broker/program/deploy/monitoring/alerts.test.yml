@@ -488,6 +488,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_group_uncommitted_lag{job="levada", instance="a", group="crashes"}', values: 100x10 stale _ 100x20}
+      - {series: 'levada_group_uncommitted_lag{job="levada", instance="a", group="starts"}', values: 100x10 0x20}
+    alert_rule_test:
+      - {alertname: LevadaGroupNeverCommits, eval_time: 29m, exp_alerts: []}
+      - alertname: LevadaGroupNeverCommits
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, group: crashes}
+            exp_annotations:
+              summary: 'The group crashes has never committed in partitions with 100 records.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-group-does-not-commit
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_processor_loss_in_seconds{job="levada", instance="a", processor="bills"}', values: 21600x9 5400 5400 stale}
       - {series: 'levada_processor_loss_in_seconds{job="levada", instance="b", processor="bills"}', values: _x12 5400x9}
       - series: 'levada_processor_loss_in_seconds{job="levada", instance="a", processor="fast"}'

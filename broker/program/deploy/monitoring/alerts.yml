@@ -267,6 +267,15 @@ groups:
           summary: 'At the current rates, the group {{ or $labels.group "(other)" }} will never catch up.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
+      # The series of a worker that keeps restarting can have gaps.
+      - alert: LevadaGroupNeverCommits
+        expr: max by (job, group) (max_over_time(levada_group_uncommitted_lag[5m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The group {{ or $labels.group "(other)" }} has never committed in partitions with {{ $value }} records.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-group-does-not-commit
+
       - alert: LevadaProcessorLosesRecords
         expr: min by (job, processor) (levada_processor_loss_in_seconds) < 6 * 3600
         for: 5m
