@@ -17,8 +17,22 @@ const WHOLE_BEFORE = /(?:(?<!\[\s*\{\s*)\.\.\.|\bvalue\s*:|\b(?:stringify|keys|v
 const ALL_PARTS = ['key', 'value', 'headers', 'timestamp', 'topic'];
 const GUESS = new RegExp(String.raw`(?<!\bvalue\??)\.(${NAMES})\b|[{,]\s*(${NAMES})\s*(?=[,}=]|:\s*[\w$]+\s*[,}=])`, 'g');
 
-// The interpreter sets these. A built module has only the text of its functions.
-export const script = { text: undefined, hasSymbols: false };
+// The interpreter sets these. A built module has only the text of its functions. `exceptions` is a list if the broker takes the
+// exceptions of single records: see interpreter.wit.
+export const script = { text: undefined, hasSymbols: false, exceptions: undefined };
+
+// The warnings that wait for the module's log. The broker drops the lines of a call that it repeats, so they wait for one that succeeds.
+export const warnings = [];
+const warned = new Set();
+
+/**
+ * Warns the author of the module, once in each instance.
+ * @param {string} message
+ */
+export function warn(message) {
+  if (!warned.has(message)) warnings.push(message);
+  warned.add(message);
+}
 
 // Returns the `names` that a function certainly reads of its parameter at `index`, or of the `member` of that parameter. If the function
 // `isOpen`, `guesses` has further names. `isCopied` says that it copies the record, which leaves out getters.

@@ -49,6 +49,14 @@ export class Misfit extends Error {
   }
 }
 
+// An error whose message is complete, with its line.
+export class Reason {
+  /** @param {string} text */
+  constructor(text) {
+    this.text = text;
+  }
+}
+
 // A verdict whose JSON is checked and written.
 export class Written {
   constructor(json) {

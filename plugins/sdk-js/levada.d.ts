@@ -198,9 +198,9 @@ export function assignor<Config = any>(
   options: Options<Config> & { assign(input: AssignorInput, config: Config): TopicPartition[][] },
 ): { module: ModuleExport; assignor: { assign(input: AssignorInput): TopicPartition[][] } };
 
-/** Computes values from groups of records. An accumulator is any JSON, up to 64 KiB. */
-export function aggregator<Accumulator = any, Config = any, Value = any>(
-  options: StateOptions<Accumulator, Config> & {
+/** Computes values from groups of records. An accumulator is any JSON, up to 64 KiB, or any object with `load` and `save`. */
+export function aggregator<Accumulator = any, Config = any, Value = any, Stored = Accumulator>(
+  options: StateOptions<Stored, Config> & {
     /** Returns an empty accumulator. Only `add` gets it, so it may have Infinity. */
     zero(config: Config): Accumulator;
     /** Returns the accumulator after the record. */
@@ -211,6 +211,10 @@ export function aggregator<Accumulator = any, Config = any, Value = any>(
     merge?(accumulator: Accumulator, later: Accumulator, config: Config): Accumulator;
     /** Takes out a record that was added. Tables need it. */
     remove?(accumulator: Accumulator, record: GroupRecord<Value>, group: Group, config: Config): Accumulator;
+    /** Makes the accumulator from what `save` has returned, once for each group and call. The result must behave like the saved one. */
+    load?(stored: Stored, config: Config): Accumulator;
+    /** Returns any JSON for an accumulator. It needs `load`. `migrate` gets and returns this JSON. */
+    save?(accumulator: Accumulator, config: Config): Stored;
   },
 ): { module: ModuleExport; aggregator: AggregatorExport; aggregatorJson: AggregatorExport };
 

@@ -20,10 +20,10 @@
 //
 // `console.log`, `debug`, `info`, `warn` and `error` write to the module's log (`levada module logs NAME`), and so does `log` below.
 
-import { findReads } from './levada-parts.js';
+import { findReads, script, warn, warnings } from './levada-parts.js';
 import {
   BINARY_KEY, checkedAssignment, checkedPartition, eventsFromJson, failBinaryKey, fromJson, isKept, kindOf, Misfit, reactionJson,
-  resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
+  Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
 const LAYOUT_VERSION = 1;
@@ -42,15 +42,22 @@ const RECORD_PARTS = {
 // The fields that the contract does not have, each with those from which it is made.
 const RAW_FIELDS = { text: ['value'], bytes: ['key', 'value'] };
 
+// An instance compares `load` and `save` on so many records, and counts at least so many for each group.
+const [CHECKED_RECORDS, CHECKED_GROUP_RECORDS_MIN] = [2000, 125];
+const KNOWN_STACKS_MAX = 100;
+
 // The functions of the broker. Tests in Node.js do not have them, and use its console instead.
 const host = await import('levada:plugin/host@0.1.0').catch(() => undefined);
 const hostRecords = await import('levada:contract/records@0.2.0').catch(() => undefined);
 
 // Lines that were written while the module was built, when the host cannot be called yet; `init` writes them.
 let early = [];
+// Whether the SDK repeats functions of the module, whose lines and counts the broker has already.
+let isRepeating = false;
 
 // Writes to the module's log. The level is 'debug', 'info', 'warn' or 'error'.
 export function log(level, message) {
+  if (isRepeating) return;
   if (!host) console[level](message);
   else if (early) early.push([level, String(message)]);
   else host.log(level, wellFormed(String(message)));
@@ -58,7 +65,7 @@ export function log(level, message) {
 
 // Adds to one of the module's counters, which its statistics show.
 export function counter(name, delta = 1) {
-  host?.counter(name, Number(delta));
+  if (!isRepeating) host?.counter(name, Number(delta));
 }
 
 // QuickJS has no console.
@@ -123,9 +130,13 @@ export function filter(options) {
   return transformModule(options, 'keep', (records, config, call) => {
     const kept = [];
     for (let index = 0; index < records.length; index++) {
-      const result = options.keep(records[current = index], config, call);
-      if (result && (result === true || isKept(result, options.keep))) kept.push(index);
-      else if (lacksReturn && result === undefined) throw new Misfit(result, 'expected true or false, but the function has no return');
+      try {
+        const result = options.keep(records[current = index], config, call);
+        if (result && (result === true || isKept(result, options.keep))) kept.push(index);
+        else if (lacksReturn && result === undefined) throw new Misfit(result, 'expected true or false, but the function has no return');
+      } catch (error) {
+        failRecord(error, 'keep', options);
+      }
     }
     return { tag: 'keep', val: new Uint32Array(kept) };
   });
@@ -139,7 +150,12 @@ export function transform(options) {
     const verdicts = [];
     for (let index = 0; index < records.length; index++) {
       const record = records[current = index];
-      verdicts[index] = verdictJson(options.transform(record, config, call), record, isTombstone);
+      try {
+        verdicts[index] = verdictJson(options.transform(record, config, call), record, isTombstone);
+      } catch (error) {
+        failRecord(error, 'transform', options);
+        verdicts[index] = '"drop"';
+      }
     }
     return { tag: 'each', val: `[${verdicts.join()}]` };
   });
@@ -160,7 +176,12 @@ export function partitioner(options) {
       return new Uint32Array(run('partition', (config) =>
         records.map((record, index) => {
           current = index;
-          return checkedPartition(options.partition(record, count, config, call), count);
+          try {
+            return checkedPartition(options.partition(record, count, config, call), count);
+          } catch (error) {
+            failRecord(error, 'partition', options);
+            return 0;
+          }
         }), keys));
     } catch (error) {
       // This function of the contract has no error result. So the call traps, and the last logged error is the reason.
@@ -183,6 +204,9 @@ export function assignor(options) {
 // Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`,
 // `migrate(fromVersion, accumulator, config)`, `stateVersion`. A group has `key` and `window` ({ startMs, endMs } or null).
 // Only `value` gets the window, because one accumulator may belong to several windows.
+//
+// With `load(stored, config)` and `save(accumulator, config)`, an accumulator may be any object. `save` makes JSON of it at the end of
+// a call, and `load` makes it again from that JSON. Only `migrate` gets and returns the JSON.
 export function aggregator(options) {
   // With values, a batch has all parts.
   const { fields = ['value'] } = options;
@@ -190,13 +214,18 @@ export function aggregator(options) {
   const readsMore = reads.some(({ names, isOpen }) => isOpen || [...names].some((name) => !fields.includes(LAYOUT_FIELDS[name])));
   const { module, run } = createModule(options, readsMore ? [...fields, 'value'] : fields);
   const [add, remove] = [options.add, options.remove].map((step) => step && withWholeArguments(step, options.fields));
-  const value = (accumulator, group, config) => options.value(accumulator, group.toWhole(), config);
-  const rowOf = options.value?.length === 1 ? options.value.bind(options) : value;
-  const merged = (parts, _, config) => parts.reduce((all, later) => storedState(options.merge(all, later, config), 'accumulator'));
+  const form = accumulatorForm(options);
+  const value = (stored, group, config) => options.value(form.load(stored, config), group.toWhole(), config);
+  const rowOf = options.value?.length === 1 && !form.keepsObjects ? options.value.bind(options) : value;
+  const merged = (parts, _, config) => parts.reduce((all, later) => {
+    const accumulator = options.merge(form.load(all, config), form.load(later, config), config);
+    return form.keepsObjects ? stateFromJson(form.json(accumulator, config)) : storedState(accumulator, 'accumulator');
+  });
   const converted = (name, bytes, convert) =>
     run(name, (config) => writeAnswers(answerGroups(readGroups(bytes), convert, accumulatorJson, config, name === 'merge')), bytes);
   const folded = (name, step, bytes, batch, eachRecord) =>
-    run(name, (config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)), bytes, batch);
+    run(name, (config) =>
+      writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), { name, step, form, config, eachRecord })), bytes, batch);
   const functions = {
     fold: (bytes, batch, eachRecord) => folded('add', add, bytes, batch, eachRecord),
     result: (bytes) => run('value', (config) => writeAnswers(answerGroups(readGroups(bytes), rowOf, rowJson, config)), bytes),
@@ -206,8 +235,10 @@ export function aggregator(options) {
     migrate: (fromVersion, bytes) => converted('migrate', bytes, (accumulator, _, config) =>
       fromVersion === (options.stateVersion ?? 0) ? accumulator : (options.migrate ?? unsupported)(fromVersion, accumulator, config)),
     // Those of the interface `aggregator-json`, which are about twice as fast.
-    foldJson: (bytes, batch, eachRecord, accumulators, values) => run('add', (config) =>
-      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, add, config, eachRecord).join('\n'), bytes, batch),
+    foldJson: (bytes, batch, eachRecord, accumulators, values) => run('add', (config) => {
+      const fold = { name: 'add', step: add, form, config, eachRecord };
+      return foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), fold).join('\n');
+    }, bytes, batch),
     resultJson: (bytes, accumulators) =>
       run('value', (config) => answerGroups(readGroups(bytes, accumulators), rowOf, rowJson, config).join('\n'), bytes),
   };
@@ -329,6 +360,74 @@ function withWholeArguments(step, fields = ['value']) {
   };
 }
 
+/**
+ * Returns how an aggregator's accumulators become JSON, and come back.
+ * @param {Record<string, any>} options
+ */
+function accumulatorForm(options) {
+  const [hasLoad, hasSave] = [options.load, options.save].map((option) => typeof option === 'function');
+  if (hasLoad !== hasSave) warn(`${hasLoad ? 'load' : 'save'} is not called: an aggregator needs both load and save, or neither`);
+  if (!hasLoad || !hasSave) return { options, keepsObjects: false, load: (stored) => stored, json: accumulatorJson };
+  return {
+    options,
+    keepsObjects: true,
+    recordsToCheck: CHECKED_RECORDS,
+    load(stored, config) {
+      const accumulator = options.load(stored, config);
+      if (accumulator === undefined) throw new Reason(reasonOf(new Misfit(accumulator, 'expected the accumulator'), 'load', options));
+      return accumulator;
+    },
+    json(accumulator, config) {
+      try {
+        return accumulatorJson(options.save(accumulator, config));
+      } catch (error) {
+        throw new Reason(reasonOf(error, 'save', options));
+      }
+    },
+  };
+}
+
+/**
+ * Calls functions of the module a second time, with the same random numbers, and without its log and its counters.
+ * @template T
+ * @param {() => T} call
+ * @returns {T}
+ */
+function repeat(call) {
+  const own = generator;
+  generator = { inputs: own.inputs };
+  isRepeating = true;
+  try {
+    return call();
+  } finally {
+    generator = own;
+    isRepeating = false;
+  }
+}
+
+/**
+ * Fails the current record. If the broker takes no exceptions, that fails the call, and the broker searches for the record.
+ * @param {unknown} error
+ * @param {string} name of the function that has thrown
+ * @param {Record<string, any>} options
+ */
+function failRecord(error, name, options) {
+  // Without memory, QuickJS throws an InternalError, or null.
+  if (!script.exceptions || error === UNSUPPORTED || error === null || error?.name === 'InternalError') throw error;
+  script.exceptions.push([current, reasonOf(error, name, options)]);
+}
+
+/**
+ * @param {unknown} error
+ * @param {string} name of the function that has thrown
+ * @param {Record<string, any>} options
+ * @returns {string}
+ */
+function reasonOf(error, name, options) {
+  if (error instanceof Reason) return error.text;
+  return failure(error instanceof Misfit ? error.describe(name) : error, options[name]);
+}
+
 function unsupported() {
   throw UNSUPPORTED;
 }
@@ -440,6 +539,7 @@ function createModule(options, fields) {
       hostRecords?.keepDigits('doubles');
       try {
         state = { config: init(fromJson(config)) };
+        writeWarnings();
       } catch (error) {
         throw failure(error, init);
       }
@@ -450,15 +550,22 @@ function createModule(options, fields) {
     generator = { inputs };
     current = undefined;
     try {
-      return call(state.config);
+      const result = call(state.config);
+      // The broker repeats an aggregator's call without the records that have failed.
+      if (warnings.length > 0 && !(script.exceptions?.length && (name === 'add' || name === 'remove'))) writeWarnings();
+      return result;
     } catch (error) {
       if (error?.tag === UNSUPPORTED.tag) throw UNSUPPORTED;
-      throw { tag: 'failed', val: failure(error instanceof Misfit ? error.describe(name) : error, options[name]) };
+      throw { tag: 'failed', val: reasonOf(error, name, options) };
     } finally {
       generator = undefined;
     }
   };
   return { module, run };
+}
+
+function writeWarnings() {
+  for (const message of warnings.splice(0)) log('warn', message);
 }
 
 // The message of an error, and the line of the module where it was thrown. Without such a line, that on which `origin` begins.
@@ -467,14 +574,28 @@ export function failure(error, origin) {
   if (error instanceof TypeError && /convert bigint/i.test(text)) {
     text += '; a large integer is a BigInt, so write BigInt(x) * 2n, or round it with Number(x)';
   }
-  // A line of the stack is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
-  const stack = `${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`;
+  const place = placeIn(`${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`);
+  // The broker cuts a reason after 1 KiB, which must not cost the line.
+  return wellFormed(place ? `${text.length > 800 ? `${text.slice(0, 800).replace(/[\ud800-\udbff]$/, '')}…` : text} (${place})` : text);
+}
+
+// Bad records fail in few places, and the search of a stack takes as long as a hundred good records.
+const knownStacks = new Map();
+
+/**
+ * Returns the first line of the module in a stack. A call there is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
+ * @param {string} stack
+ * @returns {string | undefined}
+ */
+function placeIn(stack) {
+  if (knownStacks.has(stack)) return knownStacks.get(stack);
   const frames = [...stack.matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
   // In a bundle, build.js supplies the function that knows the author's lines.
   const placeOf = globalThis.levadaPlace ?? ((file, line) => !/^levada(-\w+)?\.js$/.test(file) && `${file}:${line}`);
   const place = frames.map(([, file, line, column]) => placeOf(file, line, column)).find(Boolean);
-  // The broker cuts a reason after 1 KiB, which must not cost the line.
-  return wellFormed(place ? `${text.length > 800 ? `${[...text].slice(0, 800).join('')}…` : text} (${place})` : text);
+  if (knownStacks.size === KNOWN_STACKS_MAX) knownStacks.clear();
+  knownStacks.set(stack, place);
+  return place;
 }
 
 // Layouts. In QuickJS, a loop over bytes is many times slower than a native function. So a whole layout becomes a *binary
@@ -698,40 +819,116 @@ function readGroups(bytes, json) {
   return { bytes, view, textAt, count, start: reader.at, Group, parsed: json && stateFromJson(json) };
 }
 
-// This function and the next run for each record, so they use no Reader. An answer is JSON, a number, or undefined.
-function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Record, values }, options, step, config, eachRecord) {
+// This function and `answerGroups` run for each record, so they use no Reader. An answer is JSON, a number, or undefined.
+function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Record, values }, { name, step, form, config, eachRecord }) {
+  const { options, keepsObjects } = form;
   const answers = [];
-  for (let at = start, read = 0, written = 0; count > 0; count--) {
-    const group = { __proto__: Group, at };
-    at += (bytes[at] ? 25 : 9) + view.getUint32(at + 1, true);
-    let state;
-    if (bytes[at - 4]) {
-      const from = at + 4;
-      at = from + view.getUint32(at, true);
-      state = parsed ? parsed[read++] : stateFromJson(textAt(from, at));
-    } else {
-      // Only `add` gets it, so it need not be JSON. But `zero` may return the same object for each group.
-      state = options.zero(config);
-      if (typeof state === 'object') state = unshared(state);
-    }
-    const end = at + 4 + 4 * view.getUint32(at, true);
-    if (at + 4 === end && !eachRecord) answers[written++] = accumulatorJson(state);
-    for (at += 4; at < end; at += 4) {
-      const index = view.getUint32(at, true);
+  // The place in the layout of the record that is being added, and the accumulator before that record.
+  let adding, earlier;
+
+  // Adds the records between two places of the layout. Returns the accumulator, unless it `writes` the answers.
+  function addRecords(state, group, at, end, writes) {
+    for (; at < end; at += 4) {
+      const index = view.getUint32(adding = at, true);
       const value = values[current = index];
       // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
       if (value) values[index] = null;
-      const earlier = state;
+      earlier = state;
       state = step(state, value ? { __proto__: Record, index, value } : { __proto__: Record, index }, group, config);
+      if (keepsObjects) {
+        if (state === undefined) throw new Misfit(state, 'expected the accumulator');
+        if (writes && eachRecord) answers.push(form.json(state, config));
+        continue;
+      }
       // A number stays one, which is much faster.
       const isNumber = typeof state === 'number' && state - state === 0;
-      const isLast = at + 4 === end;
-      if (eachRecord || isLast) answers[written++] = isNumber ? state : stateJson(state, 'accumulator');
+      const isLast = writes && at + 4 === end;
+      if (isLast || (writes && eachRecord)) answers.push(isNumber ? state : stateJson(state, 'accumulator'));
       // The next step gets what it would get in another call.
       if (!isLast) state = isNumber ? state + 0 : storedState(state, 'accumulator', earlier);
     }
+    return state;
+  }
+
+  // Without JSON, the group is new. Only `add` gets the result of `zero`, so it need not be JSON. But it may be the same for each group.
+  const restore = (json) => (json === undefined ? unshared(options.zero(config)) : form.load(stateFromJson(json), config));
+
+  // Finds the further records of a group that fail. `json` is the accumulator before the record at `from`.
+  function continueAfter(error, json, group, from, end) {
+    for (;;) {
+      failRecord(error, name, options);
+      // The step may have changed an object before it threw, so the records before the failed one are added again.
+      const failed = adding;
+      const isIntact = typeof earlier !== 'object';
+      if (from < failed) json = repeat(() => form.json(isIntact ? earlier : addRecords(restore(json), group, from, failed, false), config));
+      const state = restore(json);
+      try {
+        return addRecords(state, group, from = failed + 4, end, false);
+      } catch (next) {
+        error = next;
+      }
+    }
+  }
+
+  // Warns if the group's row depends on where calls end.
+  function checkLoadAndSave(json, group, from, end) {
+    const count = Math.min((end - from) / 4, form.recordsToCheck);
+    form.recordsToCheck -= Math.max(count, CHECKED_GROUP_RECORDS_MIN);
+    const [middle, last] = [from + 4 * (count >> 1), from + 4 * count];
+    const reloaded = (state) => restore(form.json(state, config));
+    const inOneCall = rowText(() => addRecords(restore(json), group, from, last, false), group, options, config);
+    const inTwoCalls = rowText(() => {
+      const half = from < middle ? reloaded(addRecords(restore(json), group, from, middle, false)) : restore(json);
+      return reloaded(addRecords(half, group, middle, last, false));
+    }, group, options, config);
+    if (inOneCall === inTwoCalls) return;
+    form.recordsToCheck = 0;
+    const problem = 'load(save(x)) does not behave like x, so the results depend on how the records are batched';
+    warn(failure(`${problem}; let save keep everything that add and value use`, options.save));
+  }
+
+  for (let at = start, read = 0; count > 0; count--) {
+    const group = { __proto__: Group, at };
+    at += (bytes[at] ? 25 : 9) + view.getUint32(at + 1, true);
+    const stored = bytes[at - 4] ? at + 4 : 0;
+    let state;
+    if (stored) {
+      at = stored + view.getUint32(at, true);
+      state = parsed ? parsed[read++] : stateFromJson(textAt(stored, at));
+      if (keepsObjects) state = form.load(state, config);
+    } else {
+      state = restore();
+    }
+    const storedEnd = at;
+    const from = at + 4;
+    at = from + 4 * view.getUint32(at, true);
+    try {
+      state = addRecords(state, group, from, at, true);
+    } catch (error) {
+      continueAfter(error, stored ? textAt(stored, storedEnd) : undefined, group, from, at);
+      continue;
+    }
+    if (!eachRecord && (keepsObjects || from === at)) answers.push(form.json(state, config));
+    if (keepsObjects && form.recordsToCheck > 0) checkLoadAndSave(stored ? textAt(stored, storedEnd) : undefined, group, from, at);
   }
   return answers;
+}
+
+/**
+ * Returns the row of a group as JSON, or the message of its error. Only the broker knows the window, so any window stands for it.
+ * @param {() => unknown} accumulate returns the group's accumulator
+ * @param {{ toWhole(): object }} group
+ * @param {Record<string, any>} options
+ * @param {unknown} config
+ * @returns {string}
+ */
+function rowText(accumulate, group, options, config) {
+  try {
+    const accumulator = repeat(accumulate);
+    return String(repeat(() => rowJson(options.value(accumulator, { ...group.toWhole(), window: { startMs: 0, endMs: 1000 } }, config))));
+  } catch (error) {
+    return reasonOf(error, 'value', options);
+  }
 }
 
 // `answer` gets the accumulator of a group, or with `hasParts` a list of all of them. `write` makes JSON of its result.

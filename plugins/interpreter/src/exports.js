@@ -50,6 +50,15 @@ export const aggregator = forward('aggregator', ['fold', 'result', 'merge', 'sub
 export const aggregatorJson = forward('aggregatorJson', ['foldJson', 'resultJson']);
 export const stateful = forward('stateful', ['handle', 'migrate']);
 
+export function continueAfterExceptions() {
+  script.exceptions = [];
+}
+
+/** @returns {[index: number, reason: string][]} */
+export function takeExceptions() {
+  return script.exceptions.splice(0);
+}
+
 /**
  * @param {string} text
  * @returns {string} its world

@@ -4,7 +4,7 @@
 //     });
 
 import { failure } from '../../sdk-js/levada.js';
-import { base64, checkedText, Misfit, resultJson, Written, within } from '../../sdk-js/levada-values.js';
+import { base64, checkedText, Misfit, Reason, resultJson, Written, within } from '../../sdk-js/levada-values.js';
 import { evaluate } from './syntax.js';
 
 /**
@@ -43,11 +43,12 @@ export function sqlTransform({ name = 'the function', isStrict, returns = 'JSON'
     try {
       if (isStrict && (count > 1 ? value.includes(null) : value === null)) return 'drop';
       const result = count > 1 ? compute(...value) : count === 1 ? compute(value) : compute();
-      for (let at = 0; at < undeclared.length; at++) delete globalThis[undeclared[at]];
       if (result === undefined) throw new Misfit(result, 'for NULL, return null, as in `return x ?? null`');
       return result === null ? 'drop' : new Written(`{"emit":[{"value":${resultJson(inType(result, returns), 'result')}}]}`);
     } catch (error) {
-      throw failure(error instanceof Misfit ? error.describe(name) : error, compute);
+      throw new Reason(failure(error instanceof Misfit ? error.describe(name) : error, compute));
+    } finally {
+      for (let at = 0; at < undeclared.length; at++) delete globalThis[undeclared[at]];
     }
   };
 }

@@ -24,6 +24,8 @@ const AGGREGATOR: &str = "levada:plugin/aggregator@0.1.0";
 /// The faster functions that an aggregator may export too.
 pub(crate) const AGGREGATOR_JSON: &str = "levada:stateful/aggregator-json@0.1.0";
 const STATEFUL: &str = "levada:stateful/stateful@0.1.0";
+/// The function that only newer interpreters export.
+pub(crate) const CONTINUE_AFTER_EXCEPTIONS: &str = "continue-after-exceptions";
 /// The interfaces of the extension points.
 const WORLDS: [(&str, ModuleWorld); 6] = [
     (PARTITIONER, ModuleWorld::Partitioner),
@@ -44,6 +46,9 @@ type Assigned = Vec<Vec<AssignedPartition>>;
 /// A function with one result, like all functions of the contract.
 type Func<P, R> = TypedFunc<P, (R,)>;
 
+/// Returns the index and the reason of each record on which the last call has thrown.
+pub(crate) type TakeExceptions = Func<(), Vec<(u32, String)>>;
+
 /// The functions that a module exports.
 pub(crate) struct Exports {
     pub(crate) describe: Func<(), Description>,
@@ -54,6 +59,8 @@ pub(crate) struct Exports {
     pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<JsonVerdicts>>>,
     pub(crate) aggregator: Option<AggregatorExports>,
     pub(crate) stateful: Option<StatefulExports>,
+    /// Only of an interpreter that [continues after exceptions](continue_after_exceptions).
+    pub(crate) take_exceptions: Option<TakeExceptions>,
 }
 
 /// The functions of an aggregator.
@@ -330,6 +337,7 @@ impl Exports {
                     migrate: exports.func(STATEFUL, "migrate")?,
                 })
             })?,
+            take_exceptions: None,
         })
     }
 
@@ -379,6 +387,17 @@ impl<T> Finder<'_, T> {
             Some(Ok(func)) => Ok(func),
         }
     }
+}
+
+/// Tells an interpreter to report the exception of each record, and to continue. None if it is too old for that.
+pub(crate) fn continue_after_exceptions<T: 'static>(
+    store: &mut Store<T>,
+    instance: &Instance,
+) -> wasmtime::Result<Option<TakeExceptions>> {
+    let Some(function) = instance.get_func(&mut *store, CONTINUE_AFTER_EXCEPTIONS) else { return Ok(None) };
+    let function: TypedFunc<(), ()> = function.typed(&*store)?;
+    function.call(&mut *store, ())?;
+    instance.get_typed_func(&mut *store, "take-exceptions").map(Some)
 }
 
 /// Gives an interpreter its script, as `plugins/interpreter/interpreter.wit` describes it. Returns the world of the

@@ -9,7 +9,7 @@ use levada_model::{Timestamp, pause_point};
 use wasmtime::component::InstancePre;
 use wasmtime::{FrameInfo, Store, Trap, UpdateDeadline, WasmBacktrace};
 
-use crate::contract::{Exports, load_script, truncated};
+use crate::contract::{Exports, continue_after_exceptions, load_script, truncated};
 use crate::deadline::{EpochTicker, RunningCall};
 use crate::engine::Meter;
 use crate::pool::{Budget, IdleInstances, InstanceSlot};
@@ -136,15 +136,18 @@ impl Instance {
         });
         let run = Run::begin(&mut store, *meter, ticker, limits);
         let instance = pre.instantiate(&mut store).and_then(|instance| {
-            let loaded = template.script.as_ref().map(|script| load_script(&mut store, &instance, &script.text));
-            Ok((instance, loaded.transpose()?))
+            let Some(script) = &template.script else { return Ok((instance, None, None)) };
+            let take_exceptions = continue_after_exceptions(&mut store, &instance)?;
+            let loaded = load_script(&mut store, &instance, &script.text)?;
+            Ok((instance, Some(loaded), take_exceptions))
         });
         let instance = instance.map_err(|error| convert_error(&mut store, &error));
         let usage = run.end(&mut store);
         template.telemetry.add_lines(store.data_mut().take_lines());
-        let (instance, loaded) = instance.map_err(|error| StartError::Call(error, usage))?;
+        let (instance, loaded, take_exceptions) = instance.map_err(|error| StartError::Call(error, usage))?;
         let script_world = loaded.transpose().map_err(StartError::Refused)?;
-        let exports = Box::new(Exports::find(&mut store, &instance).map_err(StartError::Refused)?);
+        let exports = Exports::find(&mut store, &instance).map_err(StartError::Refused)?;
+        let exports = Box::new(Exports { take_exceptions, ..exports });
         Ok((Self { store, exports, script_world, meter: *meter, ticker: Arc::clone(ticker), _slot: slot }, usage))
     }
 

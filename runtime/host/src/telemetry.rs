@@ -119,6 +119,7 @@ impl Telemetry {
             // `Unsupported` is a property of the module. The others were counted when the call stopped, or have another
             // cause.
             ModuleCallError::Unsupported
+            | ModuleCallError::Exceptions(_)
             | ModuleCallError::BeyondSqlLimit { .. }
             | ModuleCallError::Stopped { .. }
             | ModuleCallError::DryRunEnded(_)
@@ -127,6 +128,11 @@ impl Telemetry {
             | ModuleCallError::NotLoaded { .. }
             | ModuleCallError::TooLarge { .. } => (),
         }
+    }
+
+    /// Counts the records on which a script has thrown.
+    pub(crate) fn count_exceptions(&self, count: usize) {
+        self.stats.lock().totals.errors += count as u64;
     }
 
     /// Counts a call whose result the broker replaced by its own.

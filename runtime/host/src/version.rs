@@ -19,7 +19,7 @@ use levada_extension::{
 };
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST};
 
-use crate::contract::{RECORDS, TRANSFORM, TRANSFORM_JSON, exports};
+use crate::contract::{CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports};
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
 use crate::host::Inner;
@@ -39,6 +39,8 @@ pub(crate) struct Version {
     template: InstanceTemplate,
     transforms: TransformExports,
     imports_records: bool,
+    /// Whether it is a script whose interpreter continues after exceptions.
+    continues: bool,
     record_ms: AtomicU64,
     start_ms: AtomicU64,
     /// How many records of the last call fit a time slice, up to those of a first call.
@@ -67,6 +69,7 @@ impl Version {
         let transforms =
             TransformExports { flat: exports(component, TRANSFORM), json: exports(component, TRANSFORM_JSON) };
         let imports_records = component.component_type().imports(component.engine()).any(|(name, _)| name == RECORDS);
+        let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
             host,
@@ -76,6 +79,7 @@ impl Version {
             template,
             transforms,
             imports_records,
+            continues,
             record_ms: limits.record_ms.into(),
             start_ms: limits.start_ms.into(),
             first_records: MODULE_SLICE_RECORDS_FIRST.into(),

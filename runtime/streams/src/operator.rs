@@ -4,6 +4,8 @@ mod checkpoints;
 mod commits;
 mod migration;
 
+use std::collections::BTreeMap;
+
 use levada_extension::{Aggregator, EntryAggregator, ModuleCallError};
 use levada_model::Timestamp;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
@@ -45,6 +47,9 @@ pub struct Operator {
     before_run: Progress,
     closing: Option<Box<KeyQueue>>,
     allows_entries: bool,
+    skips_exceptions: bool,
+    /// The records of the running call of [`process`](Self::process) that are left out, by their indexes.
+    exceptions: BTreeMap<usize, ModuleCallError>,
     steps: BatchSize,
     plan_rows_max: usize,
     log: ChangeLog,
@@ -97,6 +102,8 @@ impl Operator {
             progress,
             closing: None,
             allows_entries: phase == Phase::Collecting,
+            skips_exceptions: false,
+            exceptions: BTreeMap::new(),
             steps: BatchSize::default(),
             plan_rows_max: WINDOW_PLAN_ROWS_MAX,
             log: ChangeLog::empty(&kind),
@@ -128,6 +135,12 @@ impl Operator {
         self.allows_entries = true;
     }
 
+    /// Sets whether [`process`](Self::process) leaves out the records on which a script throws, and lists them in
+    /// [`Outcome::exceptions`]. Otherwise, and always over a table, it ends before such a record, as at each failure.
+    pub fn skip_exceptions(&mut self, skips: bool) {
+        self.skips_exceptions = skips && self.kind != OperatorOptions::Subtracting;
+    }
+
     /// Whether the state needs an aggregator that can merge.
     pub fn needs_merge(&self) -> bool {
         self.progress.has_panes || matches!(self.options.windows, Windows::Session { .. })
@@ -156,6 +169,7 @@ impl Operator {
                 self.check_file().map(|()| outcome)
             }
         };
+        self.exceptions.clear();
         if !records.is_empty() {
             // A record of a join has a group on each side.
             let keys_per_record = if matches!(self.kind.machine(), Machine::Joiner) { 2 } else { 1 };
@@ -199,6 +213,15 @@ impl Operator {
             };
             self.undo();
             match error {
+                ProcessError::Record(ModuleCallError::Exceptions(exceptions))
+                    if self.skips_exceptions
+                        && exceptions.iter().any(|exception| !self.exceptions.contains_key(&exception.index)) =>
+                {
+                    for exception in exceptions {
+                        self.exceptions.insert(exception.index, ModuleCallError::Exceptions(vec![exception]));
+                    }
+                    continue;
+                }
                 ProcessError::Record(_) if steps > 1 => self.steps.fail(steps),
                 error => return Err(error),
             }
@@ -409,6 +432,7 @@ impl Operator {
             rows_max: self.plan_rows_max,
             deferred: defers.then(DeferredFolds::default),
             sink: tracks_sink.then(SinkChanges::default),
+            exceptions: &self.exceptions,
             outcome: Outcome::default(),
             steps: 0,
         };

@@ -8,6 +8,8 @@ mod sessions;
 mod sink;
 mod sliding;
 
+use std::collections::BTreeMap;
+
 use levada_extension::{EntryAggregator, GroupWindow, ModuleCallError};
 use levada_model::Timestamp;
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
@@ -40,6 +42,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) deferred: Option<DeferredFolds>,
     /// Only in an SQL aggregate that gives changes, or subtracts.
     pub(crate) sink: Option<SinkChanges>,
+    /// The records that the plan leaves out, by their indexes.
+    pub(crate) exceptions: &'a BTreeMap<usize, ModuleCallError>,
     pub(crate) outcome: Outcome,
     /// A step is what cannot be divided: the records of one offset, or one final row.
     pub(crate) steps: usize,
@@ -78,6 +82,13 @@ impl Planner<'_> {
                 break;
             }
             self.steps += 1;
+            let indexes = self.outcome.used..self.outcome.used + of_offset.len();
+            if let Some((index, error)) = self.exceptions.range(indexes.clone()).next() {
+                self.outcome.exceptions.push((*index, error.clone()));
+                self.outcome.used = indexes.end;
+                slots = [None; KEYS_AHEAD];
+                continue;
+            }
             for record in of_offset {
                 while self.progress.has_backlog() && self.close_next_window() {}
                 let index = self.outcome.used;

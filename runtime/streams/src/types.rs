@@ -241,6 +241,9 @@ pub struct Outcome {
     pub handled: Vec<WaitingRecord>,
     /// The record on which such a module has failed. The record waits no longer, and the outcome has nothing else.
     pub failed_record: Option<Box<(WaitingRecord, ModuleCallError)>>,
+    /// The records that were left out because a script [throws on them](crate::Operator::skip_exceptions), by their
+    /// indexes. All records with the same offset were left out too.
+    pub exceptions: Vec<(usize, ModuleCallError)>,
     /// Records that came too late for at least one window, or too late to be sorted.
     pub late: Vec<LateRecord>,
     /// The indexes of the records that an SQL aggregate has added to a window after a record with a later time.

@@ -39,7 +39,8 @@ pub trait Aggregator: Send + Sync {
     /// if it is new.
     ///
     /// # Errors
-    /// If the call has no result. One group or record may be the cause; smaller calls find it.
+    /// If the call has no result. One group or record may be the cause; smaller calls find it. Each record in
+    /// [`Exceptions`](ModuleCallError::Exceptions) also fails in a call without the earlier ones of that list.
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError>;
 
     /// The value of each group's accumulator, as JSON text; none if the group has no row.

@@ -59,6 +59,9 @@ pub enum ModuleCallError {
     /// The module returned an error.
     #[error("{reason}")]
     Failed { reason: String },
+    /// A script has thrown on these records of the call, of which there is at least one.
+    #[error("{}", .0.first().map_or("", |exception| exception.reason.as_str()))]
+    Exceptions(Vec<crate::Exception>),
     /// An aggregate of SQL has exceeded one of the limits of SQL. No module causes this error.
     #[error("too large: {reason}")]
     BeyondSqlLimit { reason: String },
@@ -105,6 +108,11 @@ impl ModuleCallError {
     /// The reason of the earlier call that has ended a dry run, if that is why this call has failed.
     pub fn stopped_by(&self) -> Option<String> {
         if let Self::DryRunEnded(reason) = self { Some(reason.clone()) } else { None }
+    }
+
+    /// Whether a script has thrown, so that another attempt is useless.
+    pub fn is_exception(&self) -> bool {
+        matches!(self, Self::Exceptions(_))
     }
 
     /// Whether the call has reached its time limit. One with fewer records may succeed.
@@ -217,6 +225,9 @@ impl Fields {
     pub const TIMESTAMP: Self = Self(1 << 3);
     /// Topic, partition and offset.
     pub const PLACE: Self = Self(1 << 4);
+    /// The list of the parts that are not UTF-8 or not JSON. With this list, such parts do not fail the JSON form of a
+    /// record. No module can declare it: `plugins/interpreter/interpreter.wit` says who gets it.
+    pub const UNREADABLE: Self = Self(1 << 5);
 
     /// No part.
     pub fn none() -> Self {

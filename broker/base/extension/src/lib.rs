@@ -8,6 +8,7 @@ mod assignor;
 mod call;
 pub mod conformance;
 mod digits;
+mod exception;
 mod layout;
 mod module;
 mod partitioner;
@@ -29,6 +30,7 @@ pub use call::{
     SectionWriter, StopCause,
 };
 pub use digits::{NumberTypes, has_large_number};
+pub use exception::{Exception, WithExceptions};
 pub use layout::{
     JsonFormError, KeyRecord, Keys, LAYOUT_VERSION, ModuleResultError, ModuleResultLimits, check_verdicts,
     decode_accumulators, decode_json_verdicts, decode_reactions, decode_states, decode_values, decode_verdicts,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use levada_model::PartitionIndex;
 use thiserror::Error;
 
-use crate::{Keys, ModuleCallError};
+use crate::{Keys, ModuleCallError, WithExceptions};
 
 /// Chooses partitions for the records of one request.
 ///
@@ -23,6 +23,18 @@ pub trait Partitioner: Send + Sync {
     fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
         let only_keys: Vec<_> = keys.records.iter().map(|record| record.key).collect();
         Ok(self.partition(&only_keys, partition_count))
+    }
+
+    /// The same for a caller that can use the other partitions when a script throws on some records.
+    ///
+    /// # Errors
+    /// If there is no valid result.
+    fn place_each(
+        &self,
+        keys: &Keys<'_>,
+        partition_count: u32,
+    ) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
+        self.place(keys, partition_count).map(WithExceptions::none)
     }
 }
 

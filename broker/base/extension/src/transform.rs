@@ -7,7 +7,7 @@ mod outputs;
 use bytes::Bytes;
 use levada_model::{Header, Record, Timestamp};
 
-use crate::{CallBatch, ModuleCallError};
+use crate::{CallBatch, ModuleCallError, WithExceptions};
 
 pub use json_filter::{JsonFilter, is_json_number};
 pub use json_map::{JsonMap, JsonMapError, MappedValue};
@@ -27,6 +27,14 @@ pub trait Transform: Send + Sync {
     /// # Errors
     /// If the batch has no result. One record may be the cause; smaller batches find it.
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError>;
+
+    /// The same for a caller that can use the other verdicts when a script throws on some records.
+    ///
+    /// # Errors
+    /// If the batch has no result.
+    fn transform_each(&self, batch: &CallBatch) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
+        self.transform(batch).map(WithExceptions::none)
+    }
 
     /// Most records for the first call of a job. A module that was slow in its last call takes fewer.
     fn first_call_records(&self) -> usize {

@@ -119,6 +119,7 @@ pub use write::produce::{
 pub use levada_access_control::Access;
 pub use levada_module_registry::{
     Emits, Extension, FromModule, LogTrace, ModuleUser, TimeSlice, Trial, config_error, host_error, in_parts, judge,
+    judge_each,
 };
 pub use levada_node_context::{ANSWER_WAIT_MAX, ExpectedCommit};
 pub use levada_reads::Sections;

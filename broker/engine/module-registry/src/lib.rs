@@ -17,4 +17,4 @@ pub use registry::{ModuleSource, Modules, NewScript, host_error};
 pub use topic_settings::CheckedSettings;
 pub use trial::{Emits, OnTrial, Trial};
 pub use user::{LogTrace, ModuleUser};
-pub use verdicts::{JudgedFront, TimeSlice, in_parts, judge, judge_front};
+pub use verdicts::{JudgedFront, TimeSlice, in_parts, judge, judge_each, judge_front};

@@ -2,6 +2,7 @@
 //! failure only if both versions fail, and then finds the record as always. Not here: the command of a rollback
 //! (`levada_engine`).
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::{
     CallBatch, Events, ModuleCallError, ModuleConfigError, ModuleResultError, ModuleVersion, Moment, Reaction,
-    Stateful, Transform, Verdict, Verdicts, check_outputs,
+    Stateful, Transform, Verdict, Verdicts, WithExceptions, check_outputs,
 };
 use levada_metadata::{ModuleUse, Rollback, TrialImage};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, TopicName, limits};
@@ -17,7 +18,7 @@ use levada_threads::boxed;
 
 use crate::extension::FromModule;
 use crate::user::ModuleUser;
-use crate::verdicts::judge;
+use crate::verdicts::judge_each;
 
 /// The trial of a version, for one user of the module.
 #[derive(Clone)]
@@ -222,17 +223,42 @@ impl Transform for OnTrial<dyn Transform> {
     }
 
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
-        self.call(
+        self.call(|| batch.has_several_inputs(), |transform| self.checked_verdicts(transform, batch)?.into_result())
+    }
+
+    /// A record has an exception only if both versions throw on it. If they disagree on some of the records, the call
+    /// fails, and the caller's search separates these records.
+    fn transform_each(&self, batch: &CallBatch) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
+        let outcomes = RefCell::new(Vec::new());
+        let result = self.call(
             || batch.has_several_inputs(),
             |transform| {
-                let verdicts = judge(transform, batch)?;
-                if verdicts.iter().any(|verdict| matches!(verdict, Verdict::Emit(_))) {
-                    verdicts.iter().try_for_each(|verdict| self.emits.check(verdict))?;
-                    check_outputs(batch, &verdicts)?;
+                let verdicts = self.checked_verdicts(transform, batch)?;
+                if !verdicts.exceptions.is_empty() {
+                    outcomes.borrow_mut().push(verdicts.clone());
                 }
-                Ok(Verdicts::Each(verdicts))
+                verdicts.into_result()
             },
-        )
+        );
+        match <[_; 2]>::try_from(outcomes.into_inner()) {
+            Ok([tried, previous]) if throws_only_with(&tried, &previous) => Ok(tried),
+            _ => result.map(WithExceptions::none),
+        }
+    }
+}
+
+impl OnTrial<dyn Transform> {
+    fn checked_verdicts(
+        &self,
+        transform: &dyn Transform,
+        batch: &CallBatch,
+    ) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
+        let WithExceptions { results, exceptions } = judge_each(transform, batch)?;
+        if results.iter().any(|verdict| matches!(verdict, Verdict::Emit(_))) {
+            results.iter().try_for_each(|verdict| self.emits.check(verdict))?;
+            check_outputs(batch, &results)?;
+        }
+        Ok(WithExceptions { results: Verdicts::Each(results), exceptions })
     }
 }
 
@@ -254,6 +280,12 @@ impl Stateful for OnTrial<dyn Stateful> {
     fn thread_cpu(&self) -> Duration {
         self.trial.previous.thread_cpu()
     }
+}
+
+/// Whether `previous` has an exception for each record for which `tried` has one.
+fn throws_only_with(tried: &WithExceptions<Verdicts>, previous: &WithExceptions<Verdicts>) -> bool {
+    let mut thrown = tried.exceptions.iter();
+    thrown.all(|own| previous.exceptions.binary_search_by_key(&own.index, |other| other.index).is_ok())
 }
 
 /// Whether the call or its result exceeds a limit that is for all records together.

@@ -10,7 +10,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use levada_extension::{
-    CallBatch, EmittedRecord, MalformedRecord, ModuleCallError, ModuleResultLimits, Transform, Verdict, check_verdicts,
+    CallBatch, EmittedRecord, MalformedRecord, ModuleCallError, ModuleResultLimits, Transform, Verdict, WithExceptions,
+    check_verdicts,
 };
 use levada_model::limits::{MODULE_CALL_BYTES_MAX, MODULE_CALL_RECORDS_MAX, MODULE_OUTPUT_BYTES_MAX, MODULE_SLICE_MS};
 
@@ -25,6 +26,17 @@ const GROWTH_MAX: usize = 16;
 /// # Errors
 /// When a call returns no usable result.
 pub fn judge(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict>, ModuleCallError> {
+    judge_each(transform, batch)?.into_result()
+}
+
+/// The same for a caller that can use the other verdicts when a script throws on some records.
+///
+/// # Errors
+/// When a call returns no usable result.
+pub fn judge_each(
+    transform: &dyn Transform,
+    batch: &CallBatch,
+) -> Result<WithExceptions<Vec<Verdict>>, ModuleCallError> {
     let count = batch.record_count();
     let bytes: usize = batch.sections.iter().map(|section| section.records.len()).sum();
     // Half, since the module gets the records in a slightly larger form.
@@ -32,20 +44,20 @@ pub fn judge(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict
     if is_large && count > 1 {
         return judge_halves(transform, batch);
     }
-    match transform.transform(batch) {
+    match transform.transform_each(batch) {
         Err(ModuleCallError::TooLarge { .. }) if count > 1 => judge_halves(transform, batch),
         result => {
-            let verdicts = result?;
-            check_verdicts(&verdicts, count, &ModuleResultLimits::of_any_use())?;
-            Ok(verdicts.into_each(count))
+            let WithExceptions { results, exceptions } = result?;
+            check_verdicts(&results, count, &ModuleResultLimits::of_any_use())?;
+            Ok(WithExceptions { results: results.into_each(count), exceptions })
         }
     }
 }
 
-fn judge_halves(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verdict>, ModuleCallError> {
+fn judge_halves(transform: &dyn Transform, batch: &CallBatch) -> Result<WithExceptions<Vec<Verdict>>, ModuleCallError> {
     let (front, back) = batch.halves()?;
-    let mut verdicts = judge(transform, &front)?;
-    verdicts.extend(judge(transform, &back)?);
+    let mut verdicts = judge_each(transform, &front)?;
+    verdicts.append(judge_each(transform, &back)?);
     Ok(verdicts)
 }
 
@@ -77,13 +89,21 @@ pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch:
         let parts = in_parts(count, |records| {
             let (front, _) = part.split_at(records.end)?;
             let (_, part) = front.split_at(records.start)?;
-            judge(transform, &part)
+            judge_each(transform, &part)
         });
         for (records, result) in parts {
             match result {
-                Ok(more) => {
-                    emitted_bytes += more.iter().map(emitted_memory).sum::<usize>();
-                    verdicts.extend(more);
+                Ok(WithExceptions { results, exceptions }) => {
+                    if let Some(first) = exceptions.first() {
+                        verdicts.extend(results.into_iter().take(first.index));
+                        return JudgedFront {
+                            verdicts,
+                            fault: Some(ModuleCallError::Exceptions(exceptions)),
+                            rest: None,
+                        };
+                    }
+                    emitted_bytes += results.iter().map(emitted_memory).sum::<usize>();
+                    verdicts.extend(results);
                 }
                 Err(fault) => return JudgedFront { verdicts, fault: Some(fault), rest: None },
             }

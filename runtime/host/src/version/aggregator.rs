@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, Fields, Groups, ModuleCallError, ModuleResultLimits, ModuleVersion, Moment, Seed,
-    decode_accumulators, decode_values,
+    Aggregator, CallBatch, Exception, Fields, Group, Groups, ModuleCallError, ModuleResultLimits, ModuleVersion,
+    Moment, Seed, decode_accumulators, decode_values,
 };
 use levada_model::limits::MODULE_CALL_BYTES_MAX;
 use wasmtime::Store;
@@ -61,7 +61,7 @@ impl Aggregator for ModuleAggregator {
         if let Some(accumulators) = self.json_accumulators(groups, groups_bytes.len() + bytes.len())
             && let Some(values) = json::values(batch, self.extension.version.description.fields)
         {
-            return self.extension.call(
+            return self.extension.call_each(
                 call,
                 || subject(groups),
                 move |store, exports| {
@@ -69,12 +69,10 @@ impl Aggregator for ModuleAggregator {
                         .fold
                         .call(store, (&groups_bytes[..], &bytes[..], each_record, &*accumulators, &*values))
                 },
-                |lines| {
-                    Ok(decode_accumulators(
-                        json::answers(&lines?, expected)?,
-                        expected,
-                        &ModuleResultLimits::default(),
-                    )?)
+                |lines, exceptions| {
+                    let lines = lines?;
+                    self.check_exceptions(groups, &exceptions)?;
+                    Ok(decode_accumulators(json::answers(&lines, expected)?, expected, &ModuleResultLimits::default())?)
                 },
             );
         }
@@ -143,13 +141,42 @@ impl ModuleAggregator {
         expected: usize,
         function: impl Fn(&mut Store<State>, &AggregatorExports) -> CallResult + Send + 'static,
     ) -> Result<Vec<Bytes>, ModuleCallError> {
-        self.extension.call(
+        self.extension.call_each(
             call,
             || subject(groups),
             move |store, exports| function(store, aggregator_exports(exports)),
-            |result| Ok(decode_accumulators(result?.into(), expected, &ModuleResultLimits::default())?),
+            |result, exceptions| {
+                let result = result?;
+                self.check_exceptions(groups, &exceptions)?;
+                Ok(decode_accumulators(result.into(), expected, &ModuleResultLimits::default())?)
+            },
         )
     }
+
+    /// Fails a call with exceptions. Its caller has counted all records, so it must repeat the call without these.
+    fn check_exceptions(&self, groups: &Groups, exceptions: &[Exception]) -> Result<(), ModuleCallError> {
+        if exceptions.is_empty() {
+            return Ok(());
+        }
+        let mut certain = Vec::new();
+        for of_record in exceptions.chunk_by(|one, next| one.index == next.index) {
+            certain.push(of_record[0].clone());
+            // Another window has added this record, which may be why a later record has failed there.
+            if of_record.len() < groups_of(groups, of_record[0].index).count() {
+                break;
+            }
+        }
+        self.extension.report(&certain, |index| {
+            format!("group {:?}", groups_of(groups, index).next().map_or("", |group| group.key.as_str()))
+        });
+        Err(ModuleCallError::Exceptions(certain))
+    }
+}
+
+/// The groups that have the record with this index.
+fn groups_of(groups: &Groups, index: usize) -> impl Iterator<Item = &Group> {
+    let all = groups.groups.iter();
+    all.filter(move |group| group.records.binary_search_by_key(&index, |record| *record as usize).is_ok())
 }
 
 /// The group of a call with one group. With more, the caller finds the one that fails by repeating the call with fewer.

@@ -4,7 +4,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
-use levada_extension::{CallBatch, LogLevel, ModuleCallError, ModuleCaller, ModuleConfigError};
+use levada_extension::{CallBatch, Exception, LogLevel, ModuleCallError, ModuleCaller, ModuleConfigError};
 use levada_model::limits::{MODULE_CALL_BYTES_MAX, MODULE_REASON_BYTES_MAX};
 use levada_model::{Principal, cancellation_point_now};
 use wasmtime::Store;
@@ -27,7 +27,7 @@ pub(super) struct Extension {
 
 /// What a call on a thread of the host has left.
 struct CallOutcome<A> {
-    result: Result<A, ModuleCallError>,
+    result: Result<(A, Vec<Exception>), ModuleCallError>,
     /// For the module's log.
     lines: LogLines,
     /// None if it cannot be used again.
@@ -45,6 +45,18 @@ impl Extension {
         function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
+        self.call_each(call, subject, function, |result, _| decode(result))
+    }
+
+    /// The same for a function in which a script can throw on single records. `decode` gets these exceptions in order,
+    /// and should [report](Self::report) them. A record has one for each group in which it has failed.
+    pub(super) fn call_each<A: ResultSize + Send + 'static, R>(
+        &self,
+        call: Call,
+        subject: impl FnOnce() -> Option<String>,
+        function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
+        decode: impl FnOnce(A, Vec<Exception>) -> Result<R, ModuleCallError>,
+    ) -> Result<R, ModuleCallError> {
         cancellation_point_now();
         if let Some(fault) = self.version.ended.get() {
             return Err(fault.clone());
@@ -58,12 +70,14 @@ impl Extension {
         };
         let result = result.inspect_err(|fault| self.version.end_dry_run_at(&call, fault));
         let telemetry = &self.version.template.telemetry;
-        let result = result.and_then(|result| decode(result).inspect_err(|fault| telemetry.count_error(fault)));
-        // The caller repeats a failed call in parts. These must not find what that call has left in the variables of a
-        // script.
+        let result = result.and_then(|(result, exceptions)| {
+            decode(result, exceptions).inspect_err(|fault| telemetry.count_error(fault))
+        });
+        // A script with an older interpreter keeps its behaviour: the calls that search for the failed record do not
+        // find what this call has left in its variables.
         let has_failed = !matches!(result, Ok(_) | Err(ModuleCallError::Unsupported));
         if let Some((key, instance)) = instance
-            && !(has_failed && self.version.template.script.is_some())
+            && !(has_failed && self.version.template.script.is_some() && !self.version.continues)
         {
             self.version.host.idle.insert(key, instance);
         }
@@ -77,13 +91,29 @@ impl Extension {
                 if let Some(subject) = subject() {
                     telemetry.add_lines(lines);
                     // The report of a dry run names the record.
-                    if !self.version.is_dry_run() {
+                    if !self.version.is_dry_run() && !fault.is_exception() {
                         telemetry.add_line(LogLevel::Error, format!("failed on {subject}: {fault}"));
                     }
                 }
             }
         }
         result
+    }
+
+    /// Counts exceptions, and writes each to the module's log. `subject` names the record with an index, and is called
+    /// in the order of the records.
+    pub(super) fn report(&self, exceptions: &[Exception], mut subject: impl FnMut(usize) -> String) {
+        if exceptions.is_empty() {
+            return;
+        }
+        let telemetry = &self.version.template.telemetry;
+        telemetry.count_exceptions(exceptions.len());
+        // The report of a dry run names the records.
+        if !self.version.is_dry_run() {
+            for Exception { index, reason } in exceptions {
+                telemetry.add_line(LogLevel::Error, format!("failed on {}: {reason}", subject(*index)));
+            }
+        }
     }
 
     /// The queue for a call that is made outside of a job. Only tools and tests do that; a node calls modules in jobs.
@@ -104,25 +134,28 @@ impl Extension {
         };
         let version = &self.version;
         let rules = version.time_rules();
-        let (result, mut usage, lines) = instance.call(rules.of_call(&call), &function);
+        let (result, mut usage, lines) =
+            instance.call(rules.of_call(&call), |store, exports| call_and_take(store, exports, &call, &function));
         let mut result = match result {
             // An interpreter turns a lack of memory into an exception.
-            Ok((result,))
-                if result.is_fault()
+            Ok((result, exceptions))
+                if (result.is_fault() || !exceptions.is_empty())
                     && let Some(error) = instance.memory_error() =>
             {
                 Err(error)
             }
-            Ok((result,)) => Ok(result),
+            Ok(result) => Ok(result),
             Err(error) => Err(error.explain_deadline(|| rules.stop_reason(instance.grown_bytes()))),
         };
         // A stopped instance is never used again.
         let mut is_usable = result.is_ok();
         let mut steady_cpu = usage.cpu;
-        if let Ok(allowed) = result.as_ref().map(|result| rules.allowed(&call, result.size_bytes()))
+        if let Ok(allowed) = result.as_ref().map(|(result, _)| rules.allowed(&call, result.size_bytes()))
             && rules.is_critical(usage.cpu, allowed)
         {
-            let (repeated, again, _) = instance.call(rules.of_repetition(&call, allowed), &function);
+            let (repeated, again, _) = instance.call(rules.of_repetition(&call, allowed), |store, exports| {
+                call_and_take(store, exports, &call, &function)
+            });
             is_usable = repeated.is_ok();
             match repeated {
                 Err(error) if error.end() == CallEnd::TimedOut => {
@@ -196,6 +229,27 @@ impl Extension {
         let call = Call::of_batch(batch, bytes.len());
         Ok((bytes, call))
     }
+}
+
+/// Calls a function, and takes the exceptions that a script has thrown on its records.
+fn call_and_take<A>(
+    store: &mut Store<State>,
+    exports: &Exports,
+    call: &Call,
+    function: &impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)>,
+) -> wasmtime::Result<(A, Vec<Exception>)> {
+    let (result,) = function(store, exports)?;
+    let mut exceptions = Vec::new();
+    if let Some(take) = &exports.take_exceptions {
+        for (index, reason) in take.call(store, ())?.0 {
+            if u64::from(index) >= call.records {
+                wasmtime::bail!("it reports an exception for record {index}, but the call has no such record");
+            }
+            exceptions.push(Exception { index: index as usize, reason: truncated(reason, MODULE_REASON_BYTES_MAX) });
+        }
+        exceptions.sort_by_key(|exception| exception.index);
+    }
+    Ok((result, exceptions))
 }
 
 /// Checks the size of the input of a call.

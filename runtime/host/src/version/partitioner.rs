@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use levada_extension::{KeyRecord, Keys, ModuleCallError, Moment, Murmur2, Partitioner, check_partitions};
+use levada_extension::{
+    KeyRecord, Keys, ModuleCallError, Moment, Murmur2, Partitioner, WithExceptions, check_partitions,
+};
 use levada_model::{PartitionIndex, Timestamp, TopicName};
 
 use super::extension::{Extension, check_size};
@@ -31,8 +33,20 @@ impl Partitioner for ModulePartitioner {
     }
 
     fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
+        self.place_each(keys, partition_count)?.into_result()
+    }
+
+    fn place_each(
+        &self,
+        keys: &Keys<'_>,
+        partition_count: u32,
+    ) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
         let partitions = self.call(keys, partition_count);
-        if partitions.as_ref().is_err_and(|error| !is_repeated(error, keys)) {
+        let needs_fallback = match &partitions {
+            Ok(partitions) => !partitions.exceptions.is_empty(),
+            Err(error) => !is_repeated(error, keys),
+        };
+        if needs_fallback {
             self.extension.version.template.telemetry.count_fallback();
         }
         partitions
@@ -40,23 +54,29 @@ impl Partitioner for ModulePartitioner {
 }
 
 impl ModulePartitioner {
-    fn call(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
+    fn call(
+        &self,
+        keys: &Keys<'_>,
+        partition_count: u32,
+    ) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
         let bytes = keys.encode(self.extension.version.description.fields);
         check_size(bytes.len())?;
         let records = keys.records.len();
         // A dry run searches for each record that fails. A produce request does so only after a deadline.
         let is_searched = self.extension.version.is_dry_run() && records > 1;
-        self.extension.call(
+        self.extension.call_each(
             Call { is_divisible: records > 1, ..Call::new(keys.moment, records, bytes.len()) },
             || (!is_searched).then(|| format!("the partitions of {records} new records for {}", keys.topic)),
             move |store, exports| {
                 let partition = exports.partition.as_ref().expect("every instance has the same exports");
                 partition.call(store, (&bytes[..], partition_count))
             },
-            |partitions| {
+            |partitions, mut exceptions| {
                 let partitions: Vec<_> = partitions.into_iter().map(PartitionIndex).collect();
                 check_partitions(&partitions, records, partition_count)?;
-                Ok(partitions)
+                exceptions.dedup_by_key(|exception| exception.index);
+                self.extension.report(&exceptions, |_| format!("the partition of a new record for {}", keys.topic));
+                Ok(WithExceptions { results: partitions, exceptions })
             },
         )
     }

@@ -1,14 +1,16 @@
 //! A module as transform. Batches that can be written as JSON go to `transform-json` if the module exports it, others
 //! to `transform`.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_extension::{
-    CallBatch, CallSection, JsonFormError, ModuleCallError, ModuleResultLimits, Transform, Verdicts, check_verdicts,
-    decode_json_verdicts, decode_verdicts, encode_json,
+    CallBatch, CallSection, JsonFormError, ModuleCallError, ModuleResultLimits, Transform, Verdicts, WithExceptions,
+    check_verdicts, decode_json_verdicts, decode_verdicts, encode_json,
 };
+use levada_model::Offset;
 
 use super::extension::{Extension, check_size};
 use crate::contract;
@@ -17,6 +19,12 @@ use crate::time_limits::Call;
 
 struct ModuleTransform {
     extension: Extension,
+}
+
+/// A record as the module's log names it.
+struct Subject<'a> {
+    section: &'a CallSection,
+    offset: Offset,
 }
 
 pub(super) fn transform(extension: Extension) -> Arc<dyn Transform> {
@@ -29,9 +37,18 @@ impl Transform for ModuleTransform {
     }
 
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
+        self.transform_each(batch)?.into_result()
+    }
+
+    fn transform_each(&self, batch: &CallBatch) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
         let records = CallRecords::of_batch(batch);
         let mut verdicts = self.call(batch, Arc::clone(&records))?;
-        if let (Some(types), Verdicts::Each(each)) = (records.number_types(), &mut verdicts) {
+        verdicts.exceptions.dedup_by_key(|exception| exception.index);
+        let mut subjects = subjects(batch).enumerate();
+        self.extension.report(&verdicts.exceptions, |failed| {
+            subjects.find(|(index, _)| *index == failed).map_or_else(String::new, |(_, subject)| subject.to_string())
+        });
+        if let (Some(types), Verdicts::Each(each)) = (records.number_types(), &mut verdicts.results) {
             types.restore_verdicts(batch, each)?;
         }
         Ok(verdicts)
@@ -39,7 +56,7 @@ impl Transform for ModuleTransform {
 }
 
 impl ModuleTransform {
-    fn call(&self, batch: &CallBatch, lent: Arc<CallRecords>) -> Result<Verdicts, ModuleCallError> {
+    fn call(&self, batch: &CallBatch, lent: Arc<CallRecords>) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
         let exports = self.extension.version.transforms;
         if exports.json {
             check_size(batch.sections.iter().map(|section| section.records.len()).sum())?;
@@ -55,7 +72,7 @@ impl ModuleTransform {
         }
         let (bytes, call) = self.extension.encode(batch)?;
         let count = batch.record_count();
-        self.extension.call(
+        let verdicts = self.extension.call(
             call,
             || only_record(batch),
             move |store, exports| {
@@ -68,7 +85,8 @@ impl ModuleTransform {
                     Ok(Verdicts::Each(decode_verdicts(Bytes::from(bytes), count, &ModuleResultLimits::of_any_use())?))
                 }
             },
-        )
+        );
+        verdicts.map(WithExceptions::none)
     }
 
     fn transform_json(
@@ -76,14 +94,14 @@ impl ModuleTransform {
         batch: &CallBatch,
         records: String,
         lent: Arc<CallRecords>,
-    ) -> Result<Verdicts, ModuleCallError> {
+    ) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
         check_size(records.len())?;
         let count = batch.record_count();
         // The module may ask for the parts that the text lacks.
         let stored_bytes: usize = batch.sections.iter().map(|section| section.records.len()).sum();
         let call = Call::of_batch(batch, stored_bytes.max(records.len()));
         let moment = batch.moment;
-        self.extension.call(
+        self.extension.call_each(
             call,
             || only_record(batch),
             move |store, exports| {
@@ -91,11 +109,14 @@ impl ModuleTransform {
                 let transform = exports.transform_json.as_ref().expect("every instance has the same exports");
                 transform.call(store, (&*records, moment.time.0, moment.seed))
             },
-            |verdicts| match verdicts? {
-                contract::JsonVerdicts::Keep(indexes) => check_kept(indexes, count),
-                contract::JsonVerdicts::Each(text) => {
-                    Ok(Verdicts::Each(decode_json_verdicts(&text, count, &ModuleResultLimits::of_any_use())?))
-                }
+            |verdicts, exceptions| {
+                let results = match verdicts? {
+                    contract::JsonVerdicts::Keep(indexes) => check_kept(indexes, count)?,
+                    contract::JsonVerdicts::Each(text) => {
+                        Verdicts::Each(decode_json_verdicts(&text, count, &ModuleResultLimits::of_any_use())?)
+                    }
+                };
+                Ok(WithExceptions { results, exceptions })
             },
         )
     }
@@ -109,10 +130,20 @@ fn check_kept(indexes: Vec<u32>, count: usize) -> Result<Verdicts, ModuleCallErr
 
 /// The record of a batch with one record. With more, the caller finds the one that fails by smaller batches.
 fn only_record(batch: &CallBatch) -> Option<String> {
-    let [CallSection { topic, partition, is_stored, record_count: 1, .. }] = &batch.sections[..] else { return None };
-    let offset = batch.records().next()?.ok()?.offset;
-    Some(match is_stored {
-        true => format!("record {topic}:{partition}:{offset}"),
-        false => format!("a new record for {topic}:{partition}"),
-    })
+    if batch.record_count() == 1 { subjects(batch).next().map(|subject| subject.to_string()) } else { None }
+}
+
+fn subjects(batch: &CallBatch) -> impl Iterator<Item = Subject<'_>> {
+    let sections = batch.sections.iter();
+    sections.flat_map(|section| section.read().flatten().map(move |record| Subject { section, offset: record.offset }))
+}
+
+impl fmt::Display for Subject<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let CallSection { topic, partition, is_stored, .. } = self.section;
+        match is_stored {
+            true => write!(f, "record {topic}:{partition}:{}", self.offset),
+            false => write!(f, "a new record for {topic}:{partition}"),
+        }
+    }
 }

@@ -60,11 +60,15 @@ impl Plan {
                 0,
                 |chain, group| self.fill_group(chain, group),
                 |groups| {
-                    let batch = select_records(calls, &mut groups.groups, records);
-                    match &mut entries {
+                    let (batch, selected) = select_records(calls, &mut groups.groups, records);
+                    let mut result = match &mut entries {
                         Some(with) => with.aggregator.fold_with(groups, &batch, each_record, with.entries),
                         None => calls.aggregator.fold(groups, &batch, each_record),
+                    };
+                    if let Err(ModuleCallError::Exceptions(exceptions)) = &mut result {
+                        exceptions.iter_mut().for_each(|exception| exception.index = selected[exception.index]);
                     }
+                    result
                 },
             )?;
             let mut values = answers.items.into_iter();
@@ -94,7 +98,7 @@ impl Plan {
             0,
             |chain, group| self.fill_group(chain, group),
             |groups| {
-                let batch = select_records(calls, &mut groups.groups, records);
+                let (batch, _) = select_records(calls, &mut groups.groups, records);
                 match &mut entries {
                     Some(with) => with.aggregator.subtract_with(groups, &batch, with.entries),
                     None => calls.aggregator.subtract(groups, &batch),
@@ -122,7 +126,7 @@ impl Plan {
         if ranges.is_empty() {
             return Ok(());
         }
-        let batch = select_records(calls, &mut [Group { records: indexes, ..Group::default() }], records);
+        let (batch, _) = select_records(calls, &mut [Group { records: indexes, ..Group::default() }], records);
         let before: Vec<_> = accumulators.iter().map(|(from, _)| from.map(|from| &*self.node(from).value)).collect();
         let after = aggregator.fold_ranges(&before, &batch, &ranges)?;
         accumulators.iter().zip(after).for_each(|((_, into), value)| self.node_mut(*into).value = value);
@@ -204,8 +208,9 @@ impl Plan {
     }
 }
 
-/// Encodes the records that the groups contain, and changes the groups' indexes to those in the new batch.
-fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord<'_>]) -> CallBatch {
+/// Encodes the records that the groups contain, and changes the groups' indexes to those in the new batch. Also returns
+/// the old index of each record of that batch.
+fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord<'_>]) -> (CallBatch, Vec<usize>) {
     // With subtractions, a batch can need a call for each record. Such a call must not visit all of them.
     let first = groups.iter().filter_map(|group| group.records.first()).min().map_or(0, |index| *index as usize);
     let end = groups.iter().filter_map(|group| group.records.last()).max().map_or(0, |index| *index as usize + 1);
@@ -230,7 +235,8 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     for index in groups.iter_mut().flat_map(|group| &mut group.records) {
         *index = places[*index as usize - first].expect("the record was selected");
     }
-    CallBatch { moment: calls.moment, sections }
+    let selected = (first..).zip(places).filter_map(|(index, place)| place.and(Some(index)));
+    (CallBatch { moment: calls.moment, sections }, selected.collect())
 }
 
 /// Whether a record can follow another in one section, which has the records of one partition in the order of their

@@ -67,7 +67,11 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
                 timestamp: event.time,
                 place: (record.topic, record.partition, record.offset),
             };
-            put_member(&mut text, b",\"record\":", show(parts, fields, place)?);
+            let shown = show(parts, fields, place)?;
+            if shown.has_unreadable_value() {
+                return Err(JsonFormError::Record { place, part: "value", wanted: "JSON" });
+            }
+            put_member(&mut text, b",\"record\":", shown);
         }
         text.push(b'}');
     }

@@ -50,11 +50,24 @@ pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    headers: Option<Vec<(&'a str, Option<&'a str>)>>,
+    headers: Option<Vec<HeaderPair<&'a str>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none", flatten)]
     place: Option<Place<'a>>,
+    /// See [`Fields::UNREADABLE`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unreadable: Vec<&'static str>,
+}
+
+type HeaderPair<T> = (T, Option<HeaderValue<T>>);
+
+/// Only a record with [`Fields::UNREADABLE`] has bytes here, which the module may emit again.
+#[derive(Deserialize, Serialize)]
+#[serde(untagged, expecting = "a string as the value of a header")]
+enum HeaderValue<T> {
+    Text(T),
+    Bytes { base64: String },
 }
 
 #[derive(Serialize)]
@@ -88,7 +101,7 @@ pub(super) struct Written<'a> {
     value_base64: Option<String>,
     #[serde(default)]
     tombstone: bool,
-    headers: Option<Few<(String, Option<String>), { limits::RECORD_HEADERS_MAX }>>,
+    headers: Option<Few<HeaderPair<String>, { limits::RECORD_HEADERS_MAX }>>,
     timestamp: Option<i64>,
 }
 
@@ -149,20 +162,27 @@ pub(super) fn json_error(error: serde_json::Error) -> ModuleResultError {
 }
 
 pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Result<Shown<'_>, JsonFormError> {
-    let mut shown = Shown { key: None, value: None, headers: None, timestamp: None, place: None };
+    let mut shown =
+        Shown { key: None, value: None, headers: None, timestamp: None, place: None, unreadable: Vec::new() };
     if fields.contains(Fields::KEY) {
-        shown.key = Some(record.key.map(|key| utf8(place, "key", key)).transpose()?);
+        shown.key = record.key.map(str::from_utf8).transpose().ok();
+        if shown.key.is_none() {
+            shown.add_unreadable("key", fields, JsonFormError::Record { place, part: "key", wanted: "UTF-8" })?;
+        }
     }
     if fields.contains(Fields::VALUE)
         && let Some(value) = record.value
     {
-        let json = serde_json::from_slice(value);
-        shown.value = Some(json.map_err(|_| JsonFormError::Record { place, part: "value", wanted: "JSON" })?);
+        shown.value = serde_json::from_slice(value).ok();
+        if shown.value.is_none() {
+            shown.add_unreadable("value", fields, JsonFormError::Record { place, part: "value", wanted: "JSON" })?;
+        }
     }
     if fields.contains(Fields::HEADERS) {
-        let mut headers = Vec::new();
-        for (name, value) in record.headers {
-            headers.push((name, value.map(|value| utf8(place, "header value", value)).transpose()?));
+        let headers: Vec<_> = record.headers.into_iter().map(|(name, value)| (name, value.map(header_value))).collect();
+        if headers.iter().any(|(_, value)| matches!(value, Some(HeaderValue::Bytes { .. }))) {
+            let error = JsonFormError::Record { place, part: "header value", wanted: "UTF-8" };
+            shown.add_unreadable("headers", fields, error)?;
         }
         shown.headers = Some(headers);
     }
@@ -174,8 +194,31 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Res
     Ok(shown)
 }
 
-fn utf8<'a>(place: usize, part: &'static str, bytes: &'a [u8]) -> Result<&'a str, JsonFormError> {
-    std::str::from_utf8(bytes).map_err(|_| JsonFormError::Record { place, part, wanted: "UTF-8" })
+impl Shown<'_> {
+    /// Lists a part, or returns its error if the module does not get that list.
+    fn add_unreadable(
+        &mut self,
+        part: &'static str,
+        fields: Fields,
+        error: JsonFormError,
+    ) -> Result<(), JsonFormError> {
+        if !fields.contains(Fields::UNREADABLE) {
+            return Err(error);
+        }
+        self.unreadable.push(part);
+        Ok(())
+    }
+
+    pub(super) fn has_unreadable_value(&self) -> bool {
+        self.unreadable.contains(&"value")
+    }
+}
+
+fn header_value(bytes: &[u8]) -> HeaderValue<&str> {
+    match str::from_utf8(bytes) {
+        Ok(text) => HeaderValue::Text(text),
+        Err(_) => HeaderValue::Bytes { base64: BASE64_STANDARD.encode(bytes) },
+    }
 }
 
 /// Stops reading after `records` verdicts and one more, which shows that there are too many, and after `emitted_max`
@@ -248,7 +291,12 @@ pub(super) fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static st
         Some(Few(list)) => {
             let mut headers = Vec::with_capacity(list.len());
             for (name, value) in list {
-                headers.push(Header { name, value: value.map(Bytes::from) });
+                let value = match value {
+                    Some(HeaderValue::Text(text)) => Some(Bytes::from(text)),
+                    Some(HeaderValue::Bytes { base64 }) => Some(from_base64(&base64)?),
+                    None => None,
+                };
+                headers.push(Header { name, value });
             }
             Part::Given(headers)
         }

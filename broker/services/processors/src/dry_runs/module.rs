@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_engine::{EngineHandle, FetchError, ModuleError, ModuleUser, Permit, config_error, host_error, judge};
+use levada_engine::{EngineHandle, FetchError, ModuleError, ModuleUser, Permit, config_error, host_error, judge_each};
 use levada_extension::{
     Aggregator, CallBatch, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
-    ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, check_partitions,
+    ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, WithExceptions, check_partitions,
 };
 use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_threads::run_blocking;
@@ -174,9 +174,9 @@ impl ModuleRun {
         // For all calls together.
         let mut room = OutputRoom::default();
         let parts = search(version, self.records.len(), |part| {
-            let verdicts = judge(transform, &self.batch(&self.records[part.clone()])?)?;
+            let verdicts = judge_each(transform, &self.batch(&self.records[part.clone()])?)?;
             let mut left = room;
-            for (index, verdict) in part.zip(&verdicts) {
+            for (index, verdict) in part.zip(&verdicts.results) {
                 left.take(index, &self.records[index].record, verdict)?;
             }
             room = left;
@@ -195,8 +195,8 @@ impl ModuleRun {
         let parts = search(version, keys.len(), |part| {
             self.check_decoded(&self.records[part.clone()])?;
             let keys = Keys { topic: &self.topic, moment: self.moment, records: &keys[part] };
-            let chosen = partitioner.place(&keys, self.partition_count)?;
-            check_partitions(&chosen, keys.records.len(), self.partition_count)?;
+            let chosen = partitioner.place_each(&keys, self.partition_count)?;
+            check_partitions(&chosen.results, keys.records.len(), self.partition_count)?;
             Ok(chosen)
         });
         collect(parts, faults)
@@ -247,7 +247,7 @@ impl ModuleRun {
         let parts = search(version, indexes.len(), |part| {
             let group = (key.clone(), accumulators.clone(), &indexes[part]);
             accumulators = self.fold(aggregator, &[group])?;
-            Ok(Vec::<()>::new())
+            Ok(WithExceptions::none(Vec::<()>::new()))
         });
         let mut found = Vec::new();
         collect(parts, &mut found)?;

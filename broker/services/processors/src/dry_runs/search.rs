@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use levada_engine::in_parts;
-use levada_extension::{ModuleCallError, ModuleVersion, StopCause};
+use levada_extension::{ModuleCallError, ModuleVersion, StopCause, WithExceptions};
 use levada_model::limits;
 
 /// After a call was too slow, calls have so many times fewer records. With halves, each step would cost another such
@@ -51,13 +51,20 @@ pub(super) fn search<R>(
 /// # Errors
 /// When the host is busy.
 pub(super) fn collect<R>(
-    parts: impl Iterator<Item = (Range<usize>, Result<Vec<R>, ModuleCallError>)>,
+    parts: impl Iterator<Item = (Range<usize>, Result<WithExceptions<Vec<R>>, ModuleCallError>)>,
     faults: &mut Faults,
 ) -> Result<Vec<R>, ModuleCallError> {
     let mut results = Vec::new();
     for (part, result) in parts {
         match result {
-            Ok(more) => results.extend(more),
+            Ok(more) => {
+                for (index, result) in part.zip(more.into_each()) {
+                    match result {
+                        Ok(result) => results.push(result),
+                        Err(fault) => faults.push((index, fault)),
+                    }
+                }
+            }
             Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
             Err(fault) => faults.push((part.start, fault)),
         }

@@ -138,6 +138,8 @@ pub(crate) struct Rejection {
     pub(crate) reason: String,
     /// Whether a value of SQL was beyond its limit.
     pub(crate) is_too_large: bool,
+    /// Whether a script has thrown, so that the record gets no further attempt.
+    pub(crate) is_exception: bool,
     /// See [`ModuleCallError::stopped_by`](levada_extension::ModuleCallError::stopped_by).
     pub(crate) stopped_by: Option<String>,
 }
@@ -263,6 +265,7 @@ impl Rejection {
             attempts: 1,
             reason: reason.to_string(),
             is_too_large: false,
+            is_exception: false,
             stopped_by: None,
         }
     }

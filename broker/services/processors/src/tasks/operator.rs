@@ -258,7 +258,7 @@ impl OperatorTask {
             let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
             task.sources[0].is_whole = true;
             return match folded {
-                FoldOutcome::Outputs(_) => Ok(Turn::Done),
+                FoldOutcome::Outputs(..) => Ok(Turn::Done),
                 FoldOutcome::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
                 FoldOutcome::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
             };
@@ -283,7 +283,8 @@ impl OperatorTask {
         }
         let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
         let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
-            FoldOutcome::Outputs(count) => {
+            FoldOutcome::Outputs(count, rejected) => {
+                batch.judged.rejected.extend(rejected);
                 let next = batch.offset_of(first + count).min(end);
                 task.settle(processors, &mut batch, next).await?;
                 Turn::Done

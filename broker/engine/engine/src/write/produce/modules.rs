@@ -9,7 +9,7 @@ use std::time::Duration;
 use levada_engine_errors::{ProduceError, RecordFault};
 use levada_extension::{
     CallBatch, CallSection, KeyRecord, Keys, ModuleBusy, ModuleCallError, ModuleWork, Murmur2, Partitioner, Verdict,
-    check_partitions,
+    WithExceptions, check_partitions,
 };
 use levada_log::{BatchBuf, RecordsError};
 use levada_metadata::ModuleUse;
@@ -281,7 +281,10 @@ fn choose_each(module: &dyn Partitioner, keys: &Keys<'_>, partition_count: u32) 
         }
         match choose_partitions(module, &Keys { records, ..*keys }, partition_count) {
             Ok(chosen) => {
-                choices.chosen.extend(chosen.into_iter().map(Some));
+                for result in chosen.into_each() {
+                    choices.chosen.push(result.as_ref().ok().copied());
+                    choices.fault = choices.fault.take().or(result.err());
+                }
                 size = size_max.min(2 * size);
             }
             Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
@@ -307,28 +310,28 @@ fn choose_partitions(
     module: &dyn Partitioner,
     keys: &Keys<'_>,
     partition_count: u32,
-) -> Result<Vec<PartitionIndex>, ModuleCallError> {
-    match module.place(keys, partition_count) {
+) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
+    match module.place_each(keys, partition_count) {
         Err(ModuleCallError::TooLarge { .. }) if keys.records.len() > 1 => {
             let (front, back) = keys.records.split_at(keys.records.len() / 2);
             let mut chosen = choose_partitions(module, &Keys { records: front, ..*keys }, partition_count)?;
-            chosen.extend(choose_partitions(module, &Keys { records: back, ..*keys }, partition_count)?);
+            chosen.append(choose_partitions(module, &Keys { records: back, ..*keys }, partition_count)?);
             Ok(chosen)
         }
         Err(fault) if fault.is_deadline() && keys.records.len() > 1 => {
             let given_up = Instant::now() + Duration::from_millis(limits::MODULE_WAIT_MS_MAX);
-            let mut chosen = Vec::with_capacity(keys.records.len());
+            let mut chosen = WithExceptions::none(Vec::with_capacity(keys.records.len()));
             for records in keys.records.chunks(1) {
                 if Instant::now() >= given_up {
                     return Err(too_slow());
                 }
-                chosen.extend(choose_partitions(module, &Keys { records, ..*keys }, partition_count)?);
+                chosen.append(choose_partitions(module, &Keys { records, ..*keys }, partition_count)?);
             }
             Ok(chosen)
         }
         result => {
             let chosen = result?;
-            check_partitions(&chosen, keys.records.len(), partition_count)?;
+            check_partitions(&chosen.results, keys.records.len(), partition_count)?;
             Ok(chosen)
         }
     }

@@ -143,6 +143,7 @@ impl State {
         operator.set_plan_rows_max(rows_max);
         // The operator has no change log that an older node could read.
         operator.allow_entries();
+        operator.skip_exceptions(tally.trace.is_none());
         // A module that sets its timers by its own clock must see the time of the history.
         if input == OperatorInput::Event {
             let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
@@ -167,6 +168,11 @@ impl State {
                 operator.leave_out(calls, &records[0]).map_err(ProcessorError::busy)?
             }
         };
+        for (index, error) in &outcome.exceptions {
+            let rejection = rejection(&self.operator_plan, error, error.to_string());
+            let place = merged.place_of(outputs[*index].offset);
+            tally.reject_of_key(place, Some(records[*index].group), None, &rejection)?;
+        }
         operator.commit_in_memory();
         if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
             self.clock.note_held(time);

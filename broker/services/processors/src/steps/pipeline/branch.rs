@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_engine::{Extension, Trial, judge};
+use levada_engine::{Extension, Trial, judge_each};
 use levada_extension::{
     CallBatch, CallSection, MalformedRecord, ModuleCallError, ModuleVersion, OutputRoom, Seed, Transform, Verdict,
+    WithExceptions,
 };
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
@@ -160,7 +161,11 @@ impl ModuleStep {
         let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
         let mut batch = batch.clone();
         batch.moment.seed = Seed(batch.moment.seed).with(setup.seed).0;
-        let mut verdicts = judge(&*transform, &batch).map_err(|fault| self.error(fault))?;
+        let WithExceptions { results: mut verdicts, exceptions } =
+            judge_each(&*transform, &batch).map_err(|fault| self.error(fault))?;
+        for exception in exceptions {
+            verdicts[exception.index] = Verdict::Reject(exception.reason);
+        }
         for verdict in &mut verdicts {
             if let Err(fault) = self.extension.emits().check(verdict) {
                 *verdict = Verdict::Reject(fault.to_string());

@@ -35,14 +35,14 @@ impl OperatorTask {
         let first = batch.offset_of(index);
         if self.operator_plan.subtracts()
             && batch.outputs[index].role == RowRole::Row
-            && task.gives_up_on(batch.source, first)
+            && task.gives_up_on(batch.source, first, &rejection)
             && processors.engine.image().nodes.has(Feature::FailedRows)
         {
             let failed = Arc::new(vec![Output { role: RowRole::Failed, ..batch.outputs[index].clone() }]);
             // Boxed, so that the future of each turn has no second copy of a fold.
             match Box::pin(self.fold(task, processors, moment, failed, 0..1)).await? {
-                FoldOutcome::Outputs(0) => return Ok(Turn::Done),
-                FoldOutcome::Outputs(_) => {}
+                FoldOutcome::Outputs(0, _) => return Ok(Turn::Done),
+                FoldOutcome::Outputs(..) => {}
                 FoldOutcome::Retry(waiting) => return Ok(Turn::Retry(0, waiting)),
                 FoldOutcome::RecordFailed(rejection) => return Err(Halt::failed(rejection.reason)),
             }

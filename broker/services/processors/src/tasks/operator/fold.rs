@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_extension::{CallBatch, Moment, Seed};
+use levada_metadata::Then;
+use levada_model::Offset;
 use levada_streams::ProcessError;
 
 use super::emitted_output::store_emitted;
@@ -21,8 +23,9 @@ use crate::types::ProcessorWaiting;
 
 /// The result of one call of the operator.
 pub(super) enum FoldOutcome {
-    /// So many outputs are in the windows, and their rows are stored.
-    Outputs(usize),
+    /// So many outputs are in the windows, and their rows are stored. The list has the records among them that
+    /// were left out, because a script throws on them.
+    Outputs(usize, Vec<(Offset, Rejection)>),
     /// The first record fails.
     RecordFailed(Rejection),
     /// The value of a window cannot be computed now, or a timer or a waiting record fails.
@@ -63,6 +66,7 @@ impl OperatorTask {
             let outputs = &outputs[range];
             let began = work_clock();
             state.operator.set_plan_rows_max(rows_max);
+            state.operator.skip_exceptions(plan.spec.on_error.then != Then::Pause);
             let mut records = operator_plan.keyed(outputs, ahead_ms);
             operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
             let outcome = state.operator.process(calls, &records)?;
@@ -90,7 +94,8 @@ impl OperatorTask {
             Ok(output) => output,
             Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
             Err(ProcessError::Record(error)) => {
-                return Ok(FoldOutcome::RecordFailed(Rejection { module, ..Rejection::new(error) }));
+                let is_exception = error.is_exception();
+                return Ok(FoldOutcome::RecordFailed(Rejection { module, is_exception, ..Rejection::new(error) }));
             }
         };
         self.sql_size.aim_at(BATCH_TIME, output.outcome.used, time);
@@ -100,7 +105,7 @@ impl OperatorTask {
         let results = match results {
             Some(batch) => match self.run_after(task, processors, &batch).await? {
                 Some(judged) => Some(ResultOutput { batch, judged, inputs: inputs.clone(), first_input }),
-                None => return Ok(FoldOutcome::Outputs(0)),
+                None => return Ok(FoldOutcome::Outputs(0, Vec::new())),
             },
             None => None,
         };
@@ -109,11 +114,16 @@ impl OperatorTask {
         self.store.count_memory(&*self.state().await);
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
+        let mut rejected = Vec::new();
+        for (index, error) in &output.outcome.exceptions {
+            let rejection = Rejection { module: module.clone(), ..Rejection::new(error) };
+            rejected.push((inputs[first_input + index].offset, rejection));
+        }
         let change_log = self.store.log_partition();
         let emitting = output.handled.as_deref().unwrap_or(&inputs[first_input..]);
         store_emitted(task, processors, change_log, &output.outcome.emitted, emitting).await?;
         output.store(task, processors, change_log, &mut self.failed_windows, results).await?;
-        Ok(FoldOutcome::Outputs(used))
+        Ok(FoldOutcome::Outputs(used, rejected))
     }
 
     /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module

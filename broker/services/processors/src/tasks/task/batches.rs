@@ -5,6 +5,7 @@
 //! retried, and after the last attempt the document's rule applies. Each turn processes one part, so that other tasks
 //! do not wait long for a permit.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
@@ -118,7 +119,7 @@ impl Task {
             return Ok(Turn::Done);
         }
         let attempts = bisection.failed_alone(first);
-        if attempts < self.plan.spec.on_error.attempts {
+        if attempts < self.plan.spec.on_error.attempts && !rejection.is_exception {
             let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
             return Ok(Turn::Retry(batch.source, waiting));
         }
@@ -130,9 +131,10 @@ impl Task {
     }
 
     /// Whether the next call of [`isolate`](Self::isolate) for this record alone continues without the record.
-    pub(crate) fn gives_up_on(&self, source: usize, offset: Offset) -> bool {
+    pub(crate) fn gives_up_on(&self, source: usize, offset: Offset, rejection: &Rejection) -> bool {
         let on_error = &self.plan.spec.on_error;
-        on_error.then != Then::Pause && self.sources[source].bisection.failed_attempts(offset) + 1 >= on_error.attempts
+        let attempts = self.sources[source].bisection.failed_attempts(offset) + 1;
+        on_error.then != Then::Pause && (rejection.is_exception || attempts >= on_error.attempts)
     }
 
     /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs
@@ -144,8 +146,10 @@ impl Task {
         next: Offset,
     ) -> Result<(), Halt> {
         let later = batch.judged.rejected.split_off(&next);
-        for (offset, rejection) in mem::replace(&mut batch.judged.rejected, later) {
-            let failed = self.record_at(&processors.engine, batch, offset).await?;
+        let rejected = mem::replace(&mut batch.judged.rejected, later);
+        let mut inputs = find_records(&batch.input, &rejected);
+        for (offset, rejection) in rejected {
+            let failed = self.record_at(&processors.engine, batch, offset, inputs.remove(&offset)).await?;
             let what =
                 format!("the record at offset {} of {} partition {}", failed.offset, failed.topic, failed.partition);
             self.count_error(batch.source, &what, &rejection);
@@ -385,15 +389,17 @@ impl Task {
         FailedRecord { topic, partition, offset: source.position.next, record: None }
     }
 
-    /// A record of a batch as its source has it.
-    async fn record_at(&self, engine: &EngineHandle, batch: &Batch, offset: Offset) -> Result<FailedRecord, Halt> {
+    /// A record of a batch as its source has it. `input` is the record as the task has read it.
+    async fn record_at(
+        &self,
+        engine: &EngineHandle,
+        batch: &Batch,
+        offset: Offset,
+        input: Option<(Timestamp, Record)>,
+    ) -> Result<FailedRecord, Halt> {
         let output = batch.outputs.get(batch.index_of(offset)).filter(|output| output.offset == offset);
         let Some((output, (location, stored_at))) = output.and_then(|output| Some((output, output.origin()?))) else {
-            return Ok(FailedRecord {
-                offset,
-                record: find_record(&batch.input, offset),
-                ..self.at_position(batch.source)
-            });
+            return Ok(FailedRecord { offset, record: input, ..self.at_position(batch.source) });
         };
         self.source_record(engine, location, stored_at, output.as_stored()).await
     }
@@ -418,6 +424,16 @@ impl Task {
         let record = original.or_else(|| Some((stored_at, copy.clone())));
         Ok(FailedRecord { topic, partition, offset, record })
     }
+}
+
+/// The records of a read that are rejected. One pass finds them all, because a read can have thousands.
+fn find_records(input: &Input, rejected: &BTreeMap<Offset, Rejection>) -> BTreeMap<Offset, (Timestamp, Record)> {
+    let Some((last, _)) = rejected.last_key_value() else { return BTreeMap::new() };
+    let records = input.records().take_while(|record| record.offset <= *last);
+    records
+        .filter(|record| rejected.contains_key(&record.offset))
+        .filter_map(|record| Some((record.offset, (record.timestamp, record.to_record().ok()?))))
+        .collect()
 }
 
 fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
