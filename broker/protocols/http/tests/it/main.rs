@@ -40,4 +40,5 @@ mod sql;
 mod teams;
 mod tickets;
 mod transactions;
+mod write_options;
 mod ws;

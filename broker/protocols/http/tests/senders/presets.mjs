@@ -234,6 +234,21 @@ test('twilio', async () => {
   await check(url, new URLSearchParams(fields).toString(), headers, ['t1']);
 });
 
+test('twilio, which signs an address without its port', async () => {
+  const url = await create('twilio', 'twilio-port');
+  const signed = new URL(url);
+  signed.port = '';
+  const fields = { To: '+15550199' };
+  const signature = twilio.getExpectedTwilioSignature(secret, signed.href, fields);
+  assert.ok(twilio.validateRequest(secret, signature, url, fields));
+  const headers = {
+    'content-type': 'application/x-www-form-urlencoded',
+    'X-Twilio-Signature': signature,
+    'I-Twilio-Idempotency-Token': 't1',
+  };
+  await check(url, new URLSearchParams(fields).toString(), headers, ['t1']);
+});
+
 test('twilio, with JSON', async () => {
   const address = await create('twilio', 'twilio-json');
   const url = `${address}?bodySHA256=${twilio.getExpectedBodyHash(event())}`;

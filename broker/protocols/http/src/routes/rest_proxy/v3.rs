@@ -395,7 +395,7 @@ fn idempotence_of_object(of_request: &Idempotence, position: usize, text: &[u8])
     // By default, a partition remembers so many keys. Further ones would displace those of the first objects.
     if position >= REQUEST_RECORDS_MAX {
         let detail = format!(
-            "a request with an Idempotency-Key has at most {REQUEST_RECORDS_MAX} objects: send the others with a new key"
+            "a request with an Idempotency-Key has at most {REQUEST_RECORDS_MAX} objects: send the rest with a new key"
         );
         return Err(Problem::new(ErrorCode::BodyTooLarge, detail));
     }

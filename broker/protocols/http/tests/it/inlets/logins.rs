@@ -134,6 +134,29 @@ async fn a_signed_address_covers_the_body_whose_hash_it_has() {
 }
 
 #[tokio::test]
+async fn an_address_is_signed_with_or_without_its_port() {
+    let harness = Harness::start(|_| {}).await;
+    let signature = json!({ "header": "x-signature", "template": "{url}{fields}" });
+    put(&harness, "sms", json!({ "secret": SECRET, "signature": signature })).await.expect(201);
+    for (scheme, host, signed_host, status) in [
+        ("https", "tunnel.example:8443", "tunnel.example:8443", 200),
+        ("https", "tunnel.example:8443", "tunnel.example", 200),
+        ("https", "tunnel.example:8443", "tunnel.example:443", 401),
+        ("https", "tunnel.example", "tunnel.example:443", 200),
+        ("https", "tunnel.example", "tunnel.example:80", 401),
+        ("http", "tunnel.example", "tunnel.example:80", 200),
+        ("http", "[::1]:8080", "[::1]", 200),
+        ("http", "[::1]", "[::1]:80", 200),
+    ] {
+        let signature = sign(SECRET, format!("{scheme}://{signed_host}/in/sms?at=1:2Bodyhi").as_bytes());
+        let form = ("content-type", "application/x-www-form-urlencoded");
+        let headers = [("host", host), ("x-forwarded-proto", scheme), ("x-signature", &signature), form];
+        let answer = deliver(&harness, "sms?at=1:2", &headers, "Body=hi").await;
+        assert_eq!(answer.status, status, "{signed_host} at {scheme}://{host}");
+    }
+}
+
+#[tokio::test]
 async fn a_replaced_secret_is_valid_for_its_time() {
     let broker = Secured::start(|_| {}).await;
     for (mut document, wait_ms, valid) in [

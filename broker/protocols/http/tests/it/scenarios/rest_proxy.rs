@@ -24,6 +24,9 @@ pub(crate) async fn run(harness: &Harness) {
             let answer = harness.body(Method::POST, &format!("/topics/{topic}{end}"), AVRO, body).await.expect(status);
             assert_eq!(answer.json()["error_code"].as_u64(), code);
         }
+        let request = harness.request(Method::POST, &format!("/topics/proxied{end}")).header("content-type", AVRO);
+        let body = json!({ "value_schema": r#""int""#, "records": [{ "value": 1 }] }).to_string();
+        harness.send(request.header("expected-offset", 0).body(body)).await.expect(412);
     }
     let clusters = harness.get("/v3/clusters").await.expect(200).json();
     assert_eq!(harness.get("/kafka/v3/clusters").await.expect(200).json(), clusters);

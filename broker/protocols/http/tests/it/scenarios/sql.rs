@@ -14,6 +14,8 @@ pub(crate) async fn run(harness: &Harness) {
     let declare = "CREATE STREAM answers (n INT) WITH (KAFKA_TOPIC='asked')";
     post(harness, declare).await.expect(200);
     post(harness, declare).await.expect(409);
+    let insert = harness.request(Method::POST, "/v1/sql").json(&json!({ "sql": "INSERT INTO answers VALUES (2)" }));
+    harness.send(insert.header("expected-offset", 0)).await.expect(412);
     let push = "SELECT n FROM answers EMIT CHANGES LIMIT 1";
     let sent = lines(harness.get(&format!("{}&from=earliest", path(push))).await);
     let cursor = sent.iter().find_map(|line| line["cursor"].as_str()).expect("it can be continued");

@@ -62,6 +62,26 @@ async fn a_page_of_any_origin_writes_values_under_its_own_key_and_gets_no_offset
 }
 
 #[tokio::test]
+async fn a_frame_of_a_ticket_may_have_an_idempotency_key_but_no_expected_offset_or_transaction() {
+    let shop = Shop::start().await;
+    let mut socket = open_socket(&shop.broker, &ticket_of(&shop, "ana").await).await;
+    let frame = json!({ "type": "produce", "id": 1, "topic": "clicks", "records": [{ "value": 1 }] });
+    for (field, value, kind) in [
+        ("expected_offset", json!(0), "error"),
+        ("transaction", json!("3-7-2"), "error"),
+        ("idempotency_key", json!("k"), "produced"),
+        ("idempotency_key", json!("k"), "produced"),
+    ] {
+        let mut frame = frame.clone();
+        frame[field] = value;
+        socket.send(frame).await;
+        let response = socket.expect(kind).await;
+        assert!(kind == "produced" || response["problem"]["code"] == "denied", "{response}");
+    }
+    assert_eq!(stored(&shop.broker).await, json!([["ana", 1]]));
+}
+
+#[tokio::test]
 async fn a_request_that_chooses_more_than_values_is_rejected_as_a_whole() {
     let shop = Shop::start().await;
     let broker = &shop.broker;
