@@ -23,6 +23,7 @@ import contextlib
 import copy
 import encodings
 import functools
+import gc
 import glob
 import importlib
 import json
@@ -33,6 +34,7 @@ import re
 import struct
 import sys
 import traceback
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple, NoReturn
@@ -52,6 +54,8 @@ _FIELD_OF |= {"topic": "place", "partition": "place", "offset": "place", "key_by
 _IS_ASYNC_OR_GENERATOR = 0x2A0
 # The name of a member that JSON may have made of a number, a bool or None.
 _CONVERTED_NAME = re.compile(r'"(?:[-\d][\w.+-]*|true|false|null|NaN|Infinity)":')
+# The types that JSON gives back.
+_JSON_TYPES = frozenset([dict, list, str, int, float, bool, type(None)])
 
 
 # The folder of Python's own modules.
@@ -231,6 +235,49 @@ def _record_class(fields: Iterable[str]) -> type[dict[str, Any]]:
     return JsonRecord
 
 
+class _StateTypes:
+    """Restores the types of a module's states, and warns of those that it cannot restore. The stored JSON names no types, so that
+    other builds of the module and the readers of its state understand it. The model for the types is the result of `zero`."""
+
+    def __init__(self, noun: str) -> None:
+        self.noun = noun
+        self.zero: Any = None
+        self.is_zero_plain = True
+        # The types of JSON, and those that this instance has warned of.
+        self.known: set[type] = set(_JSON_TYPES)
+
+    def follow(self, zero: Any) -> None:
+        """Takes the result of `zero` as the model. Raises an exception if it has no JSON form."""
+        json.dumps(zero)
+        self.zero = zero
+        self.is_zero_plain = _has_only(zero, _JSON_TYPES)
+
+    def restore(self, state: Any) -> Any:
+        return state if self.is_zero_plain else _restore(state, self.zero)
+
+    def write(self, state: Any, write: Callable[[Any, int], Iterable[str]], function: Callable[..., Any]) -> str:
+        """Returns the JSON of an accumulator. It may have nan only where `zero` has it, as a mark for "no value yet"."""
+        text = _state_json(state, write, function)
+        if "NaN" in text:
+            for path, part, model in _walk(state, self.zero, self.noun, lambda _: False):
+                if _is_nan(part) and not _is_nan(model):
+                    raise _InvalidResult(function, f"nan as {path}: it would spoil every later result of the group")
+        self.warn_of_lost_types(state, function)
+        return text
+
+    def warn_of_lost_types(self, state: Any, function: Callable[..., Any]) -> None:
+        """Writes one line to the log for each type. The state must have a JSON form."""
+        if _has_only(state, self.known):
+            return
+        for path, part, model in _walk(state, self.zero, self.noun, lambda part: _has_only(part, self.known)):
+            kind = type(part)
+            if kind not in self.known and not (kind is type(model) and _is_restorable(part) and _is_restorable(model)):
+                self.known.add(kind)
+                stored = next((base for base in (dict, str, int, float) if isinstance(part, base)), list).__name__
+                fault = f"the type {kind.__name__} as {path}, which comes back as a plain {stored}"
+                log("warn", _InvalidResult(function, f"{fault}: return that type instead, and convert it when you read it"))
+
+
 def filter(keep, **options):
     """Keeps or drops records. `keep(record, config)` returns true or false. A record is a dict with the parts that `fields` names. A
     tombstone has no "value". The field "text" adds the value as "text", and "bytes" adds "key_bytes" and "value_bytes". With either,
@@ -299,15 +346,28 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
     config)` returns the accumulator after the record. `value(accumulator, group, config)` returns any JSON, or None if the group has
     no row. Only `value` gets the window of the group, because one accumulator may belong to several windows.
     Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`,
-    `migrate(from_version, accumulator, config)`."""
-    Module, run = _create_module(state_version=state_version, **options)
+    `migrate(from_version, accumulator, config)`.
+
+    An accumulator is stored as JSON. A Counter, a defaultdict, a namedtuple or another subclass of dict or list gets its type back
+    where the result of `zero` has that type. Any other tuple comes back as a list, and the module's log warns of such a change."""
+    types = _StateTypes("accumulator")
+    init = options.pop("init", lambda config: config)
+
+    def start(config: Any) -> Any:
+        config = init(config)
+        # If `zero` fails, the first record of a group reports that.
+        with contextlib.suppress(Exception):
+            types.follow(zero(config))
+        return config
+
+    Module, run = _create_module(state_version=state_version, init=start, **options)
 
     def folded(step, groups, batch, each_record, config, accumulators=None, values="[]"):
         write, texts = _json_writer(step), []
         read, parsed = _read_batch(batch), _parse_values(values)
         for group, states, places in _read_groups(groups, accumulators):
             # `zero` may return the same object for each group.
-            state = states[0] if states else copy.deepcopy(zero(config))
+            state = types.restore(states[0]) if states else copy.deepcopy(zero(config))
             text = None
             for place in places:
                 record = _new(_LazyRecord)
@@ -317,9 +377,10 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
                     record.value, parsed[place] = parsed[place], None
                 if text is not None:
                     # The step gets what it would get in another call.
-                    state = _scan_json(text, 0)[0]
+                    state = types.restore(_scan_json(text, 0)[0])
                 state = step(state, record, group, config)
-                text = None if type(state) in (int, float) else _state_json(state, write, step)
+                # Only nan differs from itself.
+                text = None if type(state) in (int, float) and state == state else types.write(state, write, step)
                 if each_record:
                     texts.append(text or "".join(write(state, 0)))
             if not each_record:
@@ -328,12 +389,20 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
 
     def rows(groups, config, accumulators=None):
         write = _json_writer(value, allow_nan=False)
-        found = [value(state, group, config) for group, state in _read_groups_of_result(groups, accumulators)]
-        return ["" if row is None else "".join(write(row, 0)) for row in found]
+        found = [value(types.restore(state), group, config) for group, state in _read_groups_of_result(groups, accumulators)]
+        try:
+            return ["" if row is None else "".join(write(row, 0)) for row in found]
+        except ValueError as error:
+            raise _InvalidResult(value, f"a value that JSON does not have: {error}") from error
 
     def converted(groups, convert, function):
-        write = _json_writer(function)
-        return _write_answers([_state_json(convert(states), write, function) for _, states, _ in _read_groups(groups)])
+        write, texts = _json_writer(function), []
+        for _, states, _ in _read_groups(groups):
+            state = convert(states)
+            # No record could fail for a nan here, and one stored nan must not stop the migration of all groups.
+            texts.append(_state_json(state, write, function))
+            types.warn_of_lost_types(state, function)
+        return _write_answers(texts)
 
     class Aggregator:
         def fold(self, groups, batch, each_record):
@@ -352,7 +421,8 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
             def merged(states, config):
                 write, state = _json_writer(merge), states[0]
                 for later in states[1:]:
-                    state = _scan_json(_state_json(merge(state, later, config), write, merge), 0)[0]
+                    state = merge(types.restore(state), types.restore(later), config)
+                    state = _scan_json(types.write(state, write, merge), 0)[0]
                 return state
 
             # With a call without groups, the broker asks whether the module can merge.
@@ -363,6 +433,7 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
 
         def migrate(self, from_version, groups):
             def migrated(state, config):
+                # The old accumulator keeps its plain types, because `zero` describes the new form.
                 return state if from_version == state_version else _offered(migrate)(from_version, state, config)
 
             return run(lambda config: converted(groups, lambda states: migrated(states[0], config), migrate), groups)
@@ -384,13 +455,23 @@ def stateful(
     "source", and "record" with the parts that `fields` names. An event without "record" is that of the key's timer.
 
     The result is None, or a dict with any of these. Without "state" or "timer", the key keeps it. None removes it.
-    - "state": any JSON, by default up to 64 KiB. It is stored only if you return it, also after a change in place.
+    - "state": any JSON, by default up to 64 KiB. It is stored only if you return it, also after a change in place. A tuple comes
+      back as a list and a Counter as a dict, and the module's log warns of such a change.
     - "timer": a time in milliseconds since 1970, as an int. The event of a timer may only set a later one.
     - "emit": a list of records, as in `transform`, so {} passes the event's record. "to" names an output other than the sink.
 
     Optional: `migrate(from_version, state, config)` returns the state in the form of `state_version`."""
     Module, run = _create_module(state_version=state_version, **options)
     JsonRecord = _record_class(options.get("fields", ["value"]))
+    types = _StateTypes("state")
+    # A module may store the record that it gets.
+    types.known.add(JsonRecord)
+
+    def check_states(text: str, states: list[Any], function: Callable[..., Any]) -> None:
+        _check_names(text, states, function)
+        if not _has_only(states, types.known):
+            for state in states:
+                types.warn_of_lost_types(state, function)
 
     def handled(events: str, config: Any, call: Call) -> str:
         results = []
@@ -405,7 +486,7 @@ def stateful(
                 result = _with_base64(result, handle)
             results.append(result)
         text = _to_json(results, handle)
-        _check_names(text, (result.get("state") for result in results), handle)
+        check_states(text, [result.get("state") for result in results], handle)
         return text
 
     def migrated(from_version: int, states: str, config: Any) -> str:
@@ -416,7 +497,7 @@ def stateful(
         if None in results:
             raise _InvalidResult(convert, "None, but a migration cannot remove a state")
         text = _to_json(results, convert)
-        _check_names(text, results, convert)
+        check_states(text, results, convert)
         return text
 
     class Stateful:
@@ -638,6 +719,81 @@ def _check_names(text: str, states: Iterable[Any], function: Callable[..., Any])
             pending.extend(value.values())
         elif isinstance(value, (list, tuple)):
             pending.extend(value)
+
+
+def _has_only(value: Any, types: set[type] | frozenset[type]) -> bool:
+    """Whether a value and all its parts have one of these types. It runs for each record, so the collector lists the parts: that is
+    much faster than a loop in Python. A value with a cycle has no JSON form, and must not come here."""
+    level = [value]
+    while level:
+        if not types.issuperset(map(type, level)):
+            return False
+        level = gc.get_referents(*level)
+    return True
+
+
+def _walk(value: Any, model: Any, path: str, skips: Callable[[Any], bool]) -> Iterator[tuple[str, Any, Any]]:
+    """Yields a state and its parts, each between its path and the same part of the model. It leaves out the parts that it `skips`."""
+    yield path, value, model
+    if isinstance(value, (dict, list, tuple)) and not skips(list(value.values() if isinstance(value, dict) else value)):
+        for name, part in value.items() if isinstance(value, dict) else enumerate(value):
+            if not skips(part):
+                yield from _walk(part, _part_of(model, name), f"{path}[{name!r:.40}]", skips)
+
+
+def _part_of(model: Any, name: str | int) -> Any:
+    """The model for the part of a state with this key or index; None if there is none."""
+    if isinstance(model, dict) and isinstance(name, str):
+        if name not in model and isinstance(model, defaultdict) and model.default_factory:
+            return model.default_factory()
+        return dict.get(model, name)
+    if isinstance(model, (list, tuple)) and isinstance(name, int) and name < len(model):
+        return model[name]
+    return None
+
+
+def _is_restorable(value: Any) -> bool:
+    """Whether JSON and the type are all that a value consists of. A plain tuple stays a list, because modules that return one may
+    change that list, or compare it with other lists."""
+    has_attributes = getattr(value, "__dict__", None) or getattr(value, "__slots__", None)
+    return not has_attributes and (isinstance(value, (dict, list)) or (isinstance(value, tuple) and hasattr(value, "_fields")))
+
+
+def _restore(value: Any, model: Any) -> Any:
+    """Gives parsed JSON the types that the model has in the same places. It calls no method that a subclass may have replaced."""
+    if type(value) is dict and isinstance(model, dict):
+        names: Iterable[Any] = value
+        parts: Iterable[Any] = value.values()
+    elif type(value) is list and isinstance(model, (list, tuple)):
+        names, parts = range(len(value)), value
+    else:
+        return value
+    if not {dict, list}.isdisjoint(map(type, parts)):
+        for name in names:
+            if type(value[name]) in (dict, list):
+                value[name] = _restore(value[name], _part_of(model, name))
+    kind: Any = type(model)
+    if kind is type(value) or not _is_restorable(model):
+        return value
+    if isinstance(model, tuple):
+        return tuple.__new__(kind, value) if len(value) == len(model) else value
+    if isinstance(model, list):
+        restored = list.__new__(kind)
+        list.extend(restored, value)
+        return restored
+    restored = dict.__new__(kind)
+    if isinstance(model, OrderedDict):
+        for name, part in value.items():
+            OrderedDict.__setitem__(restored, name, part)
+    else:
+        dict.update(restored, value)
+    if isinstance(model, defaultdict):
+        restored.default_factory = model.default_factory
+    return restored
+
+
+def _is_nan(value: Any) -> bool:
+    return isinstance(value, float) and value != value
 
 
 def _offered(function):

@@ -1,5 +1,8 @@
 """Tests the SDK with the contract's vectors."""
 
+import contextlib
+import enum
+import io
 import json
 import math
 import pathlib
@@ -9,8 +12,11 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from collections import Counter, OrderedDict, defaultdict, namedtuple
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from random import Random
+from typing import Any
 
 import levada_testing
 from levada_testing import SEED, TIME_MS, answers, batch, groups, handled, migrated
@@ -187,7 +193,8 @@ class BoundaryTest(unittest.TestCase):
         Module, Aggregator = aggregator(lambda _: shared, add, None)
         Module().init("{}")
         two = groups([{"key": "a", "places": [0, 1]}, {"key": "b", "places": [0]}])
-        self.assertEqual(answers(Aggregator().fold(two, batch(["1", "2"]), False)), [["list", "list"], ["list"]])
+        with logged():
+            self.assertEqual(answers(Aggregator().fold(two, batch(["1", "2"]), False)), [["list", "list"], ["list"]])
         with self.assertRaises(Err) as raised:
             Aggregator().fold(two, batch(['"number"', "2"]), False)
         self.assertIn("the key 1, which would come back as a text", raised.exception.value.value)
@@ -205,6 +212,136 @@ class BoundaryTest(unittest.TestCase):
             with self.assertRaises(Err) as raised:
                 Judge().transform_json('[{"value":{"id":1}}]', 0, 0)
             self.assertRegex(raised.exception.value.value, re.escape(reason) + r".*\(test_levada.py:\d+\)$")
+
+
+@contextlib.contextmanager
+def logged() -> Iterator[list[str]]:
+    """Has the lines of the module's log when it ends."""
+    log: list[str] = []
+    with contextlib.redirect_stdout(io.StringIO()) as printed:
+        yield log
+    log.extend(printed.getvalue().splitlines())
+
+
+def aggregating(zero: Callable[[], Any], add: Callable[[Any, Any], Any], **options: Any) -> Any:
+    """An aggregator whose `add` gets the accumulator and the value. Its row is the `repr` of its accumulator."""
+    functions = (lambda _: zero(), lambda state, record, *_: add(state, record.value), lambda state, *_: repr(state))
+    Module, Aggregator = aggregator(*functions, **options)
+    Module().init("{}")
+    return Aggregator()
+
+
+def folded(made: Any, values: list[Any], *stored: Any) -> Any:
+    """The stored accumulator after one call."""
+    layout = groups([{"key": "a", "accumulators": stored, "places": range(len(values))}])
+    return answers(made.fold(layout, batch([json.dumps(value) for value in values]), False))[0]
+
+
+class Tally(Counter):
+    def __setitem__(self, name: str, count: int) -> None:
+        super().__setitem__(name, count + 100)
+
+
+class Rows(list):
+    pass
+
+
+class WithAttribute(dict):
+    def __init__(self) -> None:
+        self.total = 0
+
+
+Pair = namedtuple("Pair", ["count", "names"])
+Level = enum.IntEnum("Level", ["LOW"])
+
+
+def tree() -> defaultdict:
+    return defaultdict(tree)
+
+
+class StateTypesTest(unittest.TestCase):
+    def test_an_accumulator_keeps_the_types_of_zero_in_any_batches_and_is_stored_as_plain_json(self) -> None:
+        def changing(change: Callable[[Any, Any], object]) -> Callable[[Any, Any], Any]:
+            return lambda state, value: (change(state, value), state)[1]
+
+        values = [{"tea": 2}, {"tea": 3, "rum": 1}, {"tea": 1}]
+        for zero, add in [
+            (Counter, changing(Counter.update)),
+            (Tally, changing(lambda tally, value: tally.update(value))),
+            (lambda: {"n": 0, "by": [Counter(), Counter()]}, changing(lambda state, value: state["by"][1].update(value))),
+            (lambda: defaultdict(Counter), changing(lambda state, value: state[str(len(value))].update(value))),
+            (lambda: defaultdict(list), changing(lambda state, value: state[min(value)].append(value))),
+            (tree, changing(lambda state, value: state["a"][min(value)][str(value["tea"])])),
+            (OrderedDict, changing(lambda state, value: (state.update(value), state.move_to_end("tea")))),
+            (Rows, changing(Rows.append)),
+            (lambda: Pair(0, Counter()), lambda pair, value: Pair(pair.count + 1, pair.names + Counter(value))),
+        ]:
+            expected = zero()
+            for value in values:
+                expected = add(expected, value)
+            with self.subTest(expected), logged() as log:
+                made = aggregating(zero, add)
+                stored = folded(made, values)
+                self.assertEqual(json.dumps(stored), json.dumps(expected))
+                self.assertEqual(folded(made, values[1:], folded(made, values[:1])), stored)
+                layout = groups([{"key": "a", "accumulators": [stored]}])
+                self.assertEqual(answers(made.result(layout)), [repr(expected)])
+                self.assertEqual(lines(made.result_json(layout, json.dumps([stored]))), [repr(expected)])
+            self.assertEqual(log, [])
+
+    def test_merge_and_remove_get_the_types_of_zero_and_migrate_gets_plain_ones(self) -> None:
+        made = aggregating(
+            Counter,
+            lambda counts, value: counts,
+            merge=lambda counts, later, config: counts + later,
+            remove=lambda counts, record, *_: counts - Counter(record.value),
+            migrate=lambda version, old, config: {type(old).__name__: 1},
+            state_version=1,
+        )
+        self.assertEqual(answers(made.merge(groups([{"key": "a", "accumulators": 3 * [{"tea": 2}]}]))), [{"tea": 6}])
+        one = groups([{"key": "a", "accumulators": [{"tea": 2}], "places": [0]}])
+        self.assertEqual(answers(made.subtract(one, batch(['{"tea":1}']))), [{"tea": 1}])
+        self.assertEqual(answers(made.migrate(0, one)), [{"dict": 1}])
+
+    def test_a_type_that_cannot_be_restored_warns_once(self) -> None:
+        for zero, state, expected in [
+            (list, [1, [("a", "b")]], "tuple as accumulator[1][0], which comes back as a plain list"),
+            (lambda: (0, 0), (1, 2), "tuple as accumulator, which comes back as a plain list"),
+            (dict, {"tea": Counter()}, "Counter as accumulator['tea'], which comes back as a plain dict"),
+            (Counter, Counter(tea=Level.LOW), "Level as accumulator['tea'], which comes back as a plain int"),
+            (WithAttribute, WithAttribute(), "WithAttribute as accumulator, which comes back as a plain dict"),
+        ]:
+            with logged() as log:
+                made = aggregating(zero, lambda *_, state=state: state)
+                self.assertEqual(folded(made, [1, 2], folded(made, [3])), json.loads(json.dumps(state)))
+            self.assertEqual(len(log), 1, log)
+            self.assertRegex(log[0], rf"^WARN: <lambda> returns the type {re.escape(expected)}: .* \(test_levada.py:\d+\)$")
+
+    def test_a_stateful_module_warns_of_its_state_but_not_of_its_records(self) -> None:
+        made = started(lambda event, *_: {"state": {"counts": Counter("aa")}, "emit": [{"value": (1, 2)}]})
+        with logged() as log:
+            self.assertEqual(handled(made, {"key": "a", "time": 0})["state"], {"counts": {"a": 2}})
+        self.assertEqual(len(log), 1, log)
+        self.assertIn("Counter as state['counts'], which comes back as a plain dict", log[0])
+
+    def test_nan_fails_its_record_unless_zero_has_it_in_that_place(self) -> None:
+        for zero, add, path in [
+            (float, lambda total, value: total + float(value), "accumulator"),
+            (dict, lambda state, value: {"sums": [0, float(value)]}, "accumulator['sums'][1]"),
+            (lambda: {"least": math.nan, "sum": 0}, lambda state, value: {**state, "sum": float(value)}, "accumulator['sum']"),
+        ]:
+            made = aggregating(zero, add)
+            stored = folded(made, ["1", "inf"])
+            with self.assertRaises(Err) as raised:
+                folded(made, ["nan", "1"], stored)
+            self.assertRegex(raised.exception.value.value, rf"returns nan as {re.escape(path)}: .* \(test_levada.py:\d+\)$")
+        self.assertEqual(folded(aggregating(str, lambda text, value: value), ["NaN"]), "NaN")
+
+    def test_a_stored_nan_still_loads(self) -> None:
+        made = aggregating(float, lambda last, value: value, migrate=lambda version, old, config: old, state_version=1)
+        [stored] = answers(made.migrate(0, groups([{"key": "a", "accumulators": [math.nan]}])))
+        self.assertTrue(math.isnan(stored))
+        self.assertEqual(folded(made, [2], stored), 2)
 
 
 class AggregatorJsonTest(unittest.TestCase):
@@ -257,7 +394,7 @@ class AggregatorJsonTest(unittest.TestCase):
         self.assertEqual(answers(Aggregator().fold(layout, batch(["1"]), False)), [math.inf])
         with self.assertRaises(Err) as raised:
             Aggregator().result(layout)
-        self.assertIn("Out of range float", raised.exception.value.value)
+        self.assertRegex(raised.exception.value.value, r"Out of range float.* \(test_levada.py:\d+\)$")
 
     def test_a_file_with_two_exports_gets_the_third(self):
         names = {"aggregator": aggregator}
