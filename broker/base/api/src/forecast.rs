@@ -14,7 +14,7 @@ pub struct Forecast {
 
 /// Whether a lag forecast is known. `known`: a null time means never. `measuring`: the reader or a producer has only
 /// just started, and `loss_in_ms` assumes that nothing more is read. `unavailable`: a node or object storage is not
-/// responding, or a node runs an older version.
+/// responding, a node runs an older version, or the reader has not committed and its start is not known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ForecastState {
@@ -22,6 +22,6 @@ pub enum ForecastState {
     Known,
     /// The throughput is not known yet.
     Measuring,
-    /// Not all partitions have answered.
+    /// Not all partitions have answered, or the reader's position in one of them is not known.
     Unavailable,
 }

@@ -15,6 +15,7 @@ pub(crate) use self::{commit::CommitFields, offsets::PLACE_RULE};
 pub use commit::{CommitGroup, CommittedGroup, RefusedCommit};
 pub use describe::{
     AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupState, GroupSummary, MemberState,
+    UncommittedLag,
 };
 pub use join::{AssignorConfig, AssignorWord, JoinGroup, JoinedGroup, SetGroupAssignor};
 pub use offsets::{GroupOffset, GroupOffsets, OffsetPlace, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult};

@@ -8,14 +8,41 @@ use levada_model::limits::FORECAST_MS_MAX;
 use levada_model::{Offset, Rate, RateMeter, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::PartitionStart;
+
 /// A reader in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     pub at: TopicPartition,
-    /// Its committed offset.
+    /// The next offset that it has to read. An offset below the log start stands for the log start.
     pub next: Offset,
     /// How fast that moves; none if that is not known yet.
     pub rate: Option<Rate>,
+    /// Nodes send each other only commits, and a leader does not need this.
+    #[serde(skip)]
+    pub origin: ReadingOrigin,
+}
+
+/// Where the offset of a [`Reading`] comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReadingOrigin {
+    /// The reader has committed it.
+    #[default]
+    Commit,
+    /// The reader has no commit in the partition, and starts there.
+    Start,
+    /// The reader has no commit, and its start is not known. The offset is the log start, so the lag is an upper bound.
+    UnknownStart,
+}
+
+/// A partition that a group reads, and in which it has no committed offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UncommittedPartition {
+    pub at: TopicPartition,
+    /// None if the client decides, as a Kafka consumer does by its `auto.offset.reset`.
+    pub start: Option<PartitionStart>,
+    /// Whether the group began to read the topic so recently that no commit is due yet.
+    pub is_new: bool,
 }
 
 /// A partition at one moment.
@@ -82,6 +109,18 @@ pub struct Outlook {
     pub catch_up: CatchUp,
     /// When retention may first remove one that it has not read. While measuring: if it reads nothing more.
     pub loss_in_ms: Option<u64>,
+}
+
+impl UncommittedPartition {
+    /// Its reading. Only the log knows the offset of a start time, so that start is unknown here.
+    pub fn reading(&self) -> Reading {
+        let (next, origin) = match self.start {
+            Some(PartitionStart::Earliest) => (Offset(0), ReadingOrigin::Start),
+            Some(PartitionStart::Offset(offset)) => (offset, ReadingOrigin::Start),
+            Some(PartitionStart::Time { .. }) | None => (Offset(0), ReadingOrigin::UnknownStart),
+        };
+        Reading { at: self.at, next, rate: if self.is_new { None } else { Some(Rate::STOPPED) }, origin }
+    }
 }
 
 impl CatchUp {

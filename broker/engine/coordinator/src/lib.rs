@@ -22,7 +22,7 @@ pub use coordinator::{CONFIGURED_GROUPS_MAX, Coordinator};
 pub use error::{
     AddOffsetsError, DeleteError, JoinError, KafkaMemberError, MarkerError, MemberError, Refusal, StandaloneError,
 };
-pub use forecast::{CatchUp, LogEnd, Outlook, Piece, Reading, Retention};
+pub use forecast::{CatchUp, LogEnd, Outlook, Piece, Reading, ReadingOrigin, Retention, UncommittedPartition};
 pub use group::MODULE_PROTOCOLS;
 pub use levada_model::TransactionOutcome;
 pub use queue::error::{LockRefusal, QueueRefusal};

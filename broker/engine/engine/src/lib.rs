@@ -60,9 +60,9 @@ pub use levada_coordinator::{
     Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol,
     Committed, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary,
     KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription,
-    KafkaTransaction, MemberState, Producer, QueueScope, RangeAcknowledgements, Reading, ShareAssignment,
-    ShareHeartbeat, ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle,
-    TransactionOutcome, TransactionState, TransactionView, TransactionalIdView,
+    KafkaTransaction, MemberState, Producer, QueueScope, RangeAcknowledgements, Reading, ReadingOrigin,
+    ShareAssignment, ShareHeartbeat, ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING,
+    TransactionHandle, TransactionOutcome, TransactionState, TransactionView, TransactionalIdView,
 };
 pub use levada_engine_errors::{
     AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,
@@ -97,7 +97,7 @@ pub use levada_running_coordinators::{
     GroupPosition, GroupSettingError, GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership,
     OffsetCommit, OffsetReset, OpenTransactions, OwnWorker, PatternError, PutQueue, Receive, Received, ReceivedPart,
     RejectRecords, ShareFetch, ShareFetched, ShareGroup, ShareOffset, SharePartition, TransactionOffset,
-    TransactionOffsets, new_lock_id, new_member_id, select_by_pattern,
+    TransactionOffsets, UncommittedLag, new_lock_id, new_member_id, select_by_pattern,
 };
 pub use levada_schema_registry::{
     Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, SchemaRun, TableColumns,

@@ -22,6 +22,7 @@ mod responses;
 mod settings;
 mod transaction_offsets;
 mod types;
+mod uncommitted;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +59,7 @@ pub use types::{
     GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, OffsetReset,
     RejectRecords, TransactionOffset, TransactionOffsets,
 };
+pub use uncommitted::UncommittedLag;
 
 /// Most logs whose segments are read for forecasts at the same time.
 const RETENTION_READS_MAX: usize = 2;

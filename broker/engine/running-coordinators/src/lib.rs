@@ -18,8 +18,9 @@ pub use groups::{
     GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupKind, GroupMember, GroupOffset, GroupOptions,
     GroupPart, GroupPosition, GroupSelection, GroupSettingError, GroupStats, GroupTopic, Groups, JoinGroup,
     KafkaGroupError, Lag, LastFetches, Loss, Membership, OffsetCommit, OffsetReset, PendingOffsets, ReadGroupActivity,
-    ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets, UnknownAssignor, UnusedAssignor,
-    highest_reset_epoch, new_member_id, pending_error, refuse_internal, split, split_reset_epoch, with_reset_epoch,
+    ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets, UncommittedLag, UnknownAssignor,
+    UnusedAssignor, highest_reset_epoch, new_member_id, pending_error, refuse_internal, split, split_reset_epoch,
+    with_reset_epoch,
 };
 pub use pattern::{PatternError, select_by_pattern};
 pub use queue_types::OwnWorker;

@@ -64,7 +64,7 @@ pub enum MemberState {
     Reconciling,
     /// The member has all its partitions.
     Stable,
-    /// The member gets no partitions, because the group has more members than partitions.
+    /// The assignor gives the member no partitions, for example because there are more members than partitions.
     Idle,
 }
 
@@ -104,6 +104,10 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// The group's committed offsets, ordered by topic and partition.
     pub offsets: Vec<GroupLag>,
+    /// The partitions that the group reads and in which it has no committed offset, ordered by topic and partition;
+    /// absent if there are none. The group's lag is the sum of the lags here and in `offsets`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncommitted: Vec<UncommittedLag>,
     /// Estimated time until the group has no lag, at current throughput: 0 if it is keeping up, null if it will never
     /// catch up. See `forecast`.
     #[serde(default)]
@@ -176,4 +180,24 @@ pub struct GroupLag {
     pub lag_ms: Option<u64>,
     /// When the offset was committed, in milliseconds since 1970.
     pub committed_at: i64,
+}
+
+/// The lag of a group in a partition in which it has no committed offset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UncommittedLag {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// The offset at which the group starts. Null if the broker does not know it, as for Kafka consumers, which apply
+    /// their own `auto.offset.reset`. `lag` and `lag_ms` then count from the log start, and are upper bounds.
+    #[schema(required = true)]
+    pub start: Option<u64>,
+    /// The partition's high watermark.
+    pub high_watermark: u64,
+    /// Number of offsets between `start` and the last stable offset.
+    pub lag: u64,
+    /// Age of the first record to read, in milliseconds; 0 if there is none, null if the age is unknown.
+    #[schema(required = true)]
+    pub lag_ms: Option<u64>,
 }

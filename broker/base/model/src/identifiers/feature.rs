@@ -175,6 +175,7 @@ features! {
     CopyChecks = 18, "the check whether a node runs elsewhere";
     ClassicAssignors = 18, "assignor modules for groups of the classic protocol";
     SinkFormats = 18, "the format of a sink";
+    UncommittedLag = 18, "the lag of groups in partitions without a committed offset";
 }
 
 /// The level of a node's version, or of a cluster. It has no order, so that code must name the feature that it needs.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use levada_model::{GroupName, TopicId, TopicName};
+use levada_model::{GroupName, Timestamp, TopicId, TopicName};
 
 use super::Coordinator;
-use crate::GroupSummary;
 use crate::group::Group;
+use crate::{GroupSummary, TopicsView, UncommittedPartition};
 
 /// The groups by members and topics. It is derived, and follows each event.
 #[derive(Clone, Default)]
@@ -106,6 +106,11 @@ impl Coordinator {
     pub fn groups_of_topic(&self, name: &TopicName, id: TopicId) -> Vec<GroupName> {
         let with_members = self.index.with_members.iter().filter(|group| self.groups[*group].uses_topic(name, id));
         with_members.chain(self.index.by_topic.get(&id).into_iter().flatten()).cloned().collect()
+    }
+
+    /// The partitions that a group reads without a committed offset; empty if the group does not exist.
+    pub fn uncommitted(&self, group: &GroupName, topics: &dyn TopicsView, now: Timestamp) -> Vec<UncommittedPartition> {
+        self.groups.get(group).map(|group| group.uncommitted(topics, now)).unwrap_or_default()
     }
 
     /// The number of [groups](Self::groups), without the broker's own. Those never have members.

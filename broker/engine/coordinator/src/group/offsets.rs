@@ -21,8 +21,8 @@ use super::{Context, Group, Timer};
 use crate::records::{GroupRecord, MemberRecord, OffsetKey, OffsetRecord};
 use crate::timers::{after, after_stored};
 use crate::{
-    AddOffsetsError, CommitResults, Committed, CoordinatorRecord, DeleteError, MemberCommit, Reading, Refusal,
-    StandaloneError, TopicsView, TransactionOutcome,
+    AddOffsetsError, CommitResults, Committed, CoordinatorRecord, DeleteError, MemberCommit, Reading, ReadingOrigin,
+    Refusal, StandaloneError, TopicsView, TransactionOutcome,
 };
 
 impl Group {
@@ -51,7 +51,7 @@ impl Group {
     pub(crate) fn readings(&self, now: Timestamp) -> Vec<Reading> {
         let readings = self.committed().into_iter().map(|(at, committed)| {
             let rate = self.meters.get(&at).map_or(Some(Rate::STOPPED), |meter| meter.rate(now));
-            Reading { at, next: committed.offset, rate }
+            Reading { at, next: committed.offset, rate, origin: ReadingOrigin::Commit }
         });
         readings.collect()
     }

@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use levada_extension::TopicPartition;
-use levada_model::{LeaderEpoch, MemberId, PartitionIndex, TopicId, TopicName};
+use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Rate, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::{Context, Group};
 use crate::records::{OffsetRecord, StartRecord};
-use crate::{Committed, PartitionStart, Start, TopicInfo, TopicsView};
+use crate::{Committed, PartitionStart, Start, TopicInfo, TopicsView, UncommittedPartition};
 
 impl Group {
     /// Some topics or assignors have changed, perhaps also those of this group. Each group gets this after a load, too.
@@ -196,6 +196,42 @@ impl Group {
         let committed = self.offsets.iter().filter_map(|(at, record)| Some((*at, record.committed()?.clone())));
         in_force.extend(committed);
         in_force
+    }
+
+    /// The partitions that the group reads without a [committed](Self::committed) offset, in order.
+    pub(crate) fn uncommitted(&self, topics: &dyn TopicsView, now: Timestamp) -> Vec<UncommittedPartition> {
+        let has_kafka_members =
+            !self.classic.members.is_empty() || self.members.iter().any(|(_, member)| member.consumer.is_some());
+        let mut uncommitted = Vec::new();
+        for topic in self.topics_to_read(topics) {
+            let age_ms = self.starts.get(&topic).map(|record| now.0.saturating_sub(record.fixed_at.0).unsigned_abs());
+            let is_new = age_ms.is_some_and(|age_ms| age_ms < Rate::STOPPED.patience_ms());
+            for (partition, _) in topics.ends(topic) {
+                let at = TopicPartition { topic, partition };
+                let start = self.start_in(at);
+                // The end at which the group started counts as a commit.
+                if self.last_commit(at).is_none() && !matches!(start, Some(PartitionStart::Offset(_))) {
+                    let start = if has_kafka_members { None } else { start };
+                    uncommitted.push(UncommittedPartition { at, start, is_new });
+                }
+            }
+        }
+        uncommitted
+    }
+
+    /// The topics of which the group reads all partitions: those of its members or, without members, those that its
+    /// members have begun. A client that commits without being a member may read only some partitions.
+    fn topics_to_read(&self, topics: &dyn TopicsView) -> BTreeSet<TopicId> {
+        if self.has_members() {
+            let classic = self.classic_topics().unwrap_or_default();
+            self.subscribed.keys().chain(&classic).filter_map(|name| Some(topics.topic(name)?.id)).collect()
+        } else if self.head.empty_since.is_some() {
+            // A start that only a commit has fixed stays when the offsets of its topic are deleted.
+            let begun = self.starts.iter().filter(|(_, record)| record.start.is_some());
+            begun.map(|(topic, _)| *topic).chain(self.topics_with_offsets().filter(|id| self.has_start(*id))).collect()
+        } else {
+            BTreeSet::new()
+        }
     }
 
     /// Whether the group has any committed offset.

@@ -1,6 +1,6 @@
 //! Forecasts against a simulated producer, reader and retention: each one must come true.
 
-use levada_coordinator::{CatchUp, Committed, Coordinator, LogEnd, Outlook, Piece, Reading, Retention};
+use levada_coordinator::{CatchUp, Committed, Coordinator, LogEnd, Outlook, Piece, Reading, ReadingOrigin, Retention};
 use levada_model::{LeaderEpoch, Offset, Rate, RateMeter, Timestamp};
 use proptest::prelude::{ProptestConfig, any, proptest};
 
@@ -146,7 +146,12 @@ impl Simulation {
         };
         let start = self.pieces[0].base;
         let end = self.active.end;
-        let reading = Reading { at: partition(0), next: Offset(self.committed), rate: self.commits.rate(self.now()) };
+        let reading = Reading {
+            at: partition(0),
+            next: Offset(self.committed),
+            rate: self.commits.rate(self.now()),
+            origin: ReadingOrigin::Commit,
+        };
         LogEnd { now: self.now(), start, end, appends: self.appends.clone() }.outlook(&reading, Some(&retention))
     }
 
@@ -333,7 +338,7 @@ proptest! {
             active_since: Timestamp(m.cast_signed()),
         };
         let now = Timestamp(a.cast_signed());
-        let reading = Reading { at: partition(0), next: Offset(n), rate: meter.rate(now) };
+        let reading = Reading { at: partition(0), next: Offset(n), rate: meter.rate(now), origin: ReadingOrigin::Commit };
         let outlook = LogEnd { now, start: Offset(o), end: Offset(p), appends: meter }.outlook(&reading, Some(&retention));
         assert!(outlook.loss_in_ms < Some(1 << 53));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use levada_access_control::TallyKind;
 use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
 use levada_engine_errors::{GroupCommitted, GroupError};
@@ -157,9 +157,13 @@ impl Engine {
     #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
         self.authorize_description(who, group)?;
+        // Before the view, so that a partition with a commit in between is in both, and not in neither.
+        let mut uncommitted = self.parts.groups.uncommitted(group).await?;
         let (view, last_fetches) = self.parts.groups.view(group).await?;
         let GroupView { state, generation, assignor, fallback, mut members, mut offsets, .. } = view;
         offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
+        let committed: BTreeSet<_> = offsets.iter().map(|(at, _)| *at).collect();
+        uncommitted.retain(|reading| self.sees_topic_id(who, reading.at.topic) && !committed.contains(&reading.at));
         for member in &mut members {
             member.topics.retain(|topic| self.sees_topic(who, topic));
             member.classic_assignment.retain(|topic, _| self.sees_topic(who, topic));
@@ -170,9 +174,13 @@ impl Engine {
             assignor: AssignorName::of_vote(&fallback.assignor).0.into(),
             ..fallback
         });
-        let (offsets, forecast) = join(
+        let (offsets, uncommitted_lags, forecast) = join3(
             self.parts.groups.offsets_with_lag(offsets),
-            self.parts.groups.forecast(group, &|reading| self.sees_topic_id(who, reading.at.topic)),
+            self.parts.groups.uncommitted_lags(&uncommitted),
+            self.parts.groups.forecast(group, &|readings| {
+                readings.retain(|reading| committed.contains(&reading.at));
+                readings.extend_from_slice(&uncommitted);
+            }),
         )
         .await;
         Ok(GroupDescription {
@@ -187,12 +195,13 @@ impl Engine {
                 .map(|member| group_member(&self.parts.context, member, &last_fetches))
                 .collect(),
             offsets,
+            uncommitted: uncommitted_lags,
             forecast,
         })
     }
 
-    /// The lags of the groups that this node coordinates, for metrics: without the broker's own, and those without a
-    /// committed offset. It asks each leader once, and waits for a second at most.
+    /// The lags of the groups that this node coordinates, for metrics: without the broker's own, and those that read no
+    /// partition. It waits only briefly for the leaders.
     #[boxed]
     pub async fn group_lags(&self) -> Vec<(GroupName, Lag)> {
         self.parts.groups.lags_here().await

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use levada_coordinator::{Coordinator, GroupState, GroupView};
+use levada_coordinator::{Coordinator, GroupState, GroupView, Reading, UncommittedPartition};
 use levada_model::{Feature, GroupName, Offset, PartitionIndex, TopicName, limits};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
@@ -62,7 +62,7 @@ pub struct GroupActivity {
     pub state: GroupState,
     /// The number of its members.
     pub members: u64,
-    /// The existing topics for which it has a member or a committed offset.
+    /// The existing topics for which it has a member, a committed offset or a start.
     pub topics: BTreeMap<TopicName, GroupTopic>,
 }
 
@@ -71,7 +71,7 @@ pub struct GroupActivity {
 pub struct GroupTopic {
     /// The number of members that read the topic.
     pub members: u64,
-    /// The sum of the lags of the committed offsets.
+    /// The sum of the lags. A partition without a committed offset counts from its log start.
     pub lag: u64,
     pub committed: BTreeMap<PartitionIndex, Offset>,
 }
@@ -159,11 +159,12 @@ impl Groups {
     fn read_groups(&self, names: BTreeSet<GroupName>) -> impl Iterator<Item = (GroupName, GroupActivity)> {
         names.into_iter().filter(|name| !name.is_internal()).filter_map(|name| {
             let view = self.shards.by_key(name.as_str())?.read_loaded(|machine| machine.group(&name))??;
-            Some((name, self.activity_of(view)))
+            let activity = self.activity_of(&name, view);
+            Some((name, activity))
         })
     }
 
-    fn activity_of(&self, view: GroupView) -> GroupActivity {
+    fn activity_of(&self, group: &GroupName, view: GroupView) -> GroupActivity {
         let catalog = self.context.catalog.topics();
         let members = view.members.len() as u64;
         let mut topics: BTreeMap<_, GroupTopic> = BTreeMap::new();
@@ -178,6 +179,13 @@ impl Groups {
                 let entry = topics.entry(topic.name().clone()).or_default();
                 entry.lag += partition.lag(committed.offset, Isolation::ReadCommitted);
                 entry.committed.insert(at.partition, committed.offset);
+            }
+        }
+        for Reading { at, next, .. } in self.uncommitted_here(group).iter().map(UncommittedPartition::reading) {
+            if let Some(topic) = catalog.by_id(at.topic)
+                && let Some(partition) = topic.state().partition(at.partition)
+            {
+                topics.entry(topic.name().clone()).or_default().lag += partition.lag(next, Isolation::ReadCommitted);
             }
         }
         GroupActivity { state: view.state, members, topics }

@@ -17,7 +17,7 @@ use levada_coordinator::{
     Coordinator, GroupSummary, GroupView, JoinError, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
     KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, NewQueue, Now, OffsetsMarker, OwnedPartition,
     Producer, QueueOwner, QueueReceive, QueueScope, QueueStart, Reading, ReturnedRecord, SavedGroup, ShareAssignment,
-    ShareHeartbeat, ShareMember, Start, Step,
+    ShareHeartbeat, ShareMember, Start, Step, UncommittedPartition,
 };
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
@@ -102,6 +102,9 @@ coordinator_calls! {
     // These need `Feature::GroupAssignors`.
     OncePerEpoch SetAssignor = set_assignor(group: GroupName, assignor: Option<Arc<str>>) -> bool;
     Repeatable Assignor = assignor(group: GroupName) -> Option<Arc<str>>;
+
+    // This needs `Feature::UncommittedLag`.
+    Unconfirmed Uncommitted = uncommitted(group: GroupName) -> Vec<UncommittedPartition>;
 
     // These need `Feature::Queues`.
     OncePerEpoch PutQueue = put_queue(queue: GroupName, new: NewQueue, config: QueueConfig, start: QueueStart)
@@ -261,6 +264,12 @@ impl GroupCoordinator {
     /// From feature level 8 on.
     async fn readings(&self, group: GroupName) -> Result<Vec<Reading>, GroupError> {
         Ok(self.read_latest(|machine| machine.readings(&group, self.context().directory.time_range().latest)).await?)
+    }
+
+    async fn uncommitted(&self, group: GroupName) -> Result<Vec<UncommittedPartition>, GroupError> {
+        let context = self.context();
+        let now = context.directory.time_range().latest;
+        Ok(self.read_latest(|machine| machine.uncommitted(&group, &*context.catalog, now)).await?)
     }
 
     /// For `only_first`, see [`remove_outdated`].

@@ -4,11 +4,12 @@
 //! Not here: what a leader does (`outlooks`).
 
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_api::ForecastState;
-use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading};
+use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading, ReadingOrigin};
 use levada_model::{Feature, GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -27,6 +28,8 @@ const CALL_READINGS_MAX: usize = 10_000;
 pub struct Lag {
     /// The lag in each topic, by name.
     pub topics: Vec<(TopicName, u64)>,
+    /// The part of the lag that is in partitions without a committed offset.
+    pub uncommitted: u64,
     pub forecast: Forecast,
 }
 
@@ -37,8 +40,10 @@ pub struct Forecast {
     pub state: ForecastState,
     /// When the lag is gone in all partitions; 0 if the reader keeps up. Only a known forecast has it.
     pub catch_up_ms: Option<u64>,
-    /// The first loss among the partitions whose leaders have answered.
+    /// The first loss among the partitions whose leaders have answered, and in which the reader's position is known.
     pub loss: Option<Loss>,
+    /// Whether it is unavailable because the reader has no commit, and its start is not known.
+    pub lacks_start: bool,
 }
 
 /// Retention removes records that a reader has not read.
@@ -59,37 +64,53 @@ impl Lag {
 
 impl Forecast {
     /// Of a reader without lag.
-    pub const KEEPS_UP: Self = Self { state: ForecastState::Known, catch_up_ms: Some(0), loss: None };
+    pub const KEEPS_UP: Self =
+        Self { state: ForecastState::Known, catch_up_ms: Some(0), loss: None, lacks_start: false };
     /// Nothing is known.
-    pub const UNAVAILABLE: Self = Self { state: ForecastState::Unavailable, catch_up_ms: None, loss: None };
+    pub const UNAVAILABLE: Self =
+        Self { state: ForecastState::Unavailable, catch_up_ms: None, loss: None, lacks_start: false };
 }
 
 impl Groups {
-    /// The forecast of a group. `select` may change each reading, and returns whether it counts.
+    /// The forecast of a group. `complete` gets the readings of its commits. It removes those that do not count, and
+    /// adds those of the partitions without a commit.
     #[boxed]
-    pub async fn forecast(&self, group: &GroupName, select: &(dyn Fn(&mut Reading) -> bool + Sync)) -> Forecast {
+    pub async fn forecast(&self, group: &GroupName, complete: &(dyn Fn(&mut Vec<Reading>) + Sync)) -> Forecast {
         let readings = timeout(ANSWER_WAIT, self.readings(group)).await;
         let Ok(Some(mut readings)) = readings else { return Forecast::UNAVAILABLE };
-        readings.retain_mut(select);
+        complete(&mut readings);
         self.lags(&[readings]).await.pop().expect("each reader has a lag").forecast
     }
 
-    /// The groups with committed offsets whose coordinator is on this node, without the broker's own.
+    /// The groups that read a partition and whose coordinator is on this node, without the broker's own.
     #[boxed]
     pub async fn lags_here(&self) -> Vec<(GroupName, Lag)> {
-        let names = self.shards.read_loaded(Coordinator::groups).flatten().map(|summary| summary.group);
-        let (names, readings): (Vec<_>, Vec<_>) = names
-            .filter(|name| !name.is_internal())
-            .filter_map(|name| self.readings_here(&name).map(|readings| (name, readings)))
-            .unzip();
-        names.into_iter().zip(self.lags(&readings).await).collect()
+        let summaries: Vec<_> = self.shards.read_loaded(Coordinator::groups).flatten().collect();
+        let mut names = Vec::new();
+        let mut readers = Vec::new();
+        // Those of all groups, so that their searches share one deadline.
+        let mut uncommitted = Vec::new();
+        let mut reader_indexes = Vec::new();
+        for summary in summaries.into_iter().filter(|summary| !summary.group.is_internal()) {
+            let Some(readings) = self.readings_here(&summary.group) else { continue };
+            let mut partitions = self.uncommitted_here(&summary.group);
+            if !readings.is_empty() || !partitions.is_empty() {
+                reader_indexes.extend(repeat_n(readers.len(), partitions.len()));
+                uncommitted.append(&mut partitions);
+                names.push(summary.group);
+                readers.push(readings);
+            }
+        }
+        for (index, reading) in reader_indexes.into_iter().zip(self.find_starts(&uncommitted).await) {
+            readers[index].push(reading);
+        }
+        names.into_iter().zip(self.lags(&readers).await).collect()
     }
 
-    /// None unless the group's coordinator is loaded on this node, and has offsets of it.
+    /// The readings of a group's commits; none unless its coordinator is loaded on this node.
     pub fn readings_here(&self, group: &GroupName) -> Option<Vec<Reading>> {
         let now = self.context.directory.time_range().latest;
-        let readings = self.shards.by_key(group.as_str())?.read_loaded(|machine| machine.readings(group, now));
-        readings.filter(|readings| !readings.is_empty())
+        self.shards.by_key(group.as_str())?.read_loaded(|machine| machine.readings(group, now))
     }
 
     /// The lag of each reader, with one call to each leader. Deleted partitions do not count.
@@ -153,11 +174,21 @@ impl Groups {
         let mut topics = BTreeMap::<TopicName, u64>::new();
         let mut catch_up = Some(CatchUp::KEEPS_UP);
         let mut loss = None::<Loss>;
-        for (Reading { at, next, .. }, outlook) in readings.iter().zip(outlooks) {
+        let mut uncommitted = 0;
+        let mut lacks_start = false;
+        for (Reading { at, next, origin, .. }, outlook) in readings.iter().zip(outlooks) {
             let Some(topic) = catalog.by_id(at.topic) else { continue };
             let Some(partition) = topic.state().partition(at.partition).cloned() else { continue };
-            *topics.entry(topic.name().clone()).or_default() +=
-                outlook.map_or_else(|| partition.lag(*next, Isolation::ReadCommitted), |outlook| outlook.lag);
+            let lag = outlook.map_or_else(|| partition.lag(*next, Isolation::ReadCommitted), |outlook| outlook.lag);
+            *topics.entry(topic.name().clone()).or_default() += lag;
+            if *origin != ReadingOrigin::Commit {
+                uncommitted += lag;
+            }
+            // The start makes no difference in a partition without records.
+            if *origin == ReadingOrigin::UnknownStart && outlook.is_some() && lag > 0 {
+                lacks_start = true;
+                continue;
+            }
             catch_up = catch_up.zip(outlook).map(|(others, outlook)| others.max(outlook.catch_up));
             if let Some(in_ms) = outlook.and_then(|outlook| outlook.loss_in_ms)
                 && loss.as_ref().is_none_or(|first| in_ms < first.in_ms)
@@ -165,12 +196,17 @@ impl Groups {
                 loss = Some(Loss { in_ms, topic: topic.name().clone(), partition: at.partition });
             }
         }
-        let (state, catch_up_ms) = match catch_up {
-            Some(CatchUp::In(ms)) => (ForecastState::Known, Some(ms)),
-            Some(CatchUp::Never) => (ForecastState::Known, None),
-            Some(CatchUp::Measuring) => (ForecastState::Measuring, None),
-            None => (ForecastState::Unavailable, None),
+        let known = Forecast { loss, ..Forecast::KEEPS_UP };
+        let forecast = match catch_up {
+            None => Forecast { loss: known.loss, ..Forecast::UNAVAILABLE },
+            // No other partition can improve this.
+            Some(CatchUp::Never) => Forecast { catch_up_ms: None, ..known },
+            Some(_) if lacks_start || topics.is_empty() => {
+                Forecast { loss: known.loss, lacks_start: true, ..Forecast::UNAVAILABLE }
+            }
+            Some(CatchUp::Measuring) => Forecast { state: ForecastState::Measuring, catch_up_ms: None, ..known },
+            Some(CatchUp::In(ms)) => Forecast { catch_up_ms: Some(ms), ..known },
         };
-        Lag { topics: topics.into_iter().collect(), forecast: Forecast { state, catch_up_ms, loss } }
+        Lag { topics: topics.into_iter().collect(), uncommitted, forecast }
     }
 }

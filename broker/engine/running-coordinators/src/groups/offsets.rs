@@ -24,7 +24,7 @@ use super::marks::{refresh_soon, surviving_soon};
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
 
 /// Partitions whose lag in time is read at once.
-const LAG_READS_MAX: usize = 16;
+pub(super) const LAG_READS_MAX: usize = 16;
 /// How long a description waits for the store, for all partitions together. Then their lag in time is not known.
 const COLD_LAG_WAIT: Duration = Duration::from_secs(1);
 
@@ -128,27 +128,37 @@ impl Groups {
     #[boxed]
     pub async fn offsets_with_lag(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<GroupOffset> {
         let offsets = self.existing_offsets(committed).await;
-        let mut lags = vec![Some(0); offsets.len()];
-        let mut unread = offsets.iter().enumerate().filter(|(_, (offset, ..))| offset.lag > 0);
+        let positions =
+            offsets.iter().map(|(offset, topic, partition)| (offset.committed, topic.clone(), partition.clone()));
+        let lags = self.time_lags(positions.collect()).await;
+        offsets.into_iter().zip(lags).map(|((offset, ..), lag_ms)| GroupOffset { offset, lag_ms }).collect()
+    }
+
+    /// The age of the record at each position. Reads several partitions at once.
+    pub(super) async fn time_lags(
+        &self,
+        positions: Vec<(Offset, Arc<Topic>, Arc<PartitionHandle>)>,
+    ) -> Vec<Option<u64>> {
+        let mut lags = vec![Some(0); positions.len()];
+        let mut positions = positions.into_iter().enumerate();
         let mut reads = JoinSet::new();
         let cold_deadline = Instant::now() + COLD_LAG_WAIT;
         loop {
             while reads.len() < LAG_READS_MAX
-                && let Some((index, (offset, topic, partition))) = unread.next()
+                && let Some((index, (next, topic, partition))) = positions.next()
             {
-                let context = self.context.clone();
-                let next = offset.committed;
-                let topic = topic.clone();
-                let partition = partition.clone();
-                reads.spawn(async move { (index, lag_ms(&context, &topic, &partition, next, cold_deadline).await) });
+                if partition.lag(next, Isolation::ReadCommitted) > 0 {
+                    let context = self.context.clone();
+                    reads
+                        .spawn(async move { (index, lag_ms(&context, &topic, &partition, next, cold_deadline).await) });
+                }
             }
             match reads.join_next().await {
                 Some(Ok((index, lag_ms))) => lags[index] = lag_ms,
                 Some(Err(error)) => std::panic::resume_unwind(error.into_panic()),
-                None => break,
+                None => return lags,
             }
         }
-        offsets.into_iter().zip(lags).map(|((offset, ..), lag_ms)| GroupOffset { offset, lag_ms }).collect()
     }
 
     /// Where a leader is missing, the lag counts up to the last end that this node knows.

@@ -13,6 +13,7 @@ use levada_model::{
 use levada_reads::Fetched;
 
 use super::forecast::Forecast;
+use super::uncommitted::UncommittedLag;
 
 /// The settings of all consumer groups and queues.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -261,7 +262,9 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// By topic and partition, without those of deleted topics.
     pub offsets: Vec<GroupOffset>,
-    /// What becomes of their lag.
+    /// The partitions that it reads without a committed offset, in the same order.
+    pub uncommitted: Vec<UncommittedLag>,
+    /// What becomes of the lag in both.
     pub forecast: Forecast,
 }
 

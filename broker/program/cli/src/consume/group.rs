@@ -246,7 +246,7 @@ impl Member {
         }
         let mut text = format!("generation {}, {}", status.generation, status.state.as_str());
         match (status.state, status.assignment.as_slice()) {
-            (MemberState::Idle, _) => text.push_str(": there are more members than partitions"),
+            (MemberState::Idle, _) => text.push_str(": the assignor has given this member no partitions"),
             (_, []) => {}
             (_, assignment) => text.push_str(&format!(": owns {}", partitions_text(assignment))),
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
-use levada_api::{GroupDescription, GroupLag, GroupMember, MemberState};
+use levada_api::{GroupDescription, GroupLag, GroupMember, MemberState, UncommittedLag};
 
 use super::partitions_text;
 use crate::output::{one_line, table, time_text};
@@ -22,9 +22,7 @@ pub(super) fn text(group: &GroupDescription) -> String {
             fallback.generation
         )
     }));
-    if !group.offsets.is_empty()
-        && let Some(forecast) = &group.forecast
-    {
+    if let Some(forecast) = &group.forecast {
         text += &format!("\n{}", one_line(forecast.text.as_bytes()));
     }
     text.push_str("\n\n");
@@ -51,15 +49,22 @@ fn members(members: &[GroupMember]) -> String {
     });
     let mut text = table(["MEMBER", "INSTANCE ID", "CLIENT", "STATE", "PARTITIONS", "REVOKED"], rows);
     if members.iter().any(|member| member.state == MemberState::Idle) {
-        text.push_str("\nIdle members have no partitions, because there are more members than partitions.");
+        let assigned: usize = members.iter().map(|member| member.assignment.len()).sum();
+        text.push_str("\nIdle members have no partitions, because ");
+        text.push_str(if members.len() > assigned {
+            "there are more members than partitions."
+        } else {
+            "the assignor has given them none."
+        });
     }
     text
 }
 
-/// A partition that has a committed offset, an owner, or both.
+/// A partition that has a lag, an owner, or both.
 #[derive(Default)]
 struct Partition<'a> {
     offset: Option<&'a GroupLag>,
+    uncommitted: Option<&'a UncommittedLag>,
     member: Option<&'a str>,
 }
 
@@ -69,6 +74,9 @@ fn partitions(group: &GroupDescription) -> String {
     for offset in &group.offsets {
         all.entry((&offset.topic, offset.partition)).or_default().offset = Some(offset);
     }
+    for lag in &group.uncommitted {
+        all.entry((&lag.topic, lag.partition)).or_default().uncommitted = Some(lag);
+    }
     for member in &group.members {
         for owned in member.assignment.iter().chain(&member.revoked) {
             all.entry((&owned.topic, owned.partition)).or_default().member = Some(&member.member_id);
@@ -77,22 +85,45 @@ fn partitions(group: &GroupDescription) -> String {
     if all.is_empty() {
         return "no committed offsets".to_owned();
     }
-    let rows = all.into_iter().map(|((topic, partition), Partition { offset, member })| {
-        let [committed, end, lag, lag_time, committed_at] = match offset {
-            Some(offset) => [
+    let rows = all.into_iter().map(|((topic, partition), Partition { offset, uncommitted, member })| {
+        let [committed, end, lag, lag_time, committed_at] = match (offset, uncommitted) {
+            (Some(offset), _) => [
                 offset.committed.to_string(),
                 offset.high_watermark.to_string(),
                 offset.lag.to_string(),
                 offset.lag_ms.map_or_else(|| NOTHING.to_owned(), duration_text),
                 time_text(offset.committed_at),
             ],
-            None => [NOTHING; 5].map(str::to_owned),
+            (None, Some(lag)) => uncommitted_cells(lag),
+            (None, None) => [NOTHING; 5].map(str::to_owned),
         };
         let partition = partition.to_string();
         let member = member.unwrap_or(NOTHING).to_owned();
         [topic.to_owned(), partition, committed, end, lag, lag_time, committed_at, member]
     });
-    table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME LAG", "COMMITTED AT", "MEMBER"], rows)
+    let mut text = table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME LAG", "COMMITTED AT", "MEMBER"], rows);
+    if group.uncommitted.iter().any(is_upper_bound) {
+        text.push_str(
+            "\nA lag with <= counts from the partition's first record, because the group's start is not known.",
+        );
+    }
+    text
+}
+
+/// The cells from `COMMITTED` to `COMMITTED AT`.
+fn uncommitted_cells(lag: &UncommittedLag) -> [String; 5] {
+    let bound = if is_upper_bound(lag) { "<=" } else { "" };
+    [
+        NOTHING.to_owned(),
+        lag.high_watermark.to_string(),
+        format!("{bound}{}", lag.lag),
+        lag.lag_ms.map_or_else(|| NOTHING.to_owned(), |ms| format!("{bound}{}", duration_text(ms))),
+        "never".to_owned(),
+    ]
+}
+
+fn is_upper_bound(lag: &UncommittedLag) -> bool {
+    lag.start.is_none() && lag.lag > 0
 }
 
 /// A duration like `1h 2m 3s`, with milliseconds if it is below a minute.
@@ -104,10 +135,10 @@ fn duration_text(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{duration_text, text};
+    use super::{duration_text, members, text};
     use levada_api::{
         AssignorFallback, Forecast, ForecastState, GroupDescription, GroupLag, GroupMember, GroupPartition, GroupState,
-        MemberState,
+        MemberState, UncommittedLag,
     };
 
     fn member(id: &str, partitions: &[u32]) -> GroupMember {
@@ -123,6 +154,18 @@ mod tests {
             max_poll_interval_ms: None,
             state: if partitions.is_empty() { MemberState::Idle } else { MemberState::Stable },
         }
+    }
+
+    fn uncommitted(partition: u32, start: Option<u64>) -> UncommittedLag {
+        UncommittedLag { topic: "orders".into(), partition, start, high_watermark: 7, lag: 7, lag_ms: Some(2_000) }
+    }
+
+    #[test]
+    fn an_idle_member_is_not_explained_by_too_few_partitions_if_there_are_enough() {
+        let text = members(&[member("m1", &[0]), member("m2", &[])]);
+        assert!(text.ends_with("because there are more members than partitions."), "{text}");
+        let text = members(&[member("m1", &[0, 1]), member("m2", &[])]);
+        assert!(text.ends_with("because the assignor has given them none."), "{text}");
     }
 
     #[test]
@@ -146,6 +189,7 @@ mod tests {
             fallback: Some(fallback),
             members: vec![member("m1", &[0, 1]), member("m2", &[])],
             offsets: vec![offset],
+            uncommitted: vec![uncommitted(2, Some(0)), uncommitted(3, None)],
             catch_up_ms: None,
             loss_in_ms: None,
             forecast: Some(Forecast { state: ForecastState::Known, text: "It never catches up.".into() }),
@@ -159,11 +203,14 @@ It never catches up.
 MEMBER  INSTANCE ID  CLIENT           STATE   PARTITIONS  REVOKED
 m1      -            curl/8\\u{1b}[2J  stable  orders 0 1  -
 m2      -            curl/8\\u{1b}[2J  idle    -           -
-Idle members have no partitions, because there are more members than partitions.
+Idle members have no partitions, because the assignor has given them none.
 
 TOPIC   PARTITION  COMMITTED  END  LAG  TIME LAG  COMMITTED AT              MEMBER
 orders  0          5          9    4    1h 2m 3s  2023-11-14T22:13:20.123Z  m1
-orders  1          -          -    -    -         -                         m1";
+orders  1          -          -    -    -         -                         m1
+orders  2          -          7    7    2s        never                     -
+orders  3          -          7    <=7  <=2s      never                     -
+A lag with <= counts from the partition's first record, because the group's start is not known.";
         assert_eq!(text, expected);
     }
 

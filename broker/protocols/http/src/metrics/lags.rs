@@ -11,6 +11,12 @@ use crate::backend::Backend;
 pub(super) async fn registry(Backend { engine, processors, .. }: &Backend) -> Registry {
     let (groups, processors) = tokio::join!(engine.group_lags(), processors.processor_lags());
     let mut registry = Registry::with_prefix("levada");
+    let uncommitted = groups.iter().map(|(name, lag)| (vec![name.as_str().to_owned()], lag.uncommitted));
+    registry.register(
+        "group_uncommitted_lag",
+        "The part of a group's lag that is in partitions without a committed offset",
+        BoundedMetric::gauge(&["group"], Rest::Sum, uncommitted.collect()),
+    );
     let groups: Vec<_> = groups.iter().map(|(name, lag)| (name.as_str(), lag)).collect();
     register(&mut registry, &["group", "topic"], &groups);
     let processors: Vec<_> = processors.iter().map(|(name, lag)| (name.as_str(), lag)).collect();
@@ -23,7 +29,7 @@ fn register(registry: &mut Registry, labels: &'static [&'static str; 2], readers
     let mut lags = Vec::new();
     let mut catch_ups = Vec::new();
     let mut losses = Vec::new();
-    for (name, Lag { topics, forecast }) in readers {
+    for (name, Lag { topics, forecast, .. }) in readers {
         let name = (*name).to_owned();
         lags.extend(topics.iter().map(|(topic, lag)| (vec![name.clone(), topic.to_string()], *lag)));
         catch_ups.extend(seconds(forecast, forecast.catch_up_ms).map(|seconds| (vec![name.clone()], seconds)));
@@ -33,7 +39,7 @@ fn register(registry: &mut Registry, labels: &'static [&'static str; 2], readers
     let registry = registry.sub_registry_with_prefix(labels[0]);
     registry.register(
         "lag",
-        "Consumer lag: the number of offsets after the committed offsets",
+        "Consumer lag: the number of offsets after the committed offsets, or after the start without a commit",
         BoundedMetric::gauge(labels, Rest::Sum, lags),
     );
     registry.register(

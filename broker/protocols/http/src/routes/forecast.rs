@@ -11,6 +11,10 @@ pub(super) fn forecast_fields(forecast: &levada_engine::Forecast) -> (Option<u64
         (_, Some(ms)) => format!("At the present rates it catches up in {}.", time_text(ms)),
         (ForecastState::Known, None) => "At the present rates it never catches up.".to_owned(),
         (ForecastState::Measuring, None) => "The rates are not known yet; measuring takes up to 20 seconds.".to_owned(),
+        (ForecastState::Unavailable, None) if forecast.lacks_start => {
+            "There is no full forecast: it lacks committed offsets, and the broker does not know where it starts."
+                .to_owned()
+        }
         (ForecastState::Unavailable, None) => {
             "There is no full forecast: a node or the object store does not answer, or a node has an older version."
                 .to_owned()
@@ -50,7 +54,7 @@ mod tests {
             let topic = TopicName::new("t").expect("a name");
             let partition = PartitionIndex(2);
             let loss = loss_in_ms.map(|in_ms| Loss { in_ms, topic, partition });
-            let fields = forecast_fields(&levada_engine::Forecast { state, catch_up_ms, loss });
+            let fields = forecast_fields(&levada_engine::Forecast { state, catch_up_ms, loss, lacks_start: false });
             assert_eq!((fields.0, fields.1), (catch_up_ms, loss_in_ms));
             let text = fields.2.expect("a forecast").text;
             assert!(text.contains(expected), "{text}");

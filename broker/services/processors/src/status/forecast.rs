@@ -1,9 +1,12 @@
 //! The lag of processors with its forecast. Both come from the positions in a processor's group, as those of any other
 //! group do.
 
-use levada_engine::{Forecast, Lag, Reading};
-use levada_metadata::Image;
-use levada_model::{GroupName, ProcessorName, Rate, TopicId};
+use std::collections::BTreeSet;
+
+use levada_engine::{Forecast, Lag, Reading, ReadingOrigin};
+use levada_extension::TopicPartition;
+use levada_metadata::{Image, StartPosition};
+use levada_model::{GroupName, Offset, ProcessorName, Rate, TopicId};
 
 use crate::registry::processors::Processors;
 use crate::types::{ProcessorInfo, ProcessorState};
@@ -16,10 +19,13 @@ impl Processors {
         if info.tasks.iter().all(|task| task.lag == 0) {
             return Forecast::KEEPS_UP;
         }
-        let inputs = inputs(&self.engine.image(), &info.name);
+        let image = self.engine.image();
         let is_running = info.state == ProcessorState::Running;
         let group = GroupName::of_processor(&info.name);
-        let forecast = self.engine.forecast(&group, &|reading| select(reading, &inputs, is_running)).await;
+        let forecast = self
+            .engine
+            .forecast(&group, &|readings| self.complete_readings(&image, &info.name, is_running, readings))
+            .await;
         // After a reset or a restore, the group gets the new positions only when the processor runs.
         if is_running { forecast } else { Forecast { catch_up_ms: None, ..forecast } }
     }
@@ -31,13 +37,37 @@ impl Processors {
         let mut readers = Vec::new();
         for (name, processor) in &image.processors {
             if let Some(mut readings) = self.engine.readings_here(&GroupName::of_processor(name)) {
-                let inputs = inputs(&image, name);
-                readings.retain_mut(|reading| select(reading, &inputs, !processor.paused));
+                self.complete_readings(&image, name, !processor.paused, &mut readings);
                 names.push(name.clone());
                 readers.push(readings);
             }
         }
         names.into_iter().zip(self.engine.lags(&readers).await).collect()
+    }
+
+    /// Turns the readings of a processor's group into those of its inputs. The group also has the positions in earlier
+    /// sources, and lacks those in partitions that no task has begun yet.
+    fn complete_readings(&self, image: &Image, name: &ProcessorName, is_running: bool, readings: &mut Vec<Reading>) {
+        let inputs = inputs(image, name);
+        readings.retain(|reading| inputs.contains(&reading.at.topic));
+        // A stop that is known needs no measuring.
+        if !is_running {
+            readings.iter_mut().for_each(|reading| reading.rate = Some(Rate::STOPPED));
+        }
+        let committed: BTreeSet<_> = readings.iter().map(|reading| reading.at).collect();
+        for source in image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources) {
+            let Some(topic) = self.engine.topic(&source.topic) else { continue };
+            // A partition that is added later is read from its start.
+            let has_begun = committed.iter().any(|at| at.topic == topic.id());
+            let is_known = has_begun || source.start == StartPosition::Earliest;
+            let origin = if is_known { ReadingOrigin::Start } else { ReadingOrigin::UnknownStart };
+            for partition in topic.state_full().partitions() {
+                let at = TopicPartition { topic: topic.id(), partition: partition.index() };
+                if !committed.contains(&at) {
+                    readings.push(Reading { at, next: Offset(0), rate: Some(Rate::STOPPED), origin });
+                }
+            }
+        }
     }
 }
 
@@ -46,12 +76,4 @@ fn inputs(image: &Image, name: &ProcessorName) -> Vec<TopicId> {
     let sources = image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources);
     let regrouped = image.states.get(name).and_then(|state| state.layout.groups);
     sources.filter_map(|source| Some(image.topics.get(&source.topic)?.id)).chain(regrouped).collect()
-}
-
-/// The group also has the positions in earlier sources. A stop that is known needs no measuring.
-fn select(reading: &mut Reading, inputs: &[TopicId], is_running: bool) -> bool {
-    if !is_running {
-        reading.rate = Some(Rate::STOPPED);
-    }
-    inputs.contains(&reading.at.topic)
 }

@@ -20,10 +20,10 @@ impl EngineHandle {
         self.groups.positions(group).await
     }
 
-    /// The forecast of a group. `select` may change each reading, and returns whether it counts.
+    /// The forecast of a group. `complete` gets the readings of its commits, and may change, remove and add some.
     #[boxed]
-    pub async fn forecast(&self, group: &GroupName, select: &(dyn Fn(&mut Reading) -> bool + Sync)) -> Forecast {
-        self.groups.forecast(group, select).await
+    pub async fn forecast(&self, group: &GroupName, complete: &(dyn Fn(&mut Vec<Reading>) + Sync)) -> Forecast {
+        self.groups.forecast(group, complete).await
     }
 
     /// The positions of a group with their rates; none unless this node coordinates it.

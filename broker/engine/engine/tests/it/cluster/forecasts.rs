@@ -193,7 +193,7 @@ fn a_processor_has_a_rate_and_one_node_reports_it_also_after_a_failover() {
         let mut reports = Vec::new();
         for node in cluster.running().into_iter().map(|node| cluster.node(node)) {
             let info = node.processors.processor(&me(), &processor).await.expect("a processor");
-            let Forecast { state, catch_up_ms, loss } = node.processors.processor_forecast(&info).await;
+            let Forecast { state, catch_up_ms, loss, .. } = node.processors.processor_forecast(&info).await;
             assert_eq!((state, catch_up_ms), (ForecastState::Known, None));
             assert!((loss.expect("a loss").in_ms / 1_000 + load.seconds()).abs_diff(120) <= 2);
             reports.extend(node.processors.processor_lags().await.into_iter().map(|(name, lag)| (name, lag.total())));

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use levada_api::{
     AssignorConfig, AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets,
-    GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult,
+    GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
 };
 use levada_engine::{CommittedOffset, OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset, Timestamp};
@@ -62,6 +62,7 @@ pub(super) async fn describe(
         }),
         members: group.members.into_iter().map(member).collect(),
         offsets: group.offsets.into_iter().map(lag).collect(),
+        uncommitted: group.uncommitted.iter().map(uncommitted_lag).collect(),
         catch_up_ms,
         loss_in_ms,
         forecast,
@@ -216,5 +217,16 @@ fn lag(group_offset: levada_engine::GroupOffset) -> GroupLag {
         lag: offset.lag,
         lag_ms: group_offset.lag_ms,
         committed_at: offset.committed_at.0,
+    }
+}
+
+fn uncommitted_lag(lag: &levada_engine::UncommittedLag) -> UncommittedLag {
+    UncommittedLag {
+        topic: lag.topic.to_string(),
+        partition: lag.partition.0,
+        start: lag.start.map(|start| start.0),
+        high_watermark: lag.high_watermark.0,
+        lag: lag.lag,
+        lag_ms: lag.lag_ms,
     }
 }
