@@ -1,4 +1,4 @@
-// The cluster, and what is wrong with the disks and the clocks of its nodes.
+// The cluster, and what is wrong with the links, the disks and the clocks of its nodes.
 
 import { formatBytes, formatDuration } from '../format';
 import { api, unwrap, type Schemas } from './client';
@@ -7,6 +7,14 @@ export type Cluster = Schemas['Cluster'];
 
 export function readCluster(): Promise<Cluster> {
   return unwrap(api.GET('/v1/cluster'));
+}
+
+/** The broken links between running nodes, each with a title and a reason. */
+export function findBrokenLinks({ broken_links: links = [] }: Pick<Cluster, 'broken_links'>) {
+  return links.map(({ from, to }) => ({
+    title: `Node ${from} cannot call node ${to}`,
+    reason: 'One of the two is out of service until the link works again. Repair the network.',
+  }));
 }
 
 /** The nodes whose disk is in this state, each with a title and a reason. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Schemas } from '../../src/api/client';
-import { findClocks } from '../../src/api/cluster';
+import { findBrokenLinks, findClocks } from '../../src/api/cluster';
 import { describeForecast, findUrgent } from '../../src/forecast';
 import { labelOf, parseMetrics } from '../../src/pages/server/metrics';
 import { describeMove } from '../../src/pages/server/moves';
@@ -50,6 +50,12 @@ test('a held upgrade waits for the older nodes, and then for the operator', () =
   const older = { id: 2, feature_level: 15 };
   expect(describeUpgrade({ feature_level: 15, nodes: [held, older] })).toContain('waits for node 2.');
   expect(describeUpgrade({ feature_level: 15, nodes: [held] })).toContain('levada cluster finalize');
+});
+
+test('a broken link is named with its direction, and an older node reports none', () => {
+  const titles = findBrokenLinks({ broken_links: [{ from: 3, to: 2 }] }).map(({ title }) => title);
+  expect(titles).toEqual(['Node 3 cannot call node 2']);
+  expect(findBrokenLinks({})).toEqual([]);
 });
 
 test('a wrong clock is named only if a majority knows the time', () => {

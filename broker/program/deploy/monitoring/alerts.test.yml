@@ -50,6 +50,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_link_broken{job="levada", instance="a", from="2", to="3"}', values: _x10 1x60}
+      - {series: 'levada_link_broken{job="levada", instance="b", from="2", to="3"}', values: _x10 1x60}
+      - {series: 'levada_link_broken{job="levada", instance="a", from="3", to="1"}', values: _x10 1 stale}
+    alert_rule_test:
+      - {alertname: LevadaLinkBroken, eval_time: 10m, exp_alerts: []}
+      - alertname: LevadaLinkBroken
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, from: '2', to: '3'}
+            exp_annotations:
+              summary: 'Node 2 of levada cannot call node 3.'
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-link-is-broken
+
+  - interval: 1m
+    input_series:
       - {series: 'process_start_time_seconds{job="levada", instance="a"}', values: 1x9 600 660 720x9}
       - {series: 'process_start_time_seconds{job="other", instance="b"}', values: 1+60x20}
     alert_rule_test:

@@ -27,6 +27,14 @@ groups:
           summary: '{{ $labels.job }} has dead nodes: {{ $value }}.'
           runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
+      - alert: LevadaLinkBroken
+        expr: max by (job, from, to) (levada_link_broken) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.from }} of {{ $labels.job }} cannot call node {{ $labels.to }}.'
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-link-is-broken
+
       - alert: LevadaNodeRestarts
         expr: changes(process_start_time_seconds{job=~"levada.*"}[30m]) >= 3
         labels: {severity: warning}

@@ -1,6 +1,6 @@
 // The sentence that answers "is everything all right?". It names the worst problem.
 
-import { findClocks, findDisks, type Cluster } from '../../api/cluster';
+import { findBrokenLinks, findClocks, findDisks, type Cluster } from '../../api/cluster';
 import { faultOf, isStopped, type Store } from '../../api/store';
 import { whyUnavailable } from '../../api/topics';
 import { describeForecast, findUrgent } from '../../forecast';
@@ -62,6 +62,7 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
       };
   }
   for (const disk of cluster ? findDisks(cluster, 'critical') : []) yield { ...disk, href: href('server') };
+  for (const link of cluster ? findBrokenLinks(cluster) : []) yield { ...link, href: href('server') };
   for (const { name, state, failure } of processors) {
     if (state === 'failed')
       yield { title: `${name} has failed`, reason: failure?.reason ?? '', href: href('processors', name) };

@@ -26,8 +26,9 @@
   const isAlone = $derived(cluster.nodes.length === 1);
   const replicasMax = $derived(Math.max(...cluster.nodes.map(({ replicas }) => replicas)));
 
-  function statusOf({ alive, draining, replicas }: Node) {
-    if (!alive) return { kind: 'failed', text: 'down' } as const;
+  function statusOf({ id, alive, draining, replicas }: Node) {
+    const hasBrokenLink = cluster.broken_links?.some(({ from, to }) => from === id || to === id);
+    if (!alive) return { kind: 'failed', text: hasBrokenLink ? 'out of service' : 'down' } as const;
     if (!draining) return { kind: 'running', text: 'running' } as const;
     return replicas > 0
       ? ({ kind: 'waiting', text: 'draining' } as const)
@@ -67,6 +68,9 @@
             <small class="role">
               {id === cluster.controller ? 'controller' : voter ? 'voter' : 'learner'}{level}
             </small>
+            {#each cluster.broken_links?.filter(({ from }) => from === id) ?? [] as { to } (to)}
+              <small class="role fail">cannot call node {to}</small>
+            {/each}
             {#if node.clock_skew}<small class="role wait">clock {formatSkew(node.clock_skew)}</small>{/if}
           </td>
           <td class="opt"><Sparkline values={rates} /></td>

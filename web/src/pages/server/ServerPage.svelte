@@ -1,7 +1,7 @@
 <!-- @component The cluster itself: its nodes, its load, and all metrics of the responding node. -->
 <script lang="ts">
   import { api, unwrap } from '../../api/client';
-  import { findClocks, findDisks, readCluster } from '../../api/cluster';
+  import { findBrokenLinks, findClocks, findDisks, readCluster } from '../../api/cluster';
   import Loaded from '../../components/Loaded.svelte';
   import PageTitle from '../../components/PageTitle.svelte';
   import Plot from '../../components/Plot.svelte';
@@ -28,6 +28,7 @@
     cluster.value
       ? [
           ...findDisks(cluster.value, 'critical'),
+          ...findBrokenLinks(cluster.value),
           ...findDisks(cluster.value, 'low'),
           ...findClocks(cluster.value),
         ]
