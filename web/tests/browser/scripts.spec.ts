@@ -56,6 +56,7 @@ test('each kind of script shows what it does while it is typed, and is put to us
     tryAssignor,
     tryAggregator,
     tryStateful,
+    computeOutputs,
   ])
     await test.step(step.name, () => step(page, broker));
   expect(broker.readCompilations()).toEqual(compilations);
@@ -271,11 +272,30 @@ async function tryStateful(page: Page, broker: Broker) {
     'stateful({ handle: ({ time, record }) => ({ timer: time + 600_000, state: record.value }) })',
   );
   await expect(title).toHaveText('The script fails in 2 timers');
-  await editor.fill("stateful({ handle: () => ({ emit: [{ to: 'copy' }] }) })");
+  await editor.fill("stateful({ handle: () => ({ emit: [{ to: 'co' + 'py' }] }) })");
   await expect(title).toHaveText('The script writes 5 records, and keeps 0 keys');
   await saveAs(page, 'team.twice', 'Create the processor');
   await expect(page).toHaveURL(/processors\/team.twice/);
   await expect
     .poll(() => broker.request('GET', '/v1/topics/team.twice-out-copy/records?from=earliest'))
     .toMatchObject({ records: { length: 5 } });
+}
+
+async function computeOutputs(page: Page, broker: Broker) {
+  const { title, editor, results } = await begin(page, 'transform');
+  await editor.fill(
+    "transform({ transform({ key }) { console.warn('mind', 'this'); return { emit: [{ to: key }] } } })",
+  );
+  await expect(title).toContainText('5 of 5 records');
+  await expect(results.getByRole('listitem').filter({ hasText: /^mind this$/ })).toHaveCount(1);
+  await page.getByLabel('Module name').fill('team.people');
+  await expect(page.getByText('team.people-out-ben')).toBeVisible();
+  await saveAs(page, 'team.people', 'Create the processor');
+  await expect(page).toHaveURL(/processors\/team.people/);
+  await expect
+    .poll(() => broker.request('GET', '/v1/topics/team.people-out-ana/records?from=earliest'))
+    .toMatchObject({ records: { length: 4 } });
+  expect(await broker.request('GET', '/v1/processors/team.people')).toMatchObject({
+    document: { sink: { format: 'json' } },
+  });
 }

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { Schemas } from '../../src/api/client';
+import { ApiError, type Schemas } from '../../src/api/client';
 import { assignmentOf, groupOf, withoutMember } from '../../src/pages/modules/script/assignments';
 import { FUNCTIONS, suggest } from '../../src/pages/modules/script/completion';
+import { sendDocument, writtenTopics } from '../../src/pages/modules/script/documents';
 import { countKeys, placementOf } from '../../src/pages/modules/script/placement';
 import { fieldsOf, findCategory } from '../../src/pages/modules/script/sample';
 import { templatesFor } from '../../src/pages/modules/script/templates';
@@ -83,4 +84,23 @@ test.each([
   const category = findCategory(records, fieldsOf(records));
   expect(category?.pointer).toBe(pointer);
   expect(templatesFor(category).partitioner).toContain(pointer ? 'value?.["home town"]' : '{ key }');
+});
+
+test.each([
+  ["({ emit: [{ to: 'a.b', value }] })", [], ['a.b']],
+  ["({ emit: [{ to: kind === 'quake' ? 'strong' : 'weak' }] })", ['weak'], ['strong', 'weak']],
+  ["({ emit: [{ to: 'by-' + value.kind }, { to: 'all' }] })", ['by-quake'], ['all', 'by-quake']],
+])('the outputs of %s are those in the text and in the dry run', (script, outputs, expected) => {
+  expect(Object.keys(writtenTopics('p', { world: 'transform', script, outputs }).outputs)).toEqual(expected);
+});
+
+test('only a cluster that rejects the format gets a document without it', async () => {
+  function rejecting(pointer: string) {
+    const problem = { errors: [{ pointer, detail: 'no' }] } as Schemas['Problem'];
+    return (text: string) =>
+      text.includes('format') ? Promise.reject(new ApiError('no', problem)) : Promise.resolve(text);
+  }
+  const document = '{"sink":{"topic":"t","format":"json"}}';
+  expect(await sendDocument(document, rejecting('/sink/format'))).toBe('{"sink":{"topic":"t"}}');
+  await expect(sendDocument(document, rejecting('/sink/topic'))).rejects.toThrow('no');
 });

@@ -9,7 +9,7 @@
   import PlacementPicture from './PlacementPicture.svelte';
   import StatesPicture from './StatesPicture.svelte';
   import WindowsPicture from './WindowsPicture.svelte';
-  import type { ScriptRun } from './runs';
+  import { warningsOf, type ScriptRun } from './runs';
 
   /** `active` is the active version of the module. */
   let { run, active }: { run: ScriptRun; active?: number } = $props();
@@ -22,6 +22,7 @@
   });
 </script>
 
+<Warnings causes={warningsOf(run)} />
 {#if failures}<Failures {failures} />{/if}
 {#if picture?.world === 'transform'}
   <DryRunResult {...picture} {active} />

@@ -236,7 +236,7 @@
     <Saving
       {module}
       bind:name
-      {inputs}
+      inputs={{ ...inputs, outputs: shown?.outputs }}
       works={!error}
       disabled={isFunction || Boolean(configError)}
       {onsaved}

@@ -1,6 +1,6 @@
 // The processor in which a script is tried, and which the editor creates for it.
 
-import type { Schemas } from '../../../api/client';
+import { ApiError, type Schemas } from '../../../api/client';
 import { setAt } from '../../../records/edit';
 import { textAt } from '../../../records/json';
 
@@ -21,6 +21,8 @@ interface Parts {
   /** JSON text. */
   config: string;
   grouping: Grouping;
+  /** The outputs that the script has named in its dry run. */
+  outputs?: string[];
 }
 
 /** The value of `by` that groups by the record's key. */
@@ -30,12 +32,19 @@ export const ONE_GROUP = 'all';
 /** Hopping windows begin so often within their size. */
 export const HOPS = 4;
 
-/** The topics that a new processor writes: its sink, and one for each output that its script names with `to: 'NAME'`. */
-export function writtenTopics(name: string, { world, script }: Pick<Parts, 'world' | 'script'>) {
-  const named =
-    world === 'stateful' || world === 'transform' ? script.matchAll(/\bto:\s*['"]([\w-]+)['"]/g) : [];
+/** The outputs that a text names with `to: 'NAME'`, also in the branches of a condition. A dry run may never reach them. */
+function outputsInText(script: string): string[] {
+  return Array.from(script.matchAll(/\bto(:\s*[^,;}\n]*)/g)).flatMap(([, expression = '']) =>
+    Array.from(expression.matchAll(/[?:]\s*['"]([\w.-]+)['"](?!\s*[+=!.])/g), ([, name = '']) => name),
+  );
+}
+
+/** The topics that a new processor writes: its sink, and one for each output in its script's text or dry run. */
+export function writtenTopics(name: string, parts: Pick<Parts, 'world' | 'script' | 'outputs'>) {
+  const hasOutputs = parts.world === 'stateful' || parts.world === 'transform';
+  const names = hasOutputs ? [...outputsInText(parts.script), ...(parts.outputs ?? [])] : [];
   const sink = `${name}-out`;
-  const outputs = Object.fromEntries(Array.from(named, ([, to = '']) => [to, { topic: `${sink}-${to}` }]));
+  const outputs = Object.fromEntries(names.map((to) => [to, { topic: `${sink}-${to}` }]));
   return { sink, outputs, topics: [sink, ...Object.values(outputs).map(({ topic }) => topic)] };
 }
 
@@ -44,7 +53,8 @@ export function newDocument(name: string, parts: Parts): string {
   const { world, topic, config, grouping } = parts;
   const { sink, outputs } = writtenTopics(name, parts);
   const use = { module: name, outputs: Object.keys(outputs).length > 0 ? outputs : undefined };
-  const ends = { sources: [{ topic }], sink: { topic: sink } };
+  // The new topics have no schema, so they get JSON also from a source that has one.
+  const ends = { sources: [{ topic }], sink: { topic: sink, format: 'json' } };
   if (world === 'transform')
     return setAt(
       JSON.stringify({ ...ends, steps: [{ transform: use }] }),
@@ -68,13 +78,22 @@ export function newDocument(name: string, parts: Parts): string {
   return setAt(JSON.stringify(document), `${operatorPointer(world)}/config`, config);
 }
 
+/** Sends a document. A cluster that is being upgraded may not know `sink.format` yet, and then gets the document without it. */
+export async function sendDocument<T>(document: string, send: (document: string) => Promise<T>): Promise<T> {
+  try {
+    return await send(document);
+  } catch (error) {
+    if (!ApiError.from(error).at('/sink/format')) throw error;
+    return send(setAt(document, '/sink/format', undefined));
+  }
+}
+
 /** The document of a processor that uses the module `name`, with each window as a plain row. */
 export function asTried(document: string, name: string, { world, config }: Parts): string {
   const pointer = operatorPointer(world);
-  const plain = ['/emit', '/after', '/sink/key', '/sink/row'].reduce(
-    (text, part) => setAt(text, part, undefined),
-    document,
-  );
+  let plain = ['/emit', '/after'].reduce((text, part) => setAt(text, part, undefined), document);
+  // The schema of the real sink would refuse plain rows.
+  if (world === 'aggregator') plain = setAt(plain, '/sink', JSON.stringify({ topic: `${name}-tried` }));
   return setAt(setAt(plain, `${pointer}/module`, JSON.stringify(name)), `${pointer}/config`, config);
 }
 

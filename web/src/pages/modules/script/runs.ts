@@ -20,7 +20,7 @@ import {
   type Assignment,
   type Group,
 } from './assignments';
-import { asTried, newDocument, windowIn, type Grouping } from './documents';
+import { asTried, newDocument, sendDocument, windowIn, type Grouping } from './documents';
 import { countKeys, placementOf, type Placement } from './placement';
 
 export interface ScriptInputs extends DryRunInputs {
@@ -34,6 +34,8 @@ export interface ScriptInputs extends DryRunInputs {
   leaving: string;
   /** For a stateful script: the time to which stream time moves after the last record. */
   clock?: number;
+  /** The outputs that the script has named in its dry run. */
+  outputs?: string[];
 }
 
 /** A record or a timer that has failed. */
@@ -73,15 +75,25 @@ export interface ScriptRun {
   error?: string;
   failures?: Failure[];
   logs?: Pick<Schemas['DryRunLogLine'], 'level' | 'message'>[];
+  /** The outputs that the script has named. */
+  outputs?: string[];
 }
 
 const WORLD = /(?<![.\w])(partitioner|assignor|aggregator|stateful)\s*(?:\(|as\b)/;
+const WARNINGS_MAX = 3;
 const NO_RECORDS = { title: 'The script has no records' };
 
 /** The world for which the text calls the SDK. The broker rejects a wrong guess. */
 export function guessWorld(text: string): Schemas['WorldWord'] {
   const code = text.replace(/\/\/.*|\/\*[^]*?\*\//g, '');
   return (WORLD.exec(code)?.[1] as Schemas['WorldWord'] | undefined) ?? 'transform';
+}
+
+/** The first distinct lines that the script or its SDK has logged as warnings. The log shows all of them. */
+export function warningsOf({ logs, picture }: ScriptRun): string[] {
+  const lines = picture?.world === 'transform' ? picture.report.logs : (logs ?? []);
+  const warnings = lines.filter(({ level }) => level === 'warn').map(({ message }) => message);
+  return [...new Set(warnings)].slice(0, WARNINGS_MAX);
 }
 
 /** The line that an error names. */
@@ -129,7 +141,8 @@ async function runTransform(name: string, inputs: ScriptInputs): Promise<ScriptR
   if (report.inputs === 0) return NO_RECORDS;
   const cells = cellsOf(report);
   const { title, error } = judge(describeCells('The script', report, cells), report.failed, report.inputs);
-  return { title, error, picture: { world: 'transform', report, cells, topic: inputs.topic } };
+  const outputs = [...new Set(report.outputs.flatMap(({ to }) => to ?? []))];
+  return { title, error, outputs, picture: { world: 'transform', report, cells, topic: inputs.topic } };
 }
 
 async function runPartitioner(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
@@ -219,7 +232,10 @@ async function runAggregator(name: string, inputs: ScriptInputs): Promise<Script
   };
 }
 
-/** The pending timers fire even if the user has not moved the clock, so that their errors show. */
+/**
+ * The pending timers fire even if the user has not moved the clock, so that their errors show. A new processor gets each
+ * output that the script names, and then runs again.
+ */
 async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRun> {
   const { clock } = inputs;
   const atEnd = await runProcessor(name, inputs);
@@ -227,6 +243,10 @@ async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRu
   const until = clock ?? (atEnd.failed.length === 0 ? timersOf(atEnd).at(-1) : undefined);
   const wasStopped = atEnd.failed.some(({ stopped_by }) => stopped_by !== undefined);
   const later = until === undefined || wasStopped ? undefined : await runProcessor(name, inputs, until);
+  const { outputs = [] } = inputs;
+  const missing = (later ?? atEnd).missing_outputs?.filter((output) => !outputs.includes(output)) ?? [];
+  if (missing.length > 0 && !inputs.document)
+    return runStateful(name, { ...inputs, outputs: [...outputs, ...missing] });
   const shown = (clock === undefined ? undefined : later) ?? atEnd;
   const keys = shown.state ? `, and keeps ${plural(shown.state.length, 'key')}` : '';
   const title = `The script writes ${plural(shown.rows.length, 'record')}${keys}`;
@@ -234,6 +254,7 @@ async function runStateful(name: string, inputs: ScriptInputs): Promise<ScriptRu
     ...judge(title, (later ?? atEnd).failed, atEnd.records_in),
     picture: { world: 'stateful', atEnd, later, clock },
     logs: shown.logs,
+    outputs,
   };
 }
 
@@ -248,7 +269,8 @@ function documentOf(name: string, inputs: ScriptInputs): string {
 
 function runProcessor(name: string, inputs: ScriptInputs, until?: number) {
   const document = setAt(documentOf(name, inputs), '/script', JSON.stringify(inputs.script));
-  return dryRunProcessor('script', document, { compare: false, from: inputs.from, until });
+  const options = { compare: false, from: inputs.from, until };
+  return sendDocument(document, (text) => dryRunProcessor('script', text, options));
 }
 
 /** `title` is for a run without failures. */

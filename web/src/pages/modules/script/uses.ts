@@ -6,8 +6,11 @@ import { readTopic } from '../../../api/topics';
 import { href } from '../../../links';
 import { setAt } from '../../../records/edit';
 import { putProcessor, readProcessor } from '../../processors/requests';
-import { newDocument, writtenTopics } from './documents';
-import type { ScriptInputs } from './runs';
+import { newDocument, sendDocument, writtenTopics } from './documents';
+import { runScript, type ScriptInputs } from './runs';
+
+/** The broker's limit for one module of a processor. */
+const OUTPUTS_MAX = 8;
 
 /** Whether a read finds something. If the user may not read it, the broker decides about the change. */
 async function exists(read: Promise<unknown>): Promise<boolean> {
@@ -68,8 +71,15 @@ export class Publisher {
     return href('topics', topic, { tab: 'partitions' });
   }
 
-  async #createProcessor(name: string, inputs: ScriptInputs): Promise<string> {
-    const missing = writtenTopics(name, inputs).topics.filter((topic) => !this.#topics.has(topic));
+  async #createProcessor(name: string, shown: ScriptInputs): Promise<string> {
+    // The dry run that the editor shows may be that of an earlier text.
+    const { outputs } = await runScript(name, { ...shown, outputs: [] });
+    const inputs = { ...shown, outputs };
+    const written = writtenTopics(name, inputs);
+    const count = Object.keys(written.outputs).length;
+    if (count > OUTPUTS_MAX)
+      throw new ApiError(`The script names ${count} outputs, but a processor has at most ${OUTPUTS_MAX}.`);
+    const missing = written.topics.filter((topic) => !this.#topics.has(topic));
     if (await exists(readProcessor(name))) throw new ApiError(describeTaken('processor', name));
     for (const topic of missing)
       if (await exists(readTopic(topic))) throw new ApiError(describeTaken('topic', topic));
@@ -79,7 +89,7 @@ export class Publisher {
       await unwrap(api.POST('/v1/topics', { body: { name: topic, partitions } }));
       this.#topics.add(topic);
     }
-    await putProcessor(name, newDocument(name, inputs));
+    await sendDocument(newDocument(name, inputs), (document) => putProcessor(name, document));
     return href('processors', name);
   }
 }

@@ -89,6 +89,13 @@
     />
     <DraftField
       {draft}
+      pointer="/sink/format"
+      label="Format"
+      hint="For Avro and Protobuf records"
+      options={{ '': 'JSON only if changed', json: 'JSON', source: 'as in the source' }}
+    />
+    <DraftField
+      {draft}
       pointer="/guarantee"
       label="Guarantee"
       options={{ 'exactly-once': 'exactly once', 'at-least-once': 'at least once' }}

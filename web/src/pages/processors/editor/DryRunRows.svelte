@@ -85,7 +85,9 @@
 {#snippet cell(row?: Schemas['RowDifference']['row'])}
   <td>
     {#if row}<p class="dim clip">
-        to <b class="mid">{row.topic}</b>, key <PayloadText payload={keyOf(row)} />
+        to <b class="mid">{row.topic}</b>, key <PayloadText
+          payload={keyOf(row)}
+        />{#if row.value_schema_id !== undefined}, stored with schema {row.value_schema_id}{/if}
       </p>
       <PayloadText payload={valueOf(row)} limit={600} />{:else}<span class="dim">No row</span>{/if}
   </td>

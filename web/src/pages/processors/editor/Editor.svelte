@@ -49,7 +49,10 @@
 
   /** Other pages link to the form with a source, and with a module and its config. */
   function documentFromAddress(): string {
-    const document = JSON.stringify({ sources: [{ topic: router.query('source') }] });
+    const document = JSON.stringify({
+      sources: [{ topic: router.query('source') }],
+      sink: { format: 'json' },
+    });
     const [world, place] = Object.entries(MODULE_PLACES).find(([world]) => router.query(world)) ?? [];
     if (!world || !place) return document;
     const use = JSON.stringify({ module: router.query(world) });
