@@ -223,6 +223,42 @@ async fn retention_removes_segments_beyond_the_bytes() {
 }
 
 #[tokio::test]
+async fn a_size_limit_lowers_the_segment_size_but_a_tiny_one_does_not_give_each_write_a_segment() {
+    let (bench, disk) = Bench::sim();
+    let engine = bench.open();
+    for (topic, limit, expected) in [("tiny", 1_000, 6), ("small", 8 << 20, 3), ("none", -1, 1)] {
+        let id = create(&engine, topic, 1, &[("retention.bytes", json!(limit))]).await.id.to_string();
+        for _ in 0..60 {
+            produce(&engine, topic, vec![record("", &"x".repeat(100_000))]).await;
+        }
+        assert_eq!(segments(&disk, &id), expected, "{topic}");
+    }
+}
+
+#[tokio::test]
+async fn a_size_limit_below_the_active_segment_keeps_the_newest_records() {
+    let (bench, _) = Bench::sim();
+    let engine = bench.open();
+    create(&engine, "t", 1, &[]).await;
+    for _ in 0..60 {
+        produce(&engine, "t", vec![record("", &"x".repeat(10_000))]).await;
+    }
+    alter(&engine, "t", &[("retention.bytes", json!(100_000))]).await;
+    for _ in 0..2 {
+        engine.run_maintenance().await;
+        assert_eq!(engine.describe_topic(&me(), &name("t")).expect("there").partitions[0].log_start_offset, Offset(50));
+    }
+    // The large segment goes when the later records fill half of the limit.
+    for _ in 0..5 {
+        produce(&engine, "t", vec![record("", &"x".repeat(10_000))]).await;
+    }
+    engine.run_maintenance().await;
+    let partition = engine.describe_topic(&me(), &name("t")).expect("there").partitions.remove(0);
+    assert_eq!(partition.log_start_offset, Offset(60));
+    assert!(partition.size_bytes <= 100_000, "{partition:?}");
+}
+
+#[tokio::test]
 async fn segments_roll_by_size_and_age() {
     let (bench, disk) = Bench::sim();
     let engine = bench.open();

@@ -107,3 +107,33 @@ fn an_order_and_a_join_warn_of_texts_among_numbers() {
         }
     });
 }
+
+#[test]
+fn an_extreme_does_not_count_the_numbers_after_a_text_as_texts() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let values = ["1", r#""NA""#, "2", "3", "4"].map(|value| format!(r#"{{"v":{value}}}"#));
+        node.write("s", &values.each_ref().map(|value| ("k", value.as_str(), 1))).await;
+        let found = warnings(&node, "SELECT MAX(v) FROM s").await;
+        assert!(found.contains("1 record with a text") && !found.contains("records"), "{found}");
+    });
+}
+
+#[test]
+fn a_day_of_a_spreadsheet_gets_a_warning_unless_its_column_is_declared() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.write("s", &[("k", r#"{"day":46053}"#, 1)]).await;
+        node.sql("CREATE STREAM declared (day DATE) WITH (KAFKA_TOPIC='s')").await;
+        for (sql, is_warned) in [
+            ("SELECT day FROM s WHERE day >= '2026-02-01'", true),
+            ("SELECT CAST(day AS DATE) FROM s", true),
+            ("SELECT CAST(CAST(day AS INT) - 25569 AS DATE) FROM s", false),
+            ("SELECT day FROM declared WHERE day >= '2026-02-01'", false),
+        ] {
+            let found = warnings(&node, sql).await;
+            let expected = "read as days since 1970, but looks like a day of a spreadsheet";
+            assert_eq!(found.contains(expected), is_warned, "{sql}: {found}");
+        }
+    });
+}

@@ -227,6 +227,24 @@ fn each_cursor_is_after_all_earlier_rows_also_if_one_slice_needs_several_chunks(
 }
 
 #[test]
+fn an_interval_without_an_effect_gets_a_warning() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.write("s", &[("a", "{}", 1)]).await;
+        for (sql, interval_ms, is_warned) in [
+            ("SELECT ROWKEY FROM s EMIT CHANGES", 1_000, true),
+            ("SELECT ROWKEY FROM s EMIT CHANGES", 0, false),
+            ("SELECT COUNT(*) AS n FROM s GROUP BY ROWKEY EMIT CHANGES", 1_000, false),
+        ] {
+            let from = Some("earliest".to_owned());
+            let mut query = start(&node, SqlRequest { interval_ms: Some(interval_ms), from, ..sql_request(sql) }).await;
+            let lines = query.lines_within(100).await;
+            assert_eq!(json!(lines).to_string().contains("interval_ms has no effect"), is_warned, "{sql}: {lines:?}");
+        }
+    });
+}
+
+#[test]
 fn an_interval_sends_only_the_last_change_of_each_key_and_a_quiet_query_sends_progress() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
