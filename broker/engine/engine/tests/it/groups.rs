@@ -10,6 +10,7 @@ mod restarts;
 mod standalone;
 mod starts;
 mod topics;
+mod uncommitted;
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! Committed offsets.
 
+use levada_engine::Forecast;
+use levada_harness::{produce, record};
 use levada_kafka::messages::{offset_commit, offset_delete, offset_fetch};
 use levada_kafka::{ErrorCode, TestClient};
 use levada_model::{Offset, Principal};
@@ -149,5 +151,32 @@ async fn an_offset_is_deleted_by_a_negative_commit_and_on_request_if_no_member_r
     for (committed, expected) in [(5, 5), (-2, -1)] {
         client.call(&commit(topic, &[(0, committed)])).await;
         assert_eq!(fetch(&mut client, false).await.1, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_consumer_of_either_protocol_without_a_commit_has_a_lag_and_an_unknown_start() {
+    for is_classic in [true, false] {
+        let broker = start().await;
+        broker.create_topic("t", 1).await;
+        let mut client = broker.client().await;
+        if is_classic {
+            let mut join = classic::join("");
+            join.protocol_type = "consumer".into();
+            // A subscription to `t`, without user data.
+            join.protocols[0].metadata = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec().into();
+            classic::join_alone(&mut client, 3, &join).await;
+        } else {
+            assert_eq!(client.call(&crate::consumers::join()).await.error_code, ErrorCode::NONE);
+        }
+        let who = Principal::anonymous();
+        let described = broker.engine.describe_group(&who, &group()).await.expect("a group");
+        assert_eq!(described.forecast, Forecast::KEEPS_UP, "the start makes no difference without records");
+
+        produce(&broker.engine, "t", vec![record("", "a"), record("", "b")]).await;
+        let described = broker.engine.describe_group(&who, &group()).await.expect("a group");
+        assert_eq!((described.uncommitted[0].start, described.uncommitted[0].lag), (None, 2));
+        assert_eq!(described.forecast, Forecast { lacks_start: true, ..Forecast::UNAVAILABLE });
+        assert_eq!(broker.engine.group_lags().await[0].1.uncommitted, 2);
     }
 }

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use levada_api::ForecastState;
-use levada_engine::{Engine, Forecast};
+use levada_engine::{AlterTopic, Engine, Forecast};
 use levada_harness::processors::{called, put, spec};
-use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate};
+use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate, to};
 use levada_model::{Feature, GroupName, Rate};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::groups::{coordinator, group_at, set_offset};
-use crate::groups::{fill, group};
+use crate::groups::{Member, fill, group};
 
 const STEP: Duration = Duration::from_secs(2);
 const WRITTEN_PER_SECOND: u64 = 5;
@@ -205,6 +205,66 @@ fn a_processor_has_a_rate_and_one_node_reports_it_also_after_a_failover() {
         eventually("it keeps up", async || {
             let info = node.processors.processor(&me(), &processor).await.expect("a processor");
             node.processors.processor_forecast(&info).await == Forecast::KEEPS_UP
+        })
+        .await;
+    });
+}
+
+#[test]
+fn each_node_knows_the_lag_of_a_group_without_a_commit_and_none_is_sure_without_a_leader() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        create(&cluster.node(1), "in", 1, &[("replication.factor", json!(1))]).await;
+        fill(&cluster.node(1), "in", 1, 0..100).await;
+        let leader = cluster.leader("in", 0).await;
+        let of = group_at(&cluster, cluster.other_than(&[leader])).await;
+        Member::join(&cluster.node(1), &of, &["in"]).await;
+        pass(Duration::from_secs(21)).await;
+        for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
+            let described = engine.describe_group(&me(), &group(&of)).await.expect("a group");
+            let Forecast { state, catch_up_ms, .. } = described.forecast;
+            assert_eq!((described.uncommitted[0].lag, state, catch_up_ms), (100, ForecastState::Known, None));
+        }
+        cluster.stop(leader).await;
+        for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
+            assert_eq!(forecast_of(&engine, &of).await, Forecast::UNAVAILABLE);
+        }
+    });
+}
+
+#[test]
+fn a_paused_processor_has_a_lag_in_a_partition_that_is_added_later() {
+    simulate(1, async {
+        let cluster = Cluster::start(1).await;
+        let node = cluster.node(1);
+        create(&node, "in", 1, &[]).await;
+        create(&node, "out", 1, &[]).await;
+        put(&node, spec(Vec::new())).await;
+        node.processors.pause_processor(&me(), &called("p"), true).await.expect("it pauses");
+        let change = AlterTopic { partitions: Some(2), ..AlterTopic::default() };
+        node.alter_topic(&me(), &name("in"), change).await.expect("altered");
+        produce(&node, "in", vec![to(1, "a"), to(1, "b")]).await;
+        pass(Duration::from_secs(21)).await;
+        let (_, lag) = node.processors.processor_lags().await.pop().expect("it has metrics");
+        assert_eq!((lag.total(), lag.forecast.state, lag.forecast.catch_up_ms), (2, ForecastState::Known, None));
+    });
+}
+
+#[test]
+fn each_replica_stays_close_to_a_size_limit_below_the_segment_size() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        create(&cluster.node(1), "in", 1, &[("retention.bytes", json!(20_000))]).await;
+        for _ in 0..10 {
+            for _ in 0..12 {
+                produce(&cluster.node(1), "in", vec![record("", &"x".repeat(1_000))]).await;
+            }
+            for node in cluster.running() {
+                cluster.node(node).run_maintenance().await;
+            }
+        }
+        eventually("each replica has removed its old segments", async || {
+            cluster.running().into_iter().all(|node| (10_000..60_000).contains(&cluster.node(node).stats().log_bytes))
         })
         .await;
     });
