@@ -1,7 +1,14 @@
 import { expect, test } from 'vitest';
 import { ownerOf } from '../../src/pages/transactions/owner';
 import type { Schemas } from '../../src/api/client';
-import { diagnose, positionsOf, worstOf, type GroupFacts } from '../../src/pages/groups/ladder';
+import {
+  diagnose,
+  lacksStart,
+  positionsOf,
+  topicsOf,
+  worstOf,
+  type GroupFacts,
+} from '../../src/pages/groups/ladder';
 
 const NOW = 1_000_000;
 const PLACE = { topic: 'orders', partition: 0 };
@@ -88,4 +95,16 @@ test('a stuck partition is worse than one with more lag', () => {
 test('the transaction of a processor or a mirror has the name of its owner', () => {
   const ids = [`__processor.by.day.1.${'f'.repeat(32)}.0`, '__mirror.shop', 'import.0'];
   expect(ids.map((id) => ownerOf(id).name)).toEqual(['by.day.1', 'shop', 'import.0']);
+});
+
+test.each([
+  [15, 5, false],
+  [null, 20, true],
+])('without a commit, the start %s gives the lag %i', (start, lag, isUpperBound) => {
+  const uncommitted = [{ ...PLACE, start, high_watermark: 20, lag, lag_ms: 0 }];
+  const facts = factsWith({ group: { members: [], offsets: [], uncommitted } });
+  expect(topicsOf(facts.group)).toEqual(['orders']);
+  expect(positionsOf(facts).map((position) => [position.lag, lacksStart(position)])).toEqual([
+    [lag, isUpperBound],
+  ]);
 });

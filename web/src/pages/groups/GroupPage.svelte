@@ -20,7 +20,7 @@
   import NextStep from './NextStep.svelte';
   import Partitions from './Partitions.svelte';
   import ResetGroup from './ResetGroup.svelte';
-  import { diagnose, isStuck, worstOf } from './ladder';
+  import { diagnose, isStuck, lacksStart, worstOf } from './ladder';
   import { reportOn, statusOf, type GroupReport } from './report';
 
   let { name }: { name: string } = $props();
@@ -47,10 +47,12 @@
     return chosen && diagnose(report, chosen.position, member);
   }
 
-  function explain({ worst, lag }: GroupReport): string {
+  function explain({ partitions, worst, lag }: GroupReport): string {
     if (worst?.cause && isStuck(worst)) return `${worst.cause.title}. ${worst.cause.detail}`;
+    if (partitions.length === 0) return 'It has no committed offsets, and its topics are not known.';
+    const bound = partitions.some(({ position }) => lacksStart(position)) ? 'up to ' : '';
     return lag > 0
-      ? `It is ${plural(lag, 'record')} behind the end.`
+      ? `It is ${bound}${plural(lag, 'record')} behind the end.`
       : 'It has committed all records that it can read.';
   }
 
@@ -93,7 +95,9 @@
             title="Trend of the lag"
             values={[
               ...samples.series(groupMetric(name, 'lag')),
-              sum(report.partitions, ({ position }) => (position.commit ? position.lag : 0)),
+              sum(report.partitions, ({ position }) =>
+                (position.commit ?? position.uncommitted) ? position.lag : 0,
+              ),
             ]}
             format={formatCount}
             waiting={isStuck(report.worst)}

@@ -4,7 +4,7 @@
   import { formatAgo, formatCount } from '../../format';
   import { href } from '../../links';
   import { router } from '../../state/router.svelte';
-  import { isStuck, memberName, type Diagnosis, type Position } from './ladder';
+  import { isStuck, lacksStart, memberName, type Diagnosis, type Position } from './ladder';
 
   let { partitions, selected }: { partitions: Diagnosis[]; selected?: string } = $props();
 
@@ -34,9 +34,9 @@
       <span>
         <small class="offsets num">
           <span class="dim">{commit ? `committed ${formatCount(commit.committed)}` : 'no commit'}</span>
-          {#if lag > 0}<b class="wait">{formatCount(lag)} waiting</b>{:else}<span class="dim">
-              no lag
-            </span>{/if}
+          {#if lag > 0}<b class="wait">
+              {lacksStart(diagnosis.position) ? 'up to ' : ''}{formatCount(lag)} waiting
+            </b>{:else}<span class="dim"> no lag </span>{/if}
         </small>
         <span class="channel">
           <span class={['lag', { closed: stuck || !owner }]} style:width="{lagPercent(diagnosis.position)}%"

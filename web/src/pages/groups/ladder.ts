@@ -27,6 +27,8 @@ export interface Position {
   partition: number;
   log: Schemas['Partition'];
   commit?: Schemas['GroupLag'];
+  /** The lag that the broker reports if there is no commit. */
+  uncommitted?: Schemas['UncommittedLag'];
   owner?: Member;
   /** The offset at which a new owner would continue. */
   next: number;
@@ -55,10 +57,20 @@ export function memberName(member: Member): string {
   );
 }
 
+/** The lags that the broker reports, with and without a commit. */
+export function lagsOf(group: Group): (Schemas['GroupLag'] | Schemas['UncommittedLag'])[] {
+  return [...group.offsets, ...(group.uncommitted ?? [])];
+}
+
+/** Whether the lag is only an upper bound, because the consumer chooses where it starts. */
+export function lacksStart({ uncommitted, lag }: Position): boolean {
+  return uncommitted?.start === null && lag > 0;
+}
+
 export function topicsOf(group: Group): string[] {
   return [
     ...new Set([
-      ...group.offsets.map(({ topic }) => topic),
+      ...lagsOf(group).map(({ topic }) => topic),
       ...group.members.flatMap(({ topics }) => topics),
     ]),
   ];
@@ -67,6 +79,7 @@ export function topicsOf(group: Group): string[] {
 /** All partitions that the group reads, also those without a commit. */
 export function positionsOf({ group, topics }: GroupFacts): Position[] {
   const commits = new Map(group.offsets.map((commit) => [idOf(commit), commit]));
+  const starts = new Map(group.uncommitted?.map((lag) => [idOf(lag), lag]));
   const owners = new Map(
     group.members.flatMap((member) =>
       [...member.assignment, ...member.revoked].map((owned) => [idOf(owned), member] as const),
@@ -77,13 +90,15 @@ export function positionsOf({ group, topics }: GroupFacts): Position[] {
       const { partition } = log;
       const id = idOf({ topic, partition });
       const commit = commits.get(id);
-      const next = Math.max(commit?.committed ?? 0, log.log_start_offset);
+      const uncommitted = starts.get(id);
+      const next = Math.max(commit?.committed ?? uncommitted?.start ?? 0, log.log_start_offset);
       return {
         id,
         topic,
         partition,
         log,
         commit,
+        uncommitted,
         owner: owners.get(id),
         next,
         lag: Math.max(0, log.last_stable_offset - next),
@@ -119,12 +134,15 @@ function checkRecords(position: Position): Check {
   const { log, next } = position;
   if (log.unavailable)
     return { id: 'records', result: 'stuck', title: 'The partition cannot be read', detail: log.unavailable };
+  const place = lacksStart(position)
+    ? `The consumer chooses where it starts. The first record is at offset ${formatCount(next)}`
+    : `The group is at offset ${formatCount(next)}`;
   return unread(position) > 0
     ? {
         id: 'records',
         result: 'open',
         title: 'There are records to read',
-        detail: `The group is at offset ${formatCount(next)}, and the end is at ${formatCount(log.high_watermark)}.`,
+        detail: `${place}, and the end is at ${formatCount(log.high_watermark)}.`,
       }
     : {
         id: 'records',
@@ -204,8 +222,9 @@ function checkOwner(group: Group, { owner, topic }: Position, member?: Member): 
       title: `${memberName(member)} owns the partition`,
       detail: `It owns ${plural(member.assignment.length, 'partition')} in all.`,
     };
+  const assigned = group.members.flatMap(({ assignment }) => assignment).length;
   const remedy =
-    member.assignment.length === 0
+    member.assignment.length === 0 && group.members.length > assigned
       ? ' Each partition has one owner: add partitions to give work to more members.'
       : '';
   return {
@@ -250,8 +269,8 @@ function checkCommit(position: Position, member: Member, time: number): Check {
 }
 
 /** The age of the next record. A long pause is no fault if that record has only just arrived. */
-function waitedMs({ commit }: Position): number {
-  return commit?.lag_ms ?? Infinity;
+function waitedMs({ commit, uncommitted }: Position): number {
+  return (commit ?? uncommitted)?.lag_ms ?? Infinity;
 }
 
 function unread({ log, next }: Position): number {

@@ -4,7 +4,16 @@ import { ifFound, listTransactions } from '../../api/reads';
 import { readTopic } from '../../api/topics';
 import type { Schemas } from '../../api/client';
 import { sum } from '../../collections';
-import { diagnose, isStuck, positionsOf, topicsOf, worstOf, type Diagnosis, type GroupFacts } from './ladder';
+import {
+  diagnose,
+  isStuck,
+  lagsOf,
+  positionsOf,
+  topicsOf,
+  worstOf,
+  type Diagnosis,
+  type GroupFacts,
+} from './ladder';
 
 export interface GroupReport extends GroupFacts {
   partitions: Diagnosis[];
@@ -32,7 +41,7 @@ export async function reportOn(groups: Schemas['GroupDescription'][]): Promise<G
     };
     const partitions = positionsOf(facts).map((position) => diagnose(facts, position));
     const lag = sum(partitions, ({ position }) => position.lag);
-    const oldest = Math.max(0, ...group.offsets.map((offset) => offset.lag_ms ?? 0));
+    const oldest = Math.max(0, ...lagsOf(group).map((offset) => offset.lag_ms ?? 0));
     return {
       ...facts,
       partitions,
