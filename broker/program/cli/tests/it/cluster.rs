@@ -2,6 +2,7 @@
 
 mod any_node;
 mod bad_input;
+mod broken_links;
 mod chain;
 mod earlier_release;
 mod failover;
