@@ -72,6 +72,18 @@ def worker_command(client: str) -> list[str | Path]:
             return ["env", f"PYTHONPATH={TARGET}/newest/python", sys.executable, HERE / "python/worker_confluent_kafka.py"]
 
 
+def member_command(client: str) -> list[str | Path]:
+    match client:
+        case "java":
+            return java_command("Member", "newest")
+        case "franz-go":
+            return [TARGET / "newest/member"]
+        case "kafkajs":
+            return ["env", f"NODE_PATH={TARGET}/newest/node_modules", "node", HERE / "node/member.js"]
+        case _:
+            return ["env", f"PYTHONPATH={TARGET}/newest/python", sys.executable, HERE / "python/member_confluent_kafka.py"]
+
+
 def java_command(name, release, options=QUICK_JVM):
     """`name` is one of Kafka's tools, or one of our classes."""
     if name == "kafka-configs" and release != "newest":
@@ -167,6 +179,7 @@ if __name__ == "__main__":
         list(pool.map(install_releases, [install_java, install_python, *others]))
     if HAS_ALL_CLIENTS:
         install_go("newest", "login")
+        install_go("newest", "member")
         install_go("newest", "worker")
         install_go("first-share", "worker")
         install_schema_clients()

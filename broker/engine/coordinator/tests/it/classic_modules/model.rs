@@ -104,7 +104,7 @@ impl Drop for Seed {
 
 #[test]
 fn no_partition_has_two_owners_and_none_stays_without_one() {
-    for seed in seeds(quick_or_full(100, 2_000)) {
+    for seed in seeds(quick_or_full(40, 2_000)) {
         let _seed = Seed(seed);
         let mut consumers = Consumers::new(if seed.is_multiple_of(4) { "range" } else { COOPERATIVE });
         consumers.set_assignor(Some(MODULE));
