@@ -221,7 +221,15 @@ async function tryAssignor(page: Page, broker: Broker) {
   await expect(results.getByRole('row', { name: 'new-member' })).toContainText('→');
   await expectAccessible(page);
 
+  // These tests have no Kafka client, so the description of the group gets the field of a classic one.
+  const classic = { protocol: 'stream', module_obstacle: 'the members use Kafka Streams' };
+  const group = (await broker.request('GET', '/v1/groups/team.billing')) as object;
+  await page.route('**/v1/groups/team.billing', (route) => route.fulfill({ json: { ...group, classic } }));
   await page.getByLabel('Group', { exact: true }).selectOption('team.billing');
+  await expect(
+    page.getByText('does not use an assignor script: the members use Kafka Streams'),
+  ).toBeVisible();
+  await page.unroute('**/v1/groups/team.billing');
   await expect(title).toHaveText('The script assigns 4 partitions to 1 member');
   await editor.fill(
     'assignor({ assign: () => [[0, 1, 2, 3].map((partition) => ({ topic: 0, partition }))] })',

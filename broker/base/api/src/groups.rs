@@ -14,10 +14,10 @@ mod reject;
 pub(crate) use self::{commit::CommitFields, offsets::PLACE_RULE};
 pub use commit::{CommitGroup, CommittedGroup, RefusedCommit};
 pub use describe::{
-    AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupState, GroupSummary, MemberState,
-    UncommittedLag,
+    AssignorFallback, ClassicGroup, GroupDescription, GroupLag, GroupList, GroupMember, GroupState, GroupSummary,
+    MemberState, UncommittedLag,
 };
-pub use join::{AssignorConfig, AssignorWord, JoinGroup, JoinedGroup, SetGroupAssignor};
+pub use join::{AssignorConfig, AssignorWord, JoinGroup, JoinedGroup, SetGroupAssignor, UnusedAssignor};
 pub use offsets::{GroupOffset, GroupOffsets, OffsetPlace, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult};
 pub use place::{GroupPartition, GroupPlace, GroupStart};
 pub use records::{GroupGap, GroupHeartbeat, GroupRecords, OffsetReset, ReadGroup, ResetCause};

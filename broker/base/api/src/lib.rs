@@ -61,11 +61,11 @@ pub use cluster::{
 pub use error::{Effect, ErrorCode};
 pub use forecast::{Forecast, ForecastState};
 pub use groups::{
-    AssignorConfig, AssignorFallback, AssignorWord, CommitGroup, CommittedGroup, DeadLetters, GroupDescription,
-    GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets, GroupPartition, GroupPlace,
-    GroupRecords, GroupStart, GroupState, GroupSummary, JoinGroup, JoinedGroup, MemberState, OffsetPlace, OffsetReset,
-    ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupAssignor, SetGroupOffset, SetGroupOffsets,
-    SetGroupOffsetsResult, UncommittedLag,
+    AssignorConfig, AssignorFallback, AssignorWord, ClassicGroup, CommitGroup, CommittedGroup, DeadLetters,
+    GroupDescription, GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets,
+    GroupPartition, GroupPlace, GroupRecords, GroupStart, GroupState, GroupSummary, JoinGroup, JoinedGroup,
+    MemberState, OffsetPlace, OffsetReset, ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupAssignor,
+    SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag, UnusedAssignor,
 };
 pub use inlets::{
     Inlet, InletChallenge, InletCounts, InletDecoder, InletDeliveries, InletDelivery, InletHealth, InletList,

@@ -85,8 +85,10 @@
           ]}
         />
         {#if group.fallback}<p class="wait">
-            A built-in assignor replaced {group.fallback.assignor}: {group.fallback.reason}
+            {group.classic ? 'The assignment of the group’s leader' : 'A built-in assignor'} replaced
+            {group.fallback.assignor}: {group.fallback.reason}
           </p>{/if}
+        {#if group.assignor_warning}<p class="wait">Warning: {group.assignor_warning}.</p>{/if}
         <Partitions partitions={report.partitions} selected={selected?.position.id} />
         {#if selected}<NextStep {group} diagnosis={selected} />{/if}
       </div>

@@ -89,14 +89,23 @@ pub struct GroupDescription {
     pub state: GroupState,
     /// The group's generation.
     pub generation: u32,
-    /// The assignor; null if the group never had a member.
+    /// The assignor; null if the group never had a member, or if its classic members assign the partitions themselves.
     #[schema(required = true)]
     pub assignor: Option<String>,
     /// The config of the assignor; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
-    /// Why the group fell back from the requested assignor to a built-in one; absent if it did not.
+    /// Why the assignor that is set for the group is not used; absent if it is used, or if none is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub assignor_warning: Option<String>,
+    /// Present if the members use Kafka's classic group protocol.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub classic: Option<ClassicGroup>,
+    /// Why the group fell back from the requested assignor to a built-in one, or in a classic group to the assignment of
+    /// its leader; absent if it did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub fallback: Option<AssignorFallback>,
@@ -124,7 +133,18 @@ pub struct GroupDescription {
     pub forecast: Option<Forecast>,
 }
 
-/// A fallback to a built-in assignor after the requested assignor failed.
+/// A group whose members use Kafka's classic group protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClassicGroup {
+    /// The assignment strategy that the members have agreed on, such as `range`.
+    pub protocol: String,
+    /// Why an assignor module cannot assign the group's partitions; absent if it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub module_obstacle: Option<String>,
+}
+
+/// A fallback to a built-in assignor, or to the leader of a classic group, after the requested assignor failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignorFallback {
     /// The group generation in which the assignor failed.

@@ -160,7 +160,7 @@ impl Engine {
         // Before the view, so that a partition with a commit in between is in both, and not in neither.
         let mut uncommitted = self.parts.groups.uncommitted(group).await?;
         let (view, last_fetches) = self.parts.groups.view(group).await?;
-        let GroupView { state, generation, assignor, fallback, mut members, mut offsets, .. } = view;
+        let GroupView { state, generation, assignor, fallback, classic, mut members, mut offsets } = view;
         offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
         let committed: BTreeSet<_> = offsets.iter().map(|(at, _)| *at).collect();
         uncommitted.retain(|reading| self.sees_topic_id(who, reading.at.topic) && !committed.contains(&reading.at));
@@ -190,6 +190,7 @@ impl Engine {
             assignor: assignor.map(Arc::from),
             assignor_config: assignor_config.flatten().map(Arc::from),
             fallback,
+            classic: classic.map(|classic| self.parts.groups.classic_group(classic)),
             members: members
                 .into_iter()
                 .map(|member| group_member(&self.parts.context, member, &last_fetches))

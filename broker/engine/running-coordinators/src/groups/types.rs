@@ -12,6 +12,7 @@ use levada_model::{
 };
 use levada_reads::Fetched;
 
+use super::classic::ClassicGroup;
 use super::forecast::Forecast;
 use super::uncommitted::UncommittedLag;
 
@@ -256,8 +257,10 @@ pub struct GroupDescription {
     pub assignor: Option<Arc<str>>,
     /// The assignor's config, as JSON text, if it has one.
     pub assignor_config: Option<Arc<str>>,
-    /// Why the assignment is from the built-in assignor instead of the requested one.
+    /// Why the assignment is from the built-in assignor, or from a classic leader, instead of the requested assignor.
     pub fallback: Option<AssignorFallback>,
+    /// None unless the members have chosen a classic protocol.
+    pub classic: Option<ClassicGroup>,
     /// By id.
     pub members: Vec<GroupMember>,
     /// By topic and partition, without those of deleted topics.

@@ -17,11 +17,17 @@ pub(super) fn text(group: &GroupDescription) -> String {
     text.extend(group.assignor_config.iter().map(|config| format!(" with {}", one_line(config.as_str().as_bytes()))));
     text.extend(group.fallback.iter().map(|fallback| {
         let [assignor, reason] = [&fallback.assignor, &fallback.reason].map(|text| one_line(text.as_bytes()));
-        format!(
-            "\nthe built-in assignor assigned the partitions in generation {}, because {assignor} failed: {reason}",
-            fallback.generation
-        )
+        let generation = fallback.generation;
+        if group.classic.is_some() {
+            format!("\nthe group's leader assigned the partitions in generation {generation}, not {assignor}: {reason}")
+        } else {
+            format!(
+                "\nthe built-in assignor assigned the partitions in generation {generation}, because {assignor} failed: \
+                 {reason}"
+            )
+        }
     }));
+    text.extend(group.assignor_warning.iter().map(|warning| format!("\n{}", one_line(warning.as_bytes()))));
     if let Some(forecast) = &group.forecast {
         text += &format!("\n{}", one_line(forecast.text.as_bytes()));
     }
@@ -137,8 +143,8 @@ fn duration_text(ms: u64) -> String {
 mod tests {
     use super::{duration_text, members, text};
     use levada_api::{
-        AssignorFallback, Forecast, ForecastState, GroupDescription, GroupLag, GroupMember, GroupPartition, GroupState,
-        MemberState, UncommittedLag,
+        AssignorFallback, ClassicGroup, Forecast, ForecastState, GroupDescription, GroupLag, GroupMember,
+        GroupPartition, GroupState, MemberState, UncommittedLag,
     };
 
     fn member(id: &str, partitions: &[u32]) -> GroupMember {
@@ -186,6 +192,8 @@ mod tests {
             generation: 4,
             assignor: Some("cooperative-sticky".into()),
             assignor_config: Some("{\"a\":1}".parse().expect("an object")),
+            assignor_warning: None,
+            classic: None,
             fallback: Some(fallback),
             members: vec![member("m1", &[0, 1]), member("m2", &[])],
             offsets: vec![offset],
@@ -194,6 +202,14 @@ mod tests {
             loss_in_ms: None,
             forecast: Some(Forecast { state: ForecastState::Known, text: "It never catches up.".into() }),
         };
+        let classic = GroupDescription {
+            classic: Some(ClassicGroup { protocol: "range".into(), module_obstacle: None }),
+            assignor_warning: Some("the assignor range is not used".into()),
+            ..group.clone()
+        };
+        let notes = "\nthe group's leader assigned the partitions in generation 4, not module:mine: it trapped\n\
+                     the assignor range is not used\n";
+        assert!(text(&classic).contains(notes), "{}", text(&classic));
         let text = text(&group);
         let expected = "\
 group billing, stable, generation 4, assignor cooperative-sticky with {\"a\":1}

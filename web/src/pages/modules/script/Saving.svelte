@@ -2,6 +2,7 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import type { Schemas } from '../../../api/client';
+  import { ifFound, readGroup } from '../../../api/reads';
   import Problem from '../../../components/Problem.svelte';
   import { formatList } from '../../../format';
   import { href } from '../../../links';
@@ -34,6 +35,13 @@
   });
   const isTaken = $derived(taken.value === name);
   const isUnnamed = $derived(!name || isTaken);
+
+  const assignedGroup = $derived(inputs.world === 'assignor' ? inputs.group : '');
+  const described = new Resource(async () => (assignedGroup ? ifFound(readGroup(assignedGroup)) : undefined));
+  /** Why the chosen group would not use the script. */
+  const obstacle = $derived(
+    described.value?.group === assignedGroup ? described.value.classic?.module_obstacle : undefined,
+  );
 
   const fallback = $derived(module && findFallback(module, 0));
   /** The version for which the dialog of a trial is open. */
@@ -118,6 +126,8 @@
   <p class="fail" role="alert">
     {describeTaken('module', name)} <a class="link" href={href('modules', name)}>Open it</a>
   </p>
+{:else if obstacle}
+  <p class="wait" role="status">The group {assignedGroup} does not use an assignor script: {obstacle}.</p>
 {:else if use && name}
   <p class="mid">{use.effect}</p>
 {:else if inputs.world === 'assignor' && !inputs.group}

@@ -1,9 +1,11 @@
 //! Groups as a whole: list, describe, delete, their committed offsets, and their assignors.
 
+use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use levada_api::{
-    AssignorConfig, AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets,
-    GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
+    AssignorConfig, AssignorFallback, ClassicGroup, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset,
+    GroupOffsets, GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
+    UnusedAssignor,
 };
 use levada_engine::{CommittedOffset, OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset, Timestamp};
@@ -48,6 +50,8 @@ pub(super) async fn describe(
 ) -> Result<Json<GroupDescription>, ProblemResponse> {
     let group = engine.describe_group(&who, &group).await?;
     let (catch_up_ms, loss_in_ms, forecast) = forecast_fields(&group.forecast);
+    let unused_assignor = group.classic.as_ref().and_then(|classic| classic.unused_assignor.as_ref());
+    let assignor_warning = unused_assignor.map(ToString::to_string);
     Ok(Json(GroupDescription {
         group: group.group.into(),
         state: group_state(group.state),
@@ -55,6 +59,11 @@ pub(super) async fn describe(
         assignor: group.assignor.map(|name| name.to_string()),
         // The config was checked when a member joined with it.
         assignor_config: group.assignor_config.and_then(|config| AssignorConfig::new(&config).ok()),
+        assignor_warning,
+        classic: group.classic.map(|classic| ClassicGroup {
+            protocol: classic.protocol,
+            module_obstacle: classic.module_obstacle.map(|obstacle| obstacle.to_string()),
+        }),
         fallback: group.fallback.map(|fallback| AssignorFallback {
             generation: fallback.generation.0,
             assignor: fallback.assignor.to_string(),
@@ -134,12 +143,15 @@ pub(super) async fn set_offsets(
 
 /// Set the assignor of a group
 ///
-/// This assignor overrides the ones that the members request, except for members that use Kafka's classic group
-/// protocol. The group does not have to exist yet. Kafka's tools see the assignor as the group setting
+/// This assignor overrides the ones that the members request. For members that use Kafka's classic group protocol, it
+/// must be a module, and their strategy must be `range`, `roundrobin`, `RoundRobinAssigner`, `sticky` or
+/// `cooperative-sticky`. The group does not have to exist yet. Kafka's tools see the assignor as the group setting
 /// `consumer.assignor`.
 #[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
     params(("group" = String, Path, description = "The group's name")),
     responses(
+        (status = 200, description = "The assignor is stored durably, but has no effect on the present members",
+            body = UnusedAssignor),
         (status = 204, description = "The assignor is stored durably"),
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
@@ -149,10 +161,13 @@ pub(super) async fn set_assignor(
     GroupPath(group): GroupPath,
     _: NoParams,
     JsonBody(request): JsonBody<SetGroupAssignor>,
-) -> Result<StatusCode, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let assignor = assignor(&request.assignor, request.assignor_config.as_ref())?;
-    engine.set_group_assignor(&who, &group, Some(&assignor.vote()), false).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let unused = engine.set_group_assignor(&who, &group, Some(&assignor.vote()), false).await?;
+    Ok(match unused {
+        Some(unused) => Json(UnusedAssignor { warning: unused.to_string() }).into_response(),
+        None => StatusCode::NO_CONTENT.into_response(),
+    })
 }
 
 /// Let the members of a group choose its assignor again

@@ -1,6 +1,8 @@
 //! Consumer groups: their members, and their committed offsets.
 
 use http::Method;
+use levada_engine::{ClassicJoin, ClassicProtocol, new_member_id};
+use levada_model::{GroupName, Principal};
 use serde_json::{Value, json};
 
 use crate::harness::{Answer, Harness};
@@ -16,6 +18,7 @@ pub(crate) async fn run(harness: &Harness) {
     invalid_positions_are_all_named(harness).await;
     members_come_and_go(harness).await;
     an_assignor_is_set_and_reset(harness).await;
+    an_assignor_without_effect_warns(harness).await;
     a_name_is_any_text_and_is_escaped_in_addresses(harness).await;
     assert_eq!(harness.get("/v1/groups/a%0Ab/offsets").await.expect(400).code(), "invalid-group-name");
 }
@@ -29,6 +32,37 @@ async fn an_assignor_is_set_and_reset(harness: &Harness) {
     harness.json(Method::PUT, path, &json!({ "assignor": "fair" })).await.expect(422);
     harness.json(Method::PUT, path, &json!({ "assignor": "range" })).await.expect(204);
     harness.delete(path).await.expect(204);
+}
+
+async fn an_assignor_without_effect_warns(harness: &Harness) {
+    let engine = harness.node.engine().expect("it is open");
+    let who = Principal::anonymous();
+    let group = GroupName::new("streams").expect("a name");
+    let join = ClassicJoin {
+        token: 0,
+        member_id: None,
+        new_id: new_member_id(),
+        instance_id: None,
+        client: String::new(),
+        host: String::new(),
+        principal: None,
+        has_hidden_topic: false,
+        protocol_type: "consumer".to_owned(),
+        protocols: vec![ClassicProtocol { name: "stream".to_owned(), metadata: Vec::new().into() }],
+        session_timeout_ms: 600_000,
+        rebalance_timeout_ms: 600_000,
+    };
+    let member = engine.join_classic_group(&who, &group, join).await.expect("it joins").member_id;
+    let path = "/v1/groups/streams/assignor";
+    let set = harness.json(Method::PUT, path, &json!({ "assignor": "range" })).await.expect(200).json();
+    let described = harness.get("/v1/groups/streams").await.expect(200).json();
+    assert!(set["warning"].as_str().is_some_and(|warning| warning.starts_with("the assignor range is not used")));
+    assert_eq!(described["assignor_warning"], set["warning"]);
+    assert_eq!(described["classic"]["protocol"], "stream");
+    assert!(described["classic"]["module_obstacle"].is_string());
+    harness.delete(path).await.expect(204);
+    engine.remove_member(&who, &group, &member, None).await.expect("it leaves");
+    harness.delete("/v1/groups/streams").await.expect(204);
 }
 
 async fn a_dry_run_changes_nothing(harness: &Harness) {
