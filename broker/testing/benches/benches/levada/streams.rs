@@ -12,6 +12,7 @@ mod go;
 mod many;
 pub(crate) mod modules;
 mod rules;
+mod scripts;
 pub(crate) mod sql;
 mod sql_latency;
 mod state;
@@ -45,6 +46,8 @@ pub(crate) fn run() {
         ("timers", modules::timers),
         ("scripts", modules::scripts),
         ("edits", edits::script_against_build),
+        ("bad-records", scripts::bad_records),
+        ("sketches", scripts::sketches),
         ("go", go::against_rust),
         ("rules", rules::rules),
         ("sql-where", sql::select),

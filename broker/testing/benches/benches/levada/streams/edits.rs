@@ -15,11 +15,6 @@ use crate::measuring::{orders, table};
 
 /// One edit of a script takes only a few ticks of the system's clock.
 const SCRIPT_EDITS: u32 = 20;
-/// The amounts of the orders are 100 to 899.
-const THROWING: &str = "filter({ keep({ value }, { least }) {
-  if (value.amount < least) throw new Error('too small');
-  return value.amount >= 500;
-} })";
 
 pub(super) fn script_against_build(setting: &Setting<'_>) {
     let loaded = Loaded::new(&Setting { dir: &setting.dir.join("data"), records: setting.records / 4, ..*setting });
@@ -45,18 +40,6 @@ pub(super) fn script_against_build(setting: &Setting<'_>) {
         Workload::new(module, steps, orders::filter)
     }));
     print_ratio("rate of the script to that of the built module", &script, &built);
-
-    // The search for a bad record fails several times, and each failure ends the instance of a script.
-    let fewer = Loaded::new(&Setting { dir: &setting.dir.join("bad"), records: setting.records / 40, ..*setting });
-    fewer.broker.text(Method::PUT, "/v1/modules/picky", "text/javascript", THROWING.into());
-    let [good, bad] = fewer.measure(
-        [("script without bad records", 0), ("script with a tenth of bad records", 180)].map(|(what, least)| {
-            let step = json!({ "transform": { "module": "picky", "config": { "least": least } } });
-            let document = json!({ "steps": [step], "on_error": { "attempts": 1, "then": "skip" } });
-            Workload::new(what, document, orders::filter)
-        }),
-    );
-    print_ratio("rate with a tenth of bad records to that without", &bad, &good);
 }
 
 /// Changes the code, uploads `file`, and reads a record through the module. Returns the CPU seconds of all processes.
@@ -76,7 +59,7 @@ fn edit(broker: &Broker, project: &Path, name: &str, file: &str) -> f64 {
     broker.server.cpu_seconds_with_tools() - before
 }
 
-fn run(command: &mut Command) {
+pub(super) fn run(command: &mut Command) {
     let output = command.output().expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
