@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { aggregator } from './levada.js';
+import { script } from './levada-parts.js';
+import { aggregator, log } from './levada.js';
 import { answers, batch, groups } from './testing.js';
 
 function started(options) {
@@ -112,4 +113,92 @@ test('groups do not share what zero returns, which need not be JSON', () => {
   const add = (totals, { value }) => Object.assign(totals, { min: Math.min(totals.min, value), count: totals.all.push(value) });
   const all = [{ key: 'a', places: [0] }, { key: 'b', places: [1] }];
   assert.deepEqual(fold(started({ zero: () => zero, add }), all, ['1', '2']), [1, 2].map((min) => ({ min, all: [min], count: 1 })));
+});
+
+const numbered = (values) => [{ key: 'a', places: [...values.keys()] }];
+
+class Tally {
+  /** @param {number[]} seen */
+  constructor(seen = []) {
+    this.seen = new Set(seen);
+  }
+}
+
+const SAVED_TALLY = {
+  zero: () => new Tally(),
+  add: (tally, { value }) => (tally.seen.add(value), tally),
+  value: ({ seen }) => seen.size,
+  merge: (tally, later) => new Tally([...tally.seen, ...later.seen]),
+  load: (seen) => new Tally(seen),
+  save: ({ seen }) => [...seen],
+};
+
+test('with load and save, all functions get the object, and the broker gets its JSON', (context) => {
+  const { mock } = context.mock.method(console, 'warn');
+  const module = started(SAVED_TALLY);
+  const all = [{ key: 'a', accumulators: [[7]], places: [0, 1] }, { key: 'b', places: [1] }, { key: 'c' }];
+  assert.deepEqual(fold(module, all, ['1', '2']), [[7, 1, 2], [2], []]);
+  assert.deepEqual(fold(module, all, ['1', '2'], true), [[7, 1], [7, 1, 2], [2]]);
+  assert.deepEqual(answers(module.result(groups([{ key: 'a', accumulators: [[7, 1]] }]))), [2]);
+  assert.deepEqual(answers(module.merge(groups([{ key: 'a', accumulators: [[1], [1, 2], [3]] }]))), [[1, 2, 3]]);
+  assert.equal(mock.callCount(), 0);
+  const nan = started({ ...SAVED_TALLY, add: (tally) => (tally.seen.add(NaN), tally) });
+  assert.throws(() => fold(nan, numbered(['1']), ['1']), { val: /save returned NaN as accumulator\[0\]/ });
+});
+
+test('load and save run once for a group and a call, after an instance has checked them', (context) => {
+  const [load, save] = [SAVED_TALLY.load, SAVED_TALLY.save].map((own) => context.mock.fn(own));
+  const module = started({ ...SAVED_TALLY, load, save });
+  const values = Array(500).fill('1');
+  const layouts = [groups([{ key: 'a', accumulators: [[]], places: [...values.keys()] }]), batch(values), false];
+  for (let call = 0; call < 5; call++) {
+    [load, save].forEach(({ mock }) => mock.resetCalls());
+    module.fold(...layouts);
+  }
+  assert.deepEqual([load.mock.callCount(), save.mock.callCount()], [1, 1]);
+});
+
+test('a save that loses a part of the accumulator warns', (context) => {
+  const { mock } = context.mock.method(console, 'warn', () => {});
+  const module = started({ ...SAVED_TALLY, save: ({ seen }) => [...seen].slice(0, 2) });
+  module.fold(groups(numbered(['1', '2', '3'])), batch(['1', '2', '3']), false);
+  assert.match(mock.calls[0].arguments[0], /load\(save\(x\)\) does not behave like x/);
+});
+
+test('the records after an exception are added to an accumulator without the failed record', (context) => {
+  script.exceptions = [];
+  context.after(() => (script.exceptions = undefined));
+  const { mock } = context.mock.method(console, 'info', () => {});
+  const checked = (sum) => (sum > 10 ? assert.fail('too much') : sum);
+  const add = (total, { value }) => (log('info', value), checked((total.sum += value)), total);
+  for (const options of [
+    { zero: () => 0, add: (sum, { value }) => (log('info', value), checked(sum + value)) },
+    { zero: () => ({ sum: 0 }), add },
+    { zero: () => ({ sum: 0 }), add, load: (sum) => ({ sum }), save: ({ sum }) => sum },
+  ]) {
+    for (const eachRecord of [false, true]) {
+      const values = ['11', '4', '9', '9', '5', '2', '1'];
+      mock.resetCalls();
+      started(options).foldJson(groups(numbered(values)), batch(values), eachRecord, '[]', `[${values}]`);
+      assert.deepEqual(script.exceptions.splice(0).map(([index]) => index), [0, 2, 3, 5]);
+      assert.equal(mock.callCount(), values.length);
+    }
+  }
+});
+
+test('a copy of a record has all its parts, and nothing else', () => {
+  const module = started({ add: (all, record) => [...all, { ...record }, record] });
+  const copy = (value, offset) => ({ key: null, value, headers: [], timestamp: 1_700_000_000_000, topic: 'test', partition: 0, offset });
+  assert.deepEqual(fold(module, numbered(['0', '3']), ['0', '3']), [[copy(0, 0), copy(0, 0), copy(3, 1), copy(3, 1)]]);
+  assert.deepEqual(fold(started({ fields: ['value'], add: (_, record) => ({ ...record }) }), numbered(['0']), ['0']), [{ value: 0 }]);
+});
+
+test('a named member fails an array of any length, and an object keeps its lack of a prototype', () => {
+  const hours = started({ zero: () => Array(24).fill(1), add: (all, { value }) => (all[value.hour]++, all) });
+  for (const values of [['{}'], ['{}', '{"hour":1}']]) assert.throws(() => fold(hours, numbered(values), values), { val: /named members/ });
+  const match = started({ add: (_, { value }) => /(.)(.)(.)(.)(.)(.)(.)(.)/.exec(value) });
+  assert.equal(fold(match, numbered(['']), ['"abcdefgh"'])[0].length, 9);
+  const words = started({ zero: () => Object.create(null), add: (all, { value }) => ((all[value] = (all[value] ?? 0) + 1), all) });
+  const values = ['"a"', '"constructor"', '"constructor"'];
+  assert.deepEqual(fold(words, numbered(values), values), [{ a: 1, constructor: 2 }]);
 });

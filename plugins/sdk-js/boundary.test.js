@@ -5,6 +5,7 @@ import { test } from 'node:test';
 
 import { script } from './levada-parts.js';
 import { filter, murmur2, partitioner, stateful, transform } from './levada.js';
+import { handle, keys } from './testing.js';
 
 const declared = ({ module }) => Object.keys(module.describe().fields).sort().join(' ');
 
@@ -15,26 +16,33 @@ function call(made, record = { value: { id: 1 } }) {
 
 const verdictOf = (verdict, record) => JSON.parse(call(transform({ transform: () => verdict }), record))[0];
 
-test('a module declares the parts that its function reads, and no others', () => {
+/**
+ * Lets a test run as in the interpreter of a broker that takes exceptions. Returns the messages of its warnings.
+ * @param {import('node:test').TestContext} context
+ * @returns {() => string[]}
+ */
+function asScript(context) {
+  script.exceptions = [];
+  context.after(() => (script.exceptions = undefined));
+  const { mock } = context.mock.method(console, 'warn', () => {});
+  return () => mock.calls.map((call) => call.arguments[0]);
+}
+
+const ALL = 'headers key place timestamp value';
+const declaredBy = (source) => declared(filter({ keep: (0, eval)(`(${source})`) }));
+
+test('a function that provably reads only some parts gets no others', () => {
   for (const [source, fields] of [
     ['({ value }) => value.key + value.timestamp', 'value'],
     ['({ value: { key, offset } }, { headers }) => ({ topic: 1 })', 'value'],
     ["({ value = { a: '}' }, /* key, */ timestamp: at }) => at", 'timestamp value'],
     ['r => r?.key && r.value.headers', 'key value'],
-    ['function keep($r, config) { return $r\n.offset > config.timestamp; }', 'place value'],
-    ['({ keep(record) { const { headers } = record; return headers; } }).keep', 'headers value'],
-    ['({ value, ...rest }) => rest.topic', 'place value'],
-    ['(...all) => all[0].timestamp', 'timestamp value'],
-    ['function () { return arguments[0].headers; }', 'headers value'],
-    ['(record, config) => record[config.part]', 'headers key place timestamp value'],
-    ['({ value, ...rest }) => ({ emit: [{ value: rest }] })', 'headers key place timestamp value'],
-    ['(r) => ({ emit: [{ value: { ...r, z: 1 } }] })', 'headers key place timestamp value'],
-    ['(r) => JSON.stringify(r)', 'headers key place timestamp value'],
-    ['(r) => ({ emit: [{ ...r, value: { ...r.value } }] })', 'value'],
-    ['({ value, ...rest }) => ({ emit: [{ ...rest, value }] })', 'value'],
-    ['(record) => helper(record, other.text)', 'value'],
+    ['function keep($r, config) { return $r\n.offset > config.timestamp; }', 'place'],
+    ['({ keep(record) { const { headers, key: id } = record; return headers; } }).keep', 'headers key'],
+    ['(r) => `\n// ${r.key}`', 'key'],
+    ['() => true', ''],
   ]) {
-    assert.equal(declared(filter({ keep: (0, eval)(`(${source})`) })), fields, source);
+    assert.equal(declaredBy(source), fields, source);
   }
   assert.equal(declared(filter({ fields: ['value'], keep: ({ key }) => key })), 'key value');
   assert.equal(declared(partitioner({ partition: ({ keyBytes }) => keyBytes })), 'key');
@@ -44,12 +52,106 @@ test('a module declares the parts that its function reads, and no others', () =>
   assert.equal(declared(stateful({ handle: (event) => (event.record ? event.record.headers : event.key) })), 'headers value');
 });
 
-test('a part that only another function reads is found in a script, and fails without its text', (context) => {
-  const late = (record) => record.timestamp > 5;
-  assert.throws(() => call(filter({ keep: (record) => late(record) })), { val: /add 'timestamp' to its fields/ });
-  context.after(() => (script.text = undefined));
-  script.text = String(late);
-  assert.equal(declared(filter({ keep: (record) => late(record) })), 'timestamp value');
+test('any other function of a script gets all parts, and that of a built module the headers only if it seems to use them', (context) => {
+  const withHeaders = [
+    '(record) => ({ emit: [{ value: { error: 1, record } }] })',
+    '(record) => ({ emit: [{ value: { original: record } }] })',
+    '(record, config) => record[config.part]',
+    '({ value, ...rest }) => ({ emit: [{ value: rest }] })',
+    '(r) => ({ emit: [{ value: { ...r, z: 1 } }] })',
+    '(r) => JSON.stringify(r)',
+    'function () { return arguments[0].headers; }',
+  ];
+  const without = [
+    '(record) => helper(1, record, other.text)',
+    '(r) => ({ emit: [{ ...r, value: { ...r.value } }] })',
+    '({ value, ...rest }) => ({ emit: [{ ...rest, value }] })',
+    '(...all) => all[0].timestamp',
+    "(r) => r.hasOwnProperty('key')",
+    '(r) => { const { key, ...rest } = r; return rest; }',
+  ];
+  for (const source of withHeaders) assert.equal(declaredBy(source), ALL, source);
+  for (const source of without) assert.equal(declaredBy(source), 'key place timestamp value', source);
+  const late = (record) => record.headers.length > 0;
+  assert.throws(() => call(filter({ keep: (record) => late(record) })), { val: /add 'headers' to its fields/ });
+  asScript(context);
+  for (const source of [...withHeaders, ...without]) assert.equal(declaredBy(source), ALL, source);
+  assert.equal(declared(stateful({ handle: (event) => late(event) })), ALL);
+  assert.equal(declared(partitioner({ partition: (record) => late(record) })), 'headers key timestamp value');
+  assert.equal(declared(filter({ fields: ['value'], keep: (record) => late(record) })), 'value');
+});
+
+test('a part that JSON cannot hold fails only the record whose function uses it', (context) => {
+  asScript(context);
+  const headers = [['trace', { base64: '/w==' }], ['tenant', 'acme']];
+  const outcomeOf = (change) => {
+    const record = { headers, unreadable: ['key', 'value', 'headers'] };
+    const [verdict] = JSON.parse(call(transform({ transform: (all) => change(all) }), record));
+    return script.exceptions.pop()?.[1] ?? verdict;
+  };
+  assert.equal(outcomeOf((record) => (new Map(record.textHeaders).get('tenant') === 'acme' ? 'pass' : 'drop')), 'pass');
+  assert.deepEqual(outcomeOf(({ key, headers }) => ({ emit: [{ key, headers }] })), { emit: [{ headers }] });
+  assert.deepEqual(outcomeOf(({ headers }) => ({ emit: [{ value: headers[0][1].bytes[0] }] })), { emit: [{ value: 255 }] });
+  assert.match(outcomeOf(({ value }) => value), /not valid JSON/);
+  assert.match(outcomeOf(({ key }) => key.length), /read keyBytes/);
+  assert.match(outcomeOf(({ headers }) => ({ emit: [{ value: headers }] })), /the header is not UTF-8/);
+});
+
+test('an exception fails only its record, with its line', (context) => {
+  asScript(context);
+  const records = JSON.stringify([{ value: { n: 1 } }, { value: {} }, { value: { n: 3 } }]);
+  const keeps = filter({ keep: ({ value }) => value.n.toFixed() > 0 });
+  const changes = transform({ transform: ({ value }) => ({ emit: [{ value: value.n }] }) });
+  const places = partitioner({ partition: ({ key }) => key.length });
+  for (const { module } of [keeps, changes, places]) module.init('{}');
+  assert.deepEqual([...keeps.transformJson.transformJson(records, 0n, 0n).val], [0, 2]);
+  assert.equal(changes.transformJson.transformJson(records, 0n, 0n).val, '[{"emit":[{"value":1}]},"drop",{"emit":[{"value":3}]}]');
+  assert.deepEqual([...places.partitioner.partition(keys(['a', null, 'abc']), 4)], [1, 0, 3]);
+  assert.deepEqual(script.exceptions.map(([index]) => index), [1, 1, 1]);
+  assert.match(script.exceptions[0][1], /toFixed.*\(boundary.test.js:\d+\)$/);
+});
+
+test('unknown members and options, and a change of a record that passes, warn once and change no result', (context) => {
+  const warnings = asScript(context);
+  const order = { value: { status: 'test', amount: 1, card: 2 } };
+  const isLarge = (record) => record.then ?? record.amount > 0;
+  for (const [options, kept, warning] of [
+    [{ keep: ({ status }) => status !== 'test' }, 1, /no member status.*did you mean value.status\? \(boundary.test.js/],
+    [{ keep: (record) => isLarge(record) }, 0, /no member amount/],
+    [{ keep: (r) => [r.value].some((r) => r.card) }, 1],
+    [{ keep: () => true, configschema: {} }, 1, /option configschema is unknown.*did you mean configSchema/],
+    [{ keep() { return this.least > 0; }, least: 1 }, 1],
+    [{ keep: ({ value }) => delete value.card }, 1, /keeps its stored bytes/],
+    [{ keep: ({ value }) => delete value.pin }, 1],
+    [{ fields: ['value'], keep: (record) => JSON.stringify(record).length > 0 }, 1, /only the parts that the option fields names/],
+  ]) {
+    const before = warnings().length;
+    const made = filter(options);
+    assert.deepEqual([call(made, order).length, call(made, order).length], [kept, kept]);
+    const messages = warnings().slice(before);
+    assert.ok(warning ? messages.length === 1 && warning.test(messages[0]) : messages.length === 0, `${options.keep}: ${messages}`);
+  }
+  const made = stateful({ handle: ({ value }) => ({ state: value ?? 0 }), onTimer() {} });
+  made.module.init('{}');
+  handle(made.stateful, [{ key: 'a', time: 1, record: order }]);
+  assert.match(warnings().slice(-2).join(), /option onTimer is unknown.*did you mean record.value\?/);
+});
+
+test('an object without a prototype comes back as such from a state', () => {
+  const made = stateful({
+    handle({ state = { counts: Object.create(null), empty: Object.create(null), plain: {} }, key }) {
+      state.counts[key] = (state.counts[key] ?? 0) + 1;
+      return { state, emit: [{ value: Object.values(state).map((part) => 'toString' in part) }] };
+    },
+  });
+  made.module.init('{}');
+  let state = '';
+  for (const key of ['1', 'constructor', '__proto__', 'constructor']) {
+    const reactions = made.stateful.handle(`[{"key":"${key}","time":1${state}}]`, 0n, 0n);
+    assert.deepEqual(JSON.parse(reactions)[0].emit, [{ value: [false, false, true] }]);
+    state = `,${/"state":.*(?=,"emit")/.exec(reactions)[0]}`;
+  }
+  assert.equal(state.replace(/\s/g, ''), ',"state":{"counts":{"1":1,"constructor":2,"__proto__":1},"empty":{},"plain":{}}');
 });
 
 test('an emitted part that is undefined is no copy of the input', () => {

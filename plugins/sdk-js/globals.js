@@ -1,5 +1,7 @@
 // The globals that QuickJS lacks, and that many packages from npm need when they load. build.js puts this file into each module.
 
+import { binaryParts, warn } from './levada-parts.js';
+
 // One character of UTF-8, or as much of one as is valid.
 const CHARACTER = new RegExp([
   '[\xc2-\xdf][\x80-\xbf]?',
@@ -61,7 +63,7 @@ function decoded(binary) {
 // `copies` has the copy of each object so far, so that an object may contain itself.
 function copied(value, copies) {
   if (typeof value === 'function' || typeof value === 'symbol') throw new TypeError(`structuredClone cannot copy a ${typeof value}`);
-  if (typeof value !== 'object' || value === null || JSON.isRawJSON?.(value)) return value;
+  if (typeof value !== 'object' || value === null || JSON.isRawJSON?.(value) || binaryParts.has(value)) return value;
   if (copies.has(value)) return copies.get(value);
   const known = (copy) => copies.set(value, copy) && copy;
   if (value instanceof Date || value instanceof RegExp) return known(new value.constructor(value));
@@ -96,6 +98,66 @@ function randomUUID() {
   return `${hex(8)}-${hex(4)}-4${hex(3)}-${variant}${hex(3)}-${hex(12)}`;
 }
 
+// The order of the Unicode Collation Algorithm (UTS #10) for English, which browsers use: that of characters, and that of accents.
+const [SYMBOLS, ALPHANUMERICS] = ['\t\n\v\f\r _-,;:!?.\'"()[]{}@*/\\&#%`^+<=>|~$', '0123456789abcdefghijklmnopqrstuvwxyz'];
+const ACCENTS = '\u0301\u0300\u0306\u0302\u030c\u030a\u0308\u030b\u0303\u0307\u0338\u0327\u0328\u0304\u0335\u036f';
+// The letters that sort as others, although Unicode does not decompose them.
+const VARIANTS = { ø: 'o\u0338', đ: 'd\u0335', ł: 'l\u0335', ß: 's\u036fs', æ: 'a\u036fe', œ: 'o\u036fe' };
+const PLAIN = /^[0-9a-z]*$/;
+const [SORT_KEYS_MAX, SORT_KEY_LENGTH_MAX] = [10_000, 100];
+const sortKeys = new Map();
+
+/**
+ * Compares as `localeCompare` does in a browser. That of QuickJS compares code points, so it sorts `Zoe` before `ana`.
+ * @param {string} one
+ * @param {string} other
+ * @returns {-1 | 0 | 1}
+ */
+export function compareTexts(one, other) {
+  const arePlain = PLAIN.test(one) && PLAIN.test(other);
+  const [first, second] = arePlain ? [one, other] : [sortKey(one), sortKey(other)];
+  return first < second ? -1 : first > second ? 1 : 0;
+}
+
+/**
+ * Returns a text that sorts by the letters, then by their accents, and then by their case.
+ * @param {string} text
+ * @returns {string}
+ */
+function sortKey(text) {
+  if (sortKeys.has(text)) return sortKeys.get(text);
+  let [letters, accents, cases] = ['', '', ''];
+  for (const character of text.normalize('NFD')) {
+    const lower = character.toLowerCase();
+    for (const part of VARIANTS[lower] ?? lower) {
+      const accent = ACCENTS.indexOf(part);
+      if (accent >= 0 || (part > '\x7f' && /\p{Mn}/u.test(part))) {
+        accents += accent >= 0 ? String.fromCharCode(2 + accent) : part;
+      } else {
+        letters += weightOf(part);
+        accents += '\x01';
+        cases += lower === character ? 'a' : 'b';
+      }
+    }
+  }
+  const key = `${letters}\0${accents}\0${cases}`;
+  if (sortKeys.size === SORT_KEYS_MAX) sortKeys.clear();
+  if (text.length <= SORT_KEY_LENGTH_MAX) sortKeys.set(text, key);
+  return key;
+}
+
+/**
+ * Symbols come before digits, and other alphabets after the Latin one.
+ * @param {string} character in lower case, without an accent
+ * @returns {string}
+ */
+function weightOf(character) {
+  if (ALPHANUMERICS.includes(character)) return character;
+  if (SYMBOLS.includes(character)) return String.fromCharCode(1 + SYMBOLS.indexOf(character));
+  warn('localeCompare knows only the order of Latin letters and ASCII; unlike a browser, it sorts other characters by code point');
+  return /[\p{L}\p{N}]/u.test(character) ? character : `/${character}`;
+}
+
 export const globals = {
   crypto: { getRandomValues, randomUUID },
   TextEncoder: Encoder,
@@ -124,7 +186,12 @@ function refuseLocales(prototype, name, isHarmless = () => false) {
 if (!globalThis.Intl) {
   for (const kind of [Object, Array, Number, Date, Object.getPrototypeOf(Uint8Array)]) refuseLocales(kind.prototype, 'toLocaleString');
   for (const name of ['toLocaleDateString', 'toLocaleTimeString']) refuseLocales(Date.prototype, name);
-  refuseLocales(String.prototype, 'localeCompare');
-  // English has the default cases of Unicode.
-  for (const name of ['toLocaleLowerCase', 'toLocaleUpperCase']) refuseLocales(String.prototype, name, (locale) => /^en\b/.test(locale));
+  String.prototype.localeCompare = function localeCompare(other) {
+    if (this === undefined || this === null) throw new TypeError(`localeCompare is called on ${this}`);
+    return compareTexts(String(this), String(other));
+  };
+  // English has the default order and the default cases of Unicode.
+  for (const name of ['localeCompare', 'toLocaleLowerCase', 'toLocaleUpperCase']) {
+    refuseLocales(String.prototype, name, (locale) => /^en\b/.test(locale));
+  }
 }

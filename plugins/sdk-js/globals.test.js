@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { globals } from './globals.js';
+import { compareTexts, globals } from './globals.js';
 
 test('texts are encoded as in Node.js', () => {
   for (const text of ['', 'aä€😀', 'half \ud83d', '\ufeffa']) {
@@ -43,4 +43,15 @@ test('random ids and bytes follow from Math.random', ({ mock }) => {
   const words = new Uint16Array(3);
   globals.crypto.getRandomValues(words.subarray(1, 2));
   assert.deepEqual([...words], [0, 0xffff, 0]);
+});
+
+test('texts in Latin letters sort as in Node.js', () => {
+  const { compare } = new Intl.Collator('en');
+  const ascii = Array.from({ length: 95 }, (_, code) => String.fromCharCode(32 + code));
+  const characters = [...ascii, ...'\t\náàâäãåÄçčéÉèěęñöőøØłđšßæœüÜżž'];
+  const words = ['', 'Zoe', 'ana', 'Ana', 'cote', 'côte', 'coté', 'Côté', 'ss', 'st', 'ae', 'af', 'a b', 'ab', 'a10', 'a9'];
+  const texts = [...characters, ...words, 'e\u0301', '2026-01-31T10:00Z'];
+  for (const one of texts) {
+    for (const other of texts) assert.equal(compareTexts(one, other), compare(one, other), `${one} and ${other}`);
+  }
 });

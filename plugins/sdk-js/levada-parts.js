@@ -1,21 +1,19 @@
 // Finds the parts of a record that a function reads, in the text of that function. The broker must know them before the first call, and
-// each further part costs time for each record.
+// each further part costs time for each record. This file also has what the other files of the SDK share.
 //
-// The answer is certain for `({ key }) => …` and `(record) => record.key`. A function that passes its record on is *open*. Then the
-// answer is a guess from the whole script, and the SDK gives its records getters for the other parts, so that none is silently missing.
+// The answer is a proof for `({ key }) => …` and `(record) => record.key`. Any other function is *open*, and gets all parts.
 
-const NAMES = 'key|value|headers|timestamp|topic|partition|offset|text|keyBytes|valueBytes';
-// A comment after code stays, because it may be a part of a text or a pattern.
-const COMMENT_LINE = /^\s*\/\/.*/gm;
+// A comment after code stays, because it may be a part of a text or a pattern. So does a line that may be a part of a template.
+const COMMENT_LINE = /^\s*\/\/(?!.*\$\{).*/gm;
 const FIRST_PARAMETER = /^(?=[\w$]+\s*=>)|^[^(]*\(/;
 const TOKEN = /\/\/.*|\/\*[^]*?\*\/|'(?:\\.|[^\\'])*'|"(?:\\.|[^\\"])*"|[\w$]+|\S/g;
 const MEMBER = /^\s*\??\.\s*([\w$]+)/;
 // What stands before and after a value whose content is not read.
 const [TEST_BEFORE, TEST_AFTER] = [/!\s*$/, /^\s*(?:&&|[=!]=|\?(?![?.]))/];
-// What stands before a record that is used as a whole. A copy in a list is an emitted record, which gets the other parts anyway.
-const WHOLE_BEFORE = /(?:(?<!\[\s*\{\s*)\.\.\.|\bvalue\s*:|\b(?:stringify|keys|values|entries)\()\s*$/;
-const ALL_PARTS = ['key', 'value', 'headers', 'timestamp', 'topic'];
-const GUESS = new RegExp(String.raw`(?<!\bvalue\??)\.(${NAMES})\b|[{,]\s*(${NAMES})\s*(?=[,}=]|:\s*[\w$]+\s*[,}=])`, 'g');
+// The same for `const { key, value: order } = record;`.
+const [PATTERN_BEFORE, PATTERN_AFTER] = [/\b(?:const|let|var)\s*\{([\w$\s,:]*)\}\s*=\s*$/, /^\s*(?:;|\n\s*[A-Za-z])/];
+// What stands before a record that is copied. A copy in a list is an emitted record, which gets the other parts anyway.
+const COPY_BEFORE = /(?:(?<!\[\s*\{\s*)\.\.\.|[{,]\s*[\w$]+\s*:|\{|\b(?:stringify|keys|values|entries)\()\s*$/;
 
 // The interpreter sets these. A built module has only the text of its functions. `exceptions` is a list if the broker takes the
 // exceptions of single records: see interpreter.wit.
@@ -34,22 +32,35 @@ export function warn(message) {
   warned.add(message);
 }
 
-// Returns the `names` that a function certainly reads of its parameter at `index`, or of the `member` of that parameter. If the function
-// `isOpen`, `guesses` has further names. `isCopied` says that it copies the record, which leaves out getters.
+// The keys and the values of headers that are not UTF-8, each with its bytes if they are known.
+export const binaryParts = new WeakMap();
+
+// Returns the `names` that a function reads of its parameter at `index`, or of the `member` of that parameter. If the function `isOpen`,
+// it may read others too. `isCopied` says that it certainly uses the record as a whole.
 export function findReads(reader, index = 0, member = undefined) {
-  const reads = { names: new Set(), guesses: [], isOpen: false, isCopied: false };
+  const reads = { names: new Set(), isOpen: false, isCopied: false };
   if (typeof reader !== 'function') return reads;
   const source = String(reader).replace(COMMENT_LINE, '');
   const start = FIRST_PARAMETER.exec(source)?.[0].length;
   const parameters = start === undefined ? undefined : splitList(tokensOf(source.slice(start)));
-  const isKnown = parameters?.slice(0, index + 1).every(([first]) => first !== '.') && !/\barguments\b|\[native code\]/.test(source);
+  const hasHiddenUses = /\b(?:arguments|eval)\b|\[native code\]/.test(source);
+  const isKnown = parameters?.slice(0, index + 1).every(([first]) => first !== '.') && !hasHiddenUses;
   if (!isKnown) reads.isOpen = true;
   else if (parameters[index]) readBinding(parameters[index], member, source, reads);
-  if (reads.isOpen) {
-    const text = script.text?.replace(COMMENT_LINE, '') ?? source;
-    reads.guesses.push(...Array.from(text.matchAll(GUESS), ([, read, bound]) => read ?? bound));
-  }
+  // A method, such as `hasOwnProperty`, gets the whole record.
+  if ([...reads.names].some((name) => name in Object.prototype)) reads.isOpen = true;
   return reads;
+}
+
+/**
+ * Whether an open function, or another one in its script, seems to read a member of a record.
+ * @param {Function} reader
+ * @param {string} name
+ * @returns {boolean}
+ */
+export function mentions(reader, name) {
+  const read = new RegExp(String.raw`(?<!\bvalue\??)\.${name}\b|[{,]\s*${name}\s*(?=[,}=]|:\s*[\w$]+\s*[,}=])`);
+  return read.test((script.text ?? String(reader)).replace(COMMENT_LINE, ''));
 }
 
 function* tokensOf(text) {
@@ -77,7 +88,7 @@ function readBinding([first, ...tokens], member, source, reads) {
   if (first !== '{') return /^[\w$]+$/.test(first) ? readVariable(first, member, source, reads) : (reads.isOpen = true);
   for (const [name, colon, ...target] of splitList(tokens)) {
     if (name === '.') readVariable(target[1], member, source, reads);
-    if (!/^[\w$]+$/.test(name)) Object.assign(reads, { isOpen: true, isCopied: true });
+    if (!/^[\w$]+$/.test(name)) reads.isOpen = true;
     else if (member === undefined) reads.names.add(name);
     else if (name === member) readBinding(colon === ':' ? target : [name], undefined, source, reads);
   }
@@ -85,24 +96,27 @@ function readBinding([first, ...tokens], member, source, reads) {
 
 function readVariable(variable, member, source, reads) {
   const uses = new RegExp(String.raw`(?<![\w$]|[^.]\.)${variable.replaceAll('$', '\\$')}(?![\w$])`, 'g');
-  // The declaration is one of these.
-  let otherUses = 0;
-  for (const { index } of source.matchAll(uses)) {
-    const before = source.slice(Math.max(0, index - 40), index);
+  // The first is the declaration.
+  for (const { index } of [...source.matchAll(uses)].slice(1)) {
+    const before = source.slice(Math.max(0, index - 100), index);
     let after = source.slice(index + variable.length, index + variable.length + 200);
     let found = MEMBER.exec(after);
+    const isRecord = member === undefined || found?.[1] === member;
     if (found && member !== undefined) {
-      if (found[1] !== member) continue;
+      if (!isRecord) continue;
       after = after.slice(found[0].length);
       found = MEMBER.exec(after);
     }
     const isIndexed = /^\s*(?:\?\.)?\s*\[/.test(after);
     const isTested = TEST_BEFORE.test(before) || TEST_AFTER.test(after) || (/\bif\s*\($/.test(before) && after.startsWith(')'));
-    if (found) reads.names.add(found[1]);
-    else if (isIndexed || !isTested) otherUses++;
-    const isWhole = !found && !isTested && otherUses > 1 && WHOLE_BEFORE.test(before);
-    if (isIndexed || isWhole) reads.guesses.push(...ALL_PARTS);
-    if (isWhole || (!found && before.endsWith('...'))) reads.isCopied = true;
+    const pattern = isRecord && PATTERN_AFTER.test(after) && PATTERN_BEFORE.exec(before)?.[1];
+    if (found) {
+      reads.names.add(found[1]);
+    } else if (pattern) {
+      for (const [, name] of pattern.matchAll(/(?:^|,)\s*([\w$]+)/g)) reads.names.add(name);
+    } else if (isIndexed || !isTested) {
+      reads.isOpen = true;
+      if (isIndexed || COPY_BEFORE.test(before) || (/,\s*$/.test(before) && /^\s*,?\s*\}/.test(after))) reads.isCopied = true;
+    }
   }
-  if (otherUses > 1) reads.isOpen = true;
 }

@@ -5,7 +5,7 @@
 //
 // In both, a member that is undefined is left out, and -0 is 0. In a result, an item that is undefined is null.
 
-import { script } from './levada-parts.js';
+import { binaryParts, script } from './levada-parts.js';
 
 const hostRecords = await import('levada:contract/records@0.2.0').catch(() => undefined);
 
@@ -13,11 +13,13 @@ const hostRecords = await import('levada:contract/records@0.2.0').catch(() => un
 // no other state needs a search for the name.
 const BIGINT = 'levada:bigint';
 const LARGE = 1e15;
+// An object without a prototype ends with this white space, which other readers of the state do not notice. Only while the state is
+// written or parsed, a member stands for it.
+const BARE_END = '\t \t}';
+const BARE = 'levada:bare';
 // Less than the stack allows.
 const DEPTH_MAX = 500;
 const PATH_LENGTH_MAX = 200;
-// The search for named members is slow. A long array was short before.
-const SEARCHED_ITEMS_MAX = 8;
 const PLACE = ['topic', 'partition', 'offset'];
 const IRREGULAR = Symbol('irregular');
 const { isArray } = Array;
@@ -28,10 +30,28 @@ const OBJECT = Object.prototype;
 const ARRAY = Array.prototype;
 
 // Stands for a key that is not UTF-8. It equals no text, and an emitted record may pass it on. Any other use fails.
-export const BINARY_KEY = new Proxy({}, { get: failBinaryKey });
+export const BINARY_KEY = binaryPart('the key is not UTF-8: read keyBytes instead');
 
-export function failBinaryKey() {
-  throw new Error('the key is not UTF-8: read keyBytes instead');
+/**
+ * The same for the value of a header. It has only the member `bytes`.
+ * @param {Uint8Array} bytes
+ * @returns {object}
+ */
+export function binaryHeader(bytes) {
+  return binaryPart('the value of the header is not UTF-8: read its member bytes instead', bytes);
+}
+
+/**
+ * @param {string} reason why a use fails
+ * @param {Uint8Array} [bytes]
+ */
+function binaryPart(reason, bytes) {
+  function fail() {
+    throw new Error(reason);
+  }
+  const part = new Proxy({}, { get: (_, name) => (name === 'bytes' && bytes) || fail(), ownKeys: fail });
+  binaryParts.set(part, bytes);
+  return part;
 }
 
 // A function of the module has returned something that the broker cannot take unchanged.
@@ -86,14 +106,21 @@ export function fromJson(json) {
 
 // Parses what `stateJson` has written.
 export function stateFromJson(json) {
+  if (hasBareEnd(json)) return parse(json.replace(/(\{\s*)?\t \t\}/g, (_, start) => `${start ?? ','}"${BARE}":0}`), storedValue);
   return hasLargeNumber(json) ? parse(json, storedValue) : parse(json);
 }
 
 // Parses the events of a stateful module, which have both records and states.
 export function eventsFromJson(json) {
-  if (!hasLargeNumber(json)) return parse(json);
-  const stored = parse(json, storedValue);
+  if (!hasLargeNumber(json) && !hasBareEnd(json)) return parse(json);
+  const stored = stateFromJson(json);
   return parse(json, exactNumber).map((event, index) => ('state' in event ? { ...event, state: stored[index].state } : event));
+}
+
+/** @param {string} json */
+function hasBareEnd(json) {
+  // `includes` takes much longer.
+  return json.replace(BARE_END, '').length < json.length;
 }
 
 function hasLargeNumber(json) {
@@ -111,6 +138,7 @@ function exactNumber(_, value, context) {
 // What JavaScript has written from a Number, such as a large sum, stays a Number.
 function storedValue(name, value, context) {
   if (typeof value === 'number') return String(value) === context?.source ? value : exactNumber(name, value, context);
+  if (value?.[BARE] === 0 && delete value[BARE]) return Object.setPrototypeOf(value, null);
   const mark = value?.[BIGINT];
   return mark?.[1] === LARGE && /^-?\d+$/.test(mark[0]) ? BigInt(mark[0]) : value;
 }
@@ -135,20 +163,44 @@ export function storedState(value, name, earlier) {
 // - JSON.stringify writes null for NaN, for an infinity, and for an item that it lacks.
 // - It asks each object and each function for `toJSON`. So the functions below see all that are not plain.
 // - It leaves out a symbol without a trace, but a script with symbols has that word.
+// - It cannot ask an object without a prototype. So the JSON of such an object has more braces than those that were asked.
 let writing;
 let isInDoubt;
+let objectsAsked;
 
 function checkedJson(value, kind, name) {
   let json;
   writing = kind;
   isInDoubt = script.hasSymbols;
+  objectsAsked = 0;
   try {
     json = stringify(value);
+    if (kind === 'state' && json && json.length - json.replaceAll('{', '').length > objectsAsked && hasBareObject(value)) {
+      const marked = stringify(value, (_, item) => (isBare(item) ? { ...item, [BARE]: 0 } : item));
+      json = marked.replace(/(?:,|(?<=\{))"levada:bare":0\}/g, BARE_END);
+    }
   } finally {
     writing = undefined;
     if (isInDoubt || json === undefined || hasOtherNulls(json, value)) check(value, kind === 'state', 0, name);
   }
   return json;
+}
+
+/**
+ * Whether a value is an object without a prototype, such as `Object.create(null)`.
+ * @param {unknown} value
+ */
+function isBare(value) {
+  return typeof value === 'object' && value !== null && getPrototypeOf(value) === null && !JSON.isRawJSON?.(value);
+}
+
+/**
+ * @param {any} value
+ * @returns {boolean}
+ */
+function hasBareObject(value) {
+  if (typeof value !== 'object' || value === null || typeof value.toJSON === 'function') return false;
+  return isBare(value) || values(value).some(hasBareObject);
 }
 
 // Whether the JSON of a value has more nulls than the value's own members explain.
@@ -165,7 +217,9 @@ function hasOtherNulls(json, value) {
 Object.defineProperty(OBJECT, 'toJSON', {
   configurable: true,
   get() {
-    if (writing && getPrototypeOf(this) !== OBJECT && !isPlainArray(this, writing === 'state')) isInDoubt = true;
+    if (!writing) return undefined;
+    if (getPrototypeOf(this) === OBJECT) objectsAsked++;
+    else if (!isPlainArray(this, writing === 'state')) isInDoubt = true;
     return undefined;
   },
   set(value) {
@@ -235,9 +289,9 @@ function isPlainArray(value, isState) {
   return getPrototypeOf(value) === ARRAY && !hasNamedMembers(value, isState);
 }
 
-// In a result, an array with items may have such members, as that of `match` does.
+// In a result, an array with items may have such members. In a state, only the array that `match` returns may have them.
 function hasNamedMembers(array, isState) {
-  return array.length <= (isState ? SEARCHED_ITEMS_MAX : 0) && values(array).length > array.length;
+  return (isState || array.length === 0) && values(array).length > array.length && !(array.input !== undefined && array.index >= 0);
 }
 
 // A faster way than through JSON, for plain objects, arrays, texts, finite numbers, booleans and null. `owned` may need no copy.
@@ -247,13 +301,14 @@ function regularCopy(value, depth, owned) {
     return typeof value === 'string' || typeof value === 'boolean' ? value : IRREGULAR;
   }
   if (value === null) return value;
-  const isObject = getPrototypeOf(value) === OBJECT;
+  const hasPrototype = getPrototypeOf(value) === OBJECT;
+  const isObject = hasPrototype || isBare(value);
   if (depth > DEPTH_MAX || !(isObject || isPlainArray(value, true))) return IRREGULAR;
   const items = isObject ? values(value) : value;
   // These functions are much faster than the loop. A zero may be -0, and `every` skips holes.
   const hasOnlyNumbers = items.every(isFinite) && !items.includes(0) && (isObject || !items.includes(undefined));
   if (hasOnlyNumbers && value === owned) return value;
-  const copy = isObject ? { ...value } : [...value];
+  const copy = hasPrototype ? { ...value } : isObject ? { __proto__: null, ...value } : [...value];
   if (hasOnlyNumbers) return copy;
   let names;
   for (let index = 0, { length } = items; index < length; index++) {
@@ -283,8 +338,8 @@ function isPlain(object) {
 export function unshared(value) {
   if (typeof value !== 'object' || value === null) return value;
   if (isArray(value)) return value.map(unshared);
-  if (getPrototypeOf(value) !== OBJECT && getPrototypeOf(value) !== null) return value;
-  const copy = { ...value };
+  if (getPrototypeOf(value) !== OBJECT && !isBare(value)) return value;
+  const copy = isBare(value) ? { __proto__: null, ...value } : { ...value };
   for (const name in copy) if (typeof copy[name] === 'object') copy[name] = unshared(copy[name]);
   return copy;
 }
@@ -464,7 +519,10 @@ function otherMember(name, part, input) {
 function headerJson(header, index) {
   const path = `.headers[${index}]`;
   if (!isArray(header) || header.length !== 2) throw new Misfit(header, 'expected [name, value]', path);
-  return `[${textJson(header[0], `${path}[0]`)},${header[1] === null ? null : textJson(header[1], `${path}[1]`)}]`;
+  const name = textJson(header[0], `${path}[0]`);
+  const bytes = binaryParts.get(header[1]);
+  if (bytes) return `[${name},{"base64":"${base64(bytes)}"}]`;
+  return `[${name},${header[1] === null ? null : textJson(header[1], `${path}[1]`)}]`;
 }
 
 function textJson(text, path) {

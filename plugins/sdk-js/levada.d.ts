@@ -10,8 +10,8 @@ export type Field = 'key' | 'value' | 'headers' | 'timestamp' | 'place' | 'text'
 /** The options of all functions that create a module. */
 export interface Options<Config> {
   /**
-   * The parts of a record that are read. The default is the value, and for a partitioner the key. The SDK adds the parts that it finds in
-   * the text of the function. Reading any other part fails the record.
+   * Limits the parts of a record that the function gets. The SDK adds the parts that it finds in the text of the function, and reading any
+   * other part fails the record. By default, the function gets all parts, unless its text proves that it reads only some.
    */
   fields?: readonly Field[];
   /** A JSON Schema. The broker checks each config against it. */
@@ -44,7 +44,10 @@ export interface JsonRecord<Value = any> {
   text?: string;
   keyBytes?: Uint8Array | null;
   valueBytes?: Uint8Array | null;
+  /** In a script, a value that is not UTF-8 equals no text, and has only the member `bytes`. It can be emitted again. */
   headers: [name: string, value: string | null][];
+  /** The same list. Every kind of module has this member. */
+  readonly textHeaders: [name: string, value: string | null][];
   timestamp: number;
   topic: string;
   partition: number;
@@ -61,7 +64,10 @@ export interface BytesRecord<Value = any> {
   readonly text: string | undefined;
   readonly keyBytes: Uint8Array | null;
   readonly valueBytes: Uint8Array | null;
+  /** To compare a value with a text, read `textHeaders`. */
   readonly headers: [name: string, value: Uint8Array | null][];
+  /** A value that is not UTF-8 equals no text, and has only the member `bytes`. */
+  readonly textHeaders: [name: string, value: string | null][];
   readonly timestamp: number;
 }
 

@@ -7,8 +7,8 @@
 //     });
 //
 // All functions have these options:
-// - `fields`: parts of a record besides those that levada-parts.js finds in the function: 'key', 'value', 'headers', 'timestamp',
-//   'place'; and 'text' or 'bytes' for values that need not be JSON
+// - `fields`: the parts of a record that the function gets: 'key', 'value', 'headers', 'timestamp', 'place'; and 'text' or 'bytes' for
+//   values that need not be JSON. It also gets those that levada-parts.js finds in it. The default is all that it may read.
 // - `configSchema`: a JSON Schema for the config, as an object
 // - `init`: gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the
 //   message, with its line.
@@ -20,9 +20,9 @@
 //
 // `console.log`, `debug`, `info`, `warn` and `error` write to the module's log (`levada module logs NAME`), and so does `log` below.
 
-import { findReads, script, warn, warnings } from './levada-parts.js';
+import { findReads, mentions, script, warn, warnings } from './levada-parts.js';
 import {
-  BINARY_KEY, checkedAssignment, checkedPartition, eventsFromJson, failBinaryKey, fromJson, isKept, kindOf, Misfit, reactionJson,
+  BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, eventsFromJson, fromJson, isKept, kindOf, Misfit, reactionJson,
   Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
@@ -31,9 +31,17 @@ const UNSUPPORTED = { tag: 'unsupported' };
 // The field for each member of a record: in the JSON form, and in a layout, whose keys and values are bytes.
 const JSON_FIELDS = {
   __proto__: null, key: 'key', value: 'value', headers: 'headers', timestamp: 'timestamp', topic: 'place', partition: 'place',
-  offset: 'place', text: 'text', keyBytes: 'bytes', valueBytes: 'bytes',
+  offset: 'place', text: 'text', keyBytes: 'bytes', valueBytes: 'bytes', textHeaders: 'headers',
 };
 const LAYOUT_FIELDS = { __proto__: null, ...JSON_FIELDS, text: 'value', keyBytes: 'key', valueBytes: 'value' };
+const ALL_FIELDS = ['key', 'value', 'headers', 'timestamp', 'place'];
+// The members that a copy of an aggregator's record has.
+const COPIED_MEMBERS = ['key', 'value', 'headers', 'timestamp', 'topic', 'partition', 'offset'];
+const EVENT_MEMBERS = ['key', 'time', 'state', 'timer', 'source', 'record'];
+const COMMON_OPTIONS = ['fields', 'configSchema', 'init'];
+const STATE_OPTIONS = ['stateVersion', 'migrate'];
+// Code that may change an object.
+const CHANGE = /\bdelete\b|(?:\.[\w$]+|\])\s*(?:[-+*/%|&?]*=(?![=>])|\+\+|--)|\.(?:push|pop|shift|unshift|splice|sort|assign)\(/;
 // The members of an aggregator's record for each field besides the value.
 const RECORD_PARTS = {
   key: ['keyBytes'], headers: ['headers'], timestamp: ['timestamp'], place: ['topic', 'partition', 'offset'],
@@ -42,9 +50,13 @@ const RECORD_PARTS = {
 // The fields that the contract does not have, each with those from which it is made.
 const RAW_FIELDS = { text: ['value'], bytes: ['key', 'value'] };
 
-// An instance compares `load` and `save` on so many records, and counts at least so many for each group.
+// An instance looks for an author's mistakes in so many records. A check of `load` and `save` counts at least so many for each group.
 const [CHECKED_RECORDS, CHECKED_GROUP_RECORDS_MIN] = [2000, 125];
 const KNOWN_STACKS_MAX = 100;
+const MISSING_GLOBALS = {
+  'ReferenceError: Intl is not defined': 'a module has no locales and no time zones; use the methods for UTC, or FORMAT_TIMESTAMP in SQL',
+  'ReferenceError: Buffer is not defined': "use a Uint8Array, or add the package buffer with esbuild's option --inject",
+};
 
 // The functions of the broker. Tests in Node.js do not have them, and use its console instead.
 const host = await import('levada:plugin/host@0.1.0').catch(() => undefined);
@@ -127,13 +139,17 @@ function shown(value) {
 export function filter(options) {
   // A missing field gives undefined too, which drops the record. So only the text shows a forgotten `return`.
   const lacksReturn = /}$/.test(options.keep) && !/\breturn\b|\[native code\]/.test(options.keep);
-  return transformModule(options, 'keep', (records, config, call) => {
+  return transformModule(options, 'keep', (records, config, call, checkUnchanged) => {
     const kept = [];
     for (let index = 0; index < records.length; index++) {
       try {
         const result = options.keep(records[current = index], config, call);
-        if (result && (result === true || isKept(result, options.keep))) kept.push(index);
-        else if (lacksReturn && result === undefined) throw new Misfit(result, 'expected true or false, but the function has no return');
+        if (result && (result === true || isKept(result, options.keep))) {
+          kept.push(index);
+          checkUnchanged?.(index);
+        } else if (lacksReturn && result === undefined) {
+          throw new Misfit(result, 'expected true or false, but the function has no return');
+        }
       } catch (error) {
         failRecord(error, 'keep', options);
       }
@@ -146,12 +162,13 @@ export function filter(options) {
 // { emit: [{ key, value, headers, timestamp, tombstone }, …] }. Emitted records replace the original one, and copy the parts that they
 // do not have from it. `text` or `valueBytes` can replace `value`, and `keyBytes` can replace `key`. `to` names an output of the step.
 export function transform(options) {
-  return transformModule(options, 'transform', (records, config, call) => {
+  return transformModule(options, 'transform', (records, config, call, checkUnchanged) => {
     const verdicts = [];
     for (let index = 0; index < records.length; index++) {
       const record = records[current = index];
       try {
         verdicts[index] = verdictJson(options.transform(record, config, call), record, isTombstone);
+        if (checkUnchanged && verdicts[index] === '"pass"') checkUnchanged(index);
       } catch (error) {
         failRecord(error, 'transform', options);
         verdicts[index] = '"drop"';
@@ -162,17 +179,21 @@ export function transform(options) {
 }
 
 // Chooses the partition of a record. `partition(record, partitionCount, config, call)` returns a number from 0 to below the count. A
-// record has `topic`, `key` (text or null), `value` (parsed JSON, else undefined), `keyBytes`, `valueBytes`, `headers`, `timestamp`. The
-// broker's own partitioner uses `murmur2` below.
+// record has `topic`, `key` (text or null), `value` (parsed JSON, else undefined), `keyBytes`, `valueBytes`, `timestamp`, and
+// `headers` with values as bytes, or `textHeaders`. The broker's own partitioner uses `murmur2` below.
 export function partitioner(options) {
-  const fields = fieldsOf(options, 'key', LAYOUT_FIELDS, findReads(options.partition));
-  const { module, run } = createModule(options, fields);
+  const reads = findReads(options.partition);
+  const fields = fieldsOf(options, reads.isOpen ? ['key', 'value', 'headers', 'timestamp'] : ['key'], LAYOUT_FIELDS, reads);
+  const { module, run } = createModule(options, fields, ['partition']);
   const declared = module.describe().fields;
   const missing = ['keyBytes', 'valueBytes', 'headers', 'timestamp'].filter((name) => !declared[LAYOUT_FIELDS[name]]);
-  const Record = withGetters(Object.create(KeyRecord), missing, (name) => unnamedPart(LAYOUT_FIELDS[name]));
+  const members = Object.create(unknownMembers('record', reads, []), Object.getOwnPropertyDescriptors(KeyRecord));
+  const Record = withGetters(members, missing, (name) => unnamedPart(LAYOUT_FIELDS[name]));
+  const copied = reads.isOpen && ownMembers(['key', 'value'].filter((name) => declared[name]));
   const partition = (keys, count) => {
     try {
       const { records, call } = readKeys(keys, Record);
+      if (copied) for (const record of records) Object.defineProperties(record, copied);
       return new Uint32Array(run('partition', (config) =>
         records.map((record, index) => {
           current = index;
@@ -195,7 +216,7 @@ export function partitioner(options) {
 // Assigns partitions to members. `assign(input, config)` returns a list of { topic, partition } for each of `input.members`. A topic is
 // an index in `input.topics`.
 export function assignor(options) {
-  const { module, run } = createModule(options, options.fields ?? []);
+  const { module, run } = createModule(options, options.fields ?? [], ['assign']);
   return { module, assignor: { assign: (input) => run('assign', (config) => checkedAssignment(options.assign(input, config))) } };
 }
 
@@ -212,8 +233,14 @@ export function aggregator(options) {
   const { fields = ['value'] } = options;
   const reads = [options.add, options.remove].map((step) => findReads(step, 1));
   const readsMore = reads.some(({ names, isOpen }) => isOpen || [...names].some((name) => !fields.includes(LAYOUT_FIELDS[name])));
-  const { module, run } = createModule(options, readsMore ? [...fields, 'value'] : fields);
-  const [add, remove] = [options.add, options.remove].map((step) => step && withWholeArguments(step, options.fields));
+  if (options.fields && reads.some(({ isCopied }) => isCopied)) warnOfPartialCopy(fields, ALL_FIELDS);
+  const readsPlace = reads.some(({ names, isOpen }) => (isOpen && !options.fields) || RECORD_PARTS.place.some((name) => names.has(name)));
+  const declared = [...fields, ...(readsMore ? ['value'] : []), ...(readsPlace ? ['place'] : [])];
+  const ownOptions = ['zero', 'add', 'value', 'merge', 'remove', 'load', 'save', ...STATE_OPTIONS];
+  const { module, run } = createModule(options, declared, ownOptions);
+  const [add, remove] = [options.add, options.remove].map((step, at) => step && withWholeArguments(step, options.fields, reads[at]));
+  const allReads = { names: new Set(reads.flatMap(({ names }) => [...names])), isOpen: reads.some(({ isOpen }) => isOpen) };
+  const unknown = unknownMembers('record', allReads, []);
   const form = accumulatorForm(options);
   const value = (stored, group, config) => options.value(form.load(stored, config), group.toWhole(), config);
   const rowOf = options.value?.length === 1 && !form.keepsObjects ? options.value.bind(options) : value;
@@ -225,7 +252,7 @@ export function aggregator(options) {
     run(name, (config) => writeAnswers(answerGroups(readGroups(bytes), convert, accumulatorJson, config, name === 'merge')), bytes);
   const folded = (name, step, bytes, batch, eachRecord) =>
     run(name, (config) =>
-      writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), { name, step, form, config, eachRecord })), bytes, batch);
+      writeAnswers(foldGroups(readGroups(bytes), readBatch(batch, unknown), { name, step, form, config, eachRecord })), bytes, batch);
   const functions = {
     fold: (bytes, batch, eachRecord) => folded('add', add, bytes, batch, eachRecord),
     result: (bytes) => run('value', (config) => writeAnswers(answerGroups(readGroups(bytes), rowOf, rowJson, config)), bytes),
@@ -237,7 +264,7 @@ export function aggregator(options) {
     // Those of the interface `aggregator-json`, which are about twice as fast.
     foldJson: (bytes, batch, eachRecord, accumulators, values) => run('add', (config) => {
       const fold = { name: 'add', step: add, form, config, eachRecord };
-      return foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), fold).join('\n');
+      return foldGroups(readGroups(bytes, accumulators), readBatch(batch, unknown, values), fold).join('\n');
     }, bytes, batch),
     resultJson: (bytes, accumulators) =>
       run('value', (config) => answerGroups(readGroups(bytes, accumulators), rowOf, rowJson, config).join('\n'), bytes),
@@ -254,10 +281,12 @@ export function aggregator(options) {
 // Optional: `migrate(fromVersion, state, config)`, `stateVersion`.
 export function stateful(options) {
   const reads = findReads(options.handle, 0, 'record');
-  const fields = fieldsOf(options, 'value', JSON_FIELDS, reads);
+  const fields = fieldsOf(options, reads.isOpen ? openFields(options.handle, reads, ['key', 'headers']) : ['value'], JSON_FIELDS, reads);
   if (fields.some(isRawField)) onlyJson();
-  const { module, run } = createModule(options, fields);
-  const Record = reads.isOpen && recordPrototype(fields, (name) => (isRawField(JSON_FIELDS[name]) ? onlyJson() : undefined));
+  const { module, run } = createModule(options, fields, ['handle', ...STATE_OPTIONS]);
+  const Record = recordPrototype(fields, reads, (name) => (isRawField(JSON_FIELDS[name]) ? onlyJson() : undefined));
+  const eventReads = findReads(options.handle);
+  const Event = [...eventReads.names].some((name) => !EVENT_MEMBERS.includes(name)) && unknownMembers('event', eventReads, EVENT_MEMBERS);
   const lacksValue = (record) => fields.includes('value') && !Object.hasOwn(record, 'value');
   const handle = (json, timeMs, seed) =>
     run('handle', (config) => {
@@ -267,7 +296,9 @@ export function stateful(options) {
       for (let index = 0; index < events.length; index++) {
         const event = events[current = index];
         const { record } = event;
+        if (record?.unreadable) markUnreadable(record);
         if (Record && record) Object.setPrototypeOf(record, Record);
+        if (Event) Object.setPrototypeOf(event, Event);
         reactions[index] = reactionJson(options.handle(event, config, call), record, lacksValue);
       }
       return `[${reactions.join()}]`;
@@ -310,23 +341,119 @@ export function murmur2(key) {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-// The fields that a module names, or else the usual one and the guessed ones; and those that its function certainly reads.
-function fieldsOf({ fields }, usual, fieldOf, { names, guesses }) {
-  // A guess must not make the module accept values that are not JSON.
-  const guessed = guesses.map((name) => fieldOf[name]).filter((field) => !isRawField(field));
-  return [...new Set([...(fields ?? [usual, ...guessed]), ...[...names].flatMap((name) => fieldOf[name] ?? [])])];
+// The fields that a module names, or else the usual ones; and those that its function certainly reads.
+function fieldsOf({ fields }, usual, fieldOf, { names, isCopied }) {
+  if (fields && isCopied) warnOfPartialCopy(fields, usual);
+  return [...new Set([...(fields ?? usual), ...[...names].flatMap((name) => fieldOf[name] ?? [])])];
 }
 
-// A prototype for records in the JSON form. It has a getter for each member that the fields lack, which fails unless `read` returns a
-// list with that member.
-function recordPrototype(fields, read) {
+/**
+ * @param {string[]} fields those that the module names
+ * @param {string[]} all
+ */
+function warnOfPartialCopy(fields, all) {
+  if (all.every((field) => fields.includes(field))) return;
+  warn(`a copy of a record has only the parts that the option fields names (${fields.join(', ')}); for all parts, remove that option`);
+}
+
+/**
+ * Returns the fields of an open function in the JSON form. Only a script gets keys and headers that are not UTF-8. For a built module,
+ * the broker fails such a record, so the module asks for these `risky` parts only if it seems to use them.
+ * @param {Function} reader
+ * @param {{ isCopied: boolean }} reads
+ * @param {string[]} risky
+ * @returns {string[]}
+ */
+function openFields(reader, { isCopied }, risky) {
+  return ALL_FIELDS.filter((field) => script.exceptions || isCopied || !risky.includes(field) || mentions(reader, field));
+}
+
+// A prototype for records in the JSON form, or undefined if they need none. It has a getter for each member that the fields lack, which
+// fails unless `read` returns a list with that member.
+function recordPrototype(fields, reads, read) {
+  if (!reads.isOpen && [...reads.names].every((name) => name in JSON_FIELDS && name !== 'textHeaders')) return undefined;
+  const members = {
+    __proto__: unknownMembers('record', reads, Object.keys(JSON_FIELDS)),
+    get textHeaders() { return this.headers; },
+  };
+  // An emitted copy must not list it.
+  Object.defineProperty(members, 'textHeaders', { enumerable: false });
   const missing = Object.keys(JSON_FIELDS).filter((name) => !fields.includes(JSON_FIELDS[name]));
-  return withGetters({}, missing, (name) => (read(name) ?? unnamedPart(JSON_FIELDS[name]))[0]);
+  return withGetters(members, missing, (name) => (read(name) ?? unnamedPart(JSON_FIELDS[name]))[0]);
+}
+
+/**
+ * Returns the end of a prototype chain, which warns when a function reads a member that does not exist. Libraries probe for members, so
+ * it warns only of those that the function's text has, or the value of the record.
+ * @param {'record' | 'event'} subject
+ * @param {{ names: Set<string> }} reads
+ * @param {string[]} optional members that may be absent
+ * @returns {object}
+ */
+function unknownMembers(subject, { names }, optional) {
+  const settled = new Set(optional);
+  return new Proxy({}, {
+    get(target, name, receiver) {
+      if (typeof name !== 'string' || name in target || settled.has(name)) return Reflect.get(target, name, receiver);
+      const value = subject === 'record' ? unlessInvalid((record) => record.value, receiver) : undefined;
+      if (!names.has(name) && !(typeof value === 'object' && value !== null && Object.hasOwn(value, name))) return undefined;
+      settled.add(name);
+      const meant = subject === 'record' ? `value.${name}` : name in JSON_FIELDS ? `record.${name}` : `record.value.${name}`;
+      warn(failure(new Error(`the ${subject} has no member ${name}, so it is always undefined; did you mean ${meant}?`)));
+      return undefined;
+    },
+  });
+}
+
+/**
+ * Gives a record in the JSON form the parts that JSON cannot hold. They fail the record only when the module uses them.
+ * @param {Record<string, any>} record
+ */
+function markUnreadable(record) {
+  const { unreadable } = record;
+  delete record.unreadable;
+  if (unreadable.includes('key')) record.key = BINARY_KEY;
+  if (unreadable.includes('headers')) {
+    for (const header of record.headers) if (header[1]?.base64) header[1] = binaryHeader(bytesOf(atob(header[1].base64)));
+  }
+  if (unreadable.includes('value')) {
+    Object.defineProperty(record, 'value', ownMember('value', () => {
+      throw new Error("the value of the record is not valid JSON; to read such values, add 'text' or 'bytes' to the module's fields");
+    }));
+  }
+}
+
+/**
+ * A copy of a record leaves out the getters of its prototype. Returns the descriptors that repeat these in the record itself.
+ * @param {string[]} names
+ * @returns {PropertyDescriptorMap}
+ */
+function ownMembers(names) {
+  return Object.fromEntries(names.map((name) => [name, ownMember(name, function get() {
+    return Reflect.get(Object.getPrototypeOf(this), name, this);
+  })]));
+}
+
+/**
+ * @param {string} name
+ * @param {() => unknown} get
+ * @returns {PropertyDescriptor}
+ */
+function ownMember(name, get) {
+  return {
+    get,
+    set(part) {
+      setPart(this, name, part);
+    },
+    enumerable: true,
+    configurable: true,
+  };
 }
 
 function withGetters(prototype, names, read) {
   for (const name of names) {
     Object.defineProperty(prototype, name, {
+      configurable: true,
       get: () => read(name),
       set(part) {
         setPart(this, name, part);
@@ -349,16 +476,36 @@ function onlyJson() {
   throw new Error('a stateful module reads only JSON; read text or bytes in a transform before it');
 }
 
-// Records and groups read their parts only on demand, so `{ ...record }` would copy none. A step that takes the group, or a module that
-// declares more than the value, gets objects that have their parts.
-function withWholeArguments(step, fields = ['value']) {
-  const parts = fields.flatMap((field) => RECORD_PARTS[field] ?? []);
-  if (parts.length === 0 && step.length === 2) return step;
+// Records and groups read their parts only on demand, so `{ ...record }` would copy none. A step that takes the group, that is open, or
+// whose module declares more than the value, gets objects that have their parts.
+function withWholeArguments(step, fields, { isOpen }) {
+  const parts = (fields ?? []).flatMap((field) => RECORD_PARTS[field] ?? []);
+  if (parts.length === 0 && step.length === 2 && !isOpen) return step;
+  const members = fields ? ownMembers(fields.filter((field) => field === 'value')) : { ...ownMembers(COPIED_MEMBERS), ...STORABLE_RECORD };
   return (accumulator, record, group, config) => {
+    if (isOpen) {
+      const { indexInCall } = record;
+      const parsed = Object.getOwnPropertyDescriptor(record, 'value');
+      record = Object.create(Object.getPrototypeOf(record), members);
+      Object.defineProperty(record, 'indexInCall', { value: indexInCall });
+      if (parsed) Object.defineProperty(record, 'value', parsed);
+    }
     for (const part of parts) setPart(record, part, record[part]);
     return step(accumulator, record, step.length === 2 ? group : group.toWhole(), config);
   };
 }
+
+// With these members, a record and its copies can be a part of a state. The bytes of a header come back as a text, or as numbers.
+const STORABLE_RECORD = {
+  toJSON: { value: undefined },
+  headers: ownMember('headers', function get() {
+    const headers = Reflect.get(Object.getPrototypeOf(this), 'headers', this);
+    for (const [, bytes] of headers) {
+      if (bytes) Object.defineProperty(bytes, 'toJSON', { value: () => unlessInvalid(text, bytes) ?? [...bytes] });
+    }
+    return headers;
+  }),
+};
 
 /**
  * Returns how an aggregator's accumulators become JSON, and come back.
@@ -448,25 +595,45 @@ function isRawField(field) {
 
 function transformModule(options, name, judge) {
   const reads = findReads(options[name]);
-  // After a mere guess, a getter asks for the key.
-  if (hostRecords && !reads.isCopied) reads.guesses = reads.guesses.filter((part) => part !== 'key');
-  const fields = fieldsOf(options, 'value', JSON_FIELDS, reads);
+  const fields = fieldsOf(options, reads.isOpen ? openFields(options[name], reads, ['headers']) : [], JSON_FIELDS, reads);
   const isRaw = fields.some(isRawField);
-  // A key that is not UTF-8 fails its record if the module declares keys, even if the function only passes it on.
-  const asksForKeys = hostRecords && fields.includes('key') && !options.fields?.includes('key');
-  const Record = reads.isOpen && recordPrototype(fields, (part) => hostRecords && LATE_PARTS[part]?.());
+  // In a built module, a key that is not UTF-8 fails its record if the module declares keys, even if the function only passes it on.
+  const asksForKeys = hostRecords && !script.exceptions && fields.includes('key') && !options.fields?.includes('key');
+  const Record = recordPrototype(fields, reads, (part) => hostRecords && LATE_PARTS[part]?.());
   // The broker accepts any value if the module declares none.
   const isDeclared = (field) => !isRawField(field) && !(isRaw && field === 'value') && !(asksForKeys && field === 'key');
-  const { module, run } = createModule(options, fields.filter(isDeclared));
+  const { module, run } = createModule(options, fields.filter(isDeclared), [name]);
+  let recordsToCheck = !isRaw && (reads.isOpen || CHANGE.test(options[name])) ? CHECKED_RECORDS : 0;
   const transformJson = (json, timeMs, seed) =>
     run(name, (config) => {
       const records = fromJson(json);
+      for (let index = 0; index < records.length; index++) if (records[index].unreadable) markUnreadable(records[index]);
       if (isRaw) addRawParts(records, fields);
       if (asksForKeys) for (let index = 0; index < records.length; index++) records[index].key = keyOf(index);
       if (Record) for (let index = 0; index < records.length; index++) Object.setPrototypeOf(records[index], Record);
-      return judge(records, config, callOf(timeMs, seed));
+      const checkUnchanged = recordsToCheck > 0 ? changeCheck(json, records, options[name]) : undefined;
+      if (checkUnchanged) recordsToCheck -= records.length;
+      return judge(records, config, callOf(timeMs, seed), checkUnchanged);
     }, String(seed), json);
   return { module, transformJson: { transformJson } };
+}
+
+/**
+ * Returns a function that warns if the module has changed the value of a record that passes.
+ * @param {string} json of the records
+ * @param {Record<string, unknown>[]} records
+ * @param {Function} origin the module's function
+ * @returns {(index: number) => void}
+ */
+function changeCheck(json, records, origin) {
+  let stored;
+  return (index) => {
+    stored ??= fromJson(json);
+    const [before, after] = [stored[index], records[index]].map((record) => unlessInvalid(({ value }) => JSON.stringify(value), record));
+    if (before === after) return;
+    const problem = 'the function has changed the value of a record that passes, but such a record keeps its stored bytes';
+    warn(failure(`${problem}; to write the change, let a transform return { emit: [{ value }] }`, origin));
+  };
 }
 
 // The parts of its current record that a transform can get during the call.
@@ -478,8 +645,7 @@ const LATE_PARTS = {
 };
 
 function keyOf(index) {
-  const bytes = hostRecords.key(index);
-  return bytes ? unlessInvalid(text, bytes) ?? BINARY_KEY : null;
+  return keyText(hostRecords.key(index));
 }
 
 function isTombstone(record) {
@@ -520,10 +686,11 @@ function unlessInvalid(convert, part) {
 
 // Creates the interface `module`, and a function that runs the calls of the others. An exception becomes an error of the contract.
 // That function gets the name of the option that it calls, the call, and texts and bytes from which the random numbers follow.
-function createModule(options, fields) {
+function createModule(options, fields, ownOptions) {
   const { configSchema, stateVersion = 0, init = (config) => config } = options;
   const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
   if (waiting) throw new Error(`${waiting} is async, but a module cannot wait for anything; remove the word async`);
+  warnOfUnknownOptions(options, [...ownOptions, ...COMMON_OPTIONS]);
   let state;
   const module = {
     describe: () => ({
@@ -564,6 +731,19 @@ function createModule(options, fields) {
   return { module, run };
 }
 
+/**
+ * @param {Record<string, unknown>} options
+ * @param {string[]} known
+ */
+function warnOfUnknownOptions(options, known) {
+  for (const name of Object.keys(options).filter((name) => !known.includes(name))) {
+    // The functions of a module may use it as a helper.
+    if (Object.values(options).some((option) => typeof option === 'function' && String(option).includes(`.${name}`))) continue;
+    const meant = known.find((other) => other.toLowerCase() === name.toLowerCase().replaceAll('_', ''));
+    warn(`the option ${name} is unknown, and has no effect; ${meant ? `did you mean ${meant}?` : `the options are ${known.join(', ')}`}`);
+  }
+}
+
 function writeWarnings() {
   for (const message of warnings.splice(0)) log('warn', message);
 }
@@ -574,6 +754,7 @@ export function failure(error, origin) {
   if (error instanceof TypeError && /convert bigint/i.test(text)) {
     text += '; a large integer is a BigInt, so write BigInt(x) * 2n, or round it with Number(x)';
   }
+  if (error instanceof ReferenceError && Object.hasOwn(MISSING_GLOBALS, text)) text += `; ${MISSING_GLOBALS[text]}`;
   const place = placeIn(`${error?.stack}\n${origin?.fileName}:${origin?.lineNumber}:${origin?.columnNumber}`);
   // The broker cuts a reason after 1 KiB, which must not cost the line.
   return wellFormed(place ? `${text.length > 800 ? `${text.slice(0, 800).replace(/[\ud800-\udbff]$/, '')}…` : text} (${place})` : text);
@@ -583,7 +764,8 @@ export function failure(error, origin) {
 const knownStacks = new Map();
 
 /**
- * Returns the first line of the module in a stack. A call there is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
+ * Returns the first line of the module in a stack. A call there is `at judge (/module.js:12:7)`; Node.js says
+ * `(file:///…/module.js:12:7)`.
  * @param {string} stack
  * @returns {string | undefined}
  */
@@ -617,11 +799,15 @@ function text(bytes) {
 }
 
 function keyText(bytes) {
-  try {
-    return bytes && text(bytes);
-  } catch {
-    failBinaryKey();
-  }
+  return bytes ? unlessInvalid(text, bytes) ?? BINARY_KEY : null;
+}
+
+/**
+ * @param {[string, Uint8Array | null][]} headers
+ * @returns {[string, string | object | null][]}
+ */
+function textHeadersOf(headers) {
+  return headers.map(([name, bytes]) => [name, bytes && (unlessInvalid(text, bytes) ?? binaryHeader(bytes))]);
 }
 
 function utf8(string) {
@@ -652,6 +838,7 @@ const KeyRecord = {
   get key() { return keyText(this.keyBytes); },
   get text() { return unlessInvalid(text, this.valueBytes); },
   get value() { return unlessInvalid(fromJson, this.text); },
+  get textHeaders() { return textHeadersOf(this.headers); },
 };
 
 class Reader {
@@ -708,9 +895,9 @@ function readKeys(bytes, Record) {
   return { records, call };
 }
 
-// Returns the prototype of the records of a batch, and the values that the broker has sent as JSON. A record has only its `index`, and
+// Returns the prototype of the records of a batch, and the values that the broker has sent as JSON. A record has only its `indexInCall`, and
 // reads a part when that is used: in QuickJS, an object with all parts would cost more than parsing the value.
-function readBatch(bytes, json) {
+function readBatch(bytes, unknown, json) {
   const textAt = textsOf(bytes);
   let found = json ? undefined : findRecords(bytes);
   const startOf = (index) => (found ??= findRecords(bytes)).starts[index];
@@ -722,19 +909,20 @@ function readBatch(bytes, json) {
     return reader;
   };
   const Record = {
-    get topic() { return sectionOf(this.index).topic; },
-    get partition() { return sectionOf(this.index).partition; },
-    get offset() { return sectionOf(this.index).base + after(this.index, 1).varint(); },
-    get keyBytes() { return after(this.index, 2).part(); },
-    get valueBytes() { return after(this.index, 3).part(); },
+    __proto__: unknown,
+    get topic() { return sectionOf(this.indexInCall).topic; },
+    get partition() { return sectionOf(this.indexInCall).partition; },
+    get offset() { return sectionOf(this.indexInCall).base + after(this.indexInCall, 1).varint(); },
+    get keyBytes() { return after(this.indexInCall, 2).part(); },
+    get valueBytes() { return after(this.indexInCall, 3).part(); },
     get text() { return unlessInvalid(text, this.valueBytes); },
     get timestamp() {
-      const { baseTimestamp, appendTime } = sectionOf(this.index);
-      return baseTimestamp + (appendTime ? 0 : after(this.index, 0).varint());
+      const { baseTimestamp, appendTime } = sectionOf(this.indexInCall);
+      return baseTimestamp + (appendTime ? 0 : after(this.indexInCall, 0).varint());
     },
     get key() { return keyText(this.keyBytes); },
     get value() {
-      let at = startOf(this.index) + 1;
+      let at = startOf(this.indexInCall) + 1;
       while (bytes[at++] > 0x7f);
       while (bytes[at++] > 0x7f);
       // The varints of the lengths of the key and the value, without a call. They are twice the length, or 1 for null.
@@ -750,9 +938,10 @@ function readBatch(bytes, json) {
       }
     },
     get headers() {
-      const reader = after(this.index, 4);
+      const reader = after(this.indexInCall, 4);
       return reader.list(reader.varint(), () => [reader.text(reader.varint()), reader.part()]);
     },
+    get textHeaders() { return textHeadersOf(this.headers); },
     toJSON() {
       const { topic, partition, offset, timestamp, keyBytes, valueBytes, headers } = this;
       return { topic, partition, offset, timestamp, keyBytes, valueBytes, headers };
@@ -834,7 +1023,7 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
       if (value) values[index] = null;
       earlier = state;
-      state = step(state, value ? { __proto__: Record, index, value } : { __proto__: Record, index }, group, config);
+      state = step(state, value ? { __proto__: Record, indexInCall: index, value } : { __proto__: Record, indexInCall: index }, group, config);
       if (keepsObjects) {
         if (state === undefined) throw new Misfit(state, 'expected the accumulator');
         if (writes && eachRecord) answers.push(form.json(state, config));
@@ -860,7 +1049,9 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       // The step may have changed an object before it threw, so the records before the failed one are added again.
       const failed = adding;
       const isIntact = typeof earlier !== 'object';
-      if (from < failed) json = repeat(() => form.json(isIntact ? earlier : addRecords(restore(json), group, from, failed, false), config));
+      if (from < failed) {
+        json = repeat(() => form.json(isIntact ? earlier : addRecords(restore(json), group, from, failed, false), config));
+      }
       const state = restore(json);
       try {
         return addRecords(state, group, from = failed + 4, end, false);

@@ -136,8 +136,8 @@ test('the examples of the README accept every record', async () => {
   const readme = pages.map((page) => readFileSync(new URL(`../${page}`, import.meta.url), 'utf8')).join('');
   const sdk = new URL('levada.js', import.meta.url);
   const shown = [...readme.matchAll(/```js\n(.*?)```/gs)].map(([, text]) =>
-    import(`data:text/javascript,${encodeURIComponent(text.replace(/\.\/(levada\/)?levada\.js/, sdk))}`));
-  const [filtering, assigning, aggregating, alerting] = await Promise.all(shown);
+    import(`data:text/javascript,${encodeURIComponent(text.replace(/'(levada|\.\/(levada\/)?levada\.js)'/, `'${sdk}'`))}`));
+  const [filtering, assigning, aggregating, { default: sketch }, alerting] = await Promise.all(shown);
   filtering.module.init('{"at_least":5}');
   const values = [{ magnitude: 5 }, { magnitude: 4.9 }, { magnitude: null }, {}, null, 1, [1], 'words'];
   const records = [...values.map((value) => ({ value })), {}];
@@ -152,6 +152,14 @@ test('the examples of the README accept every record', async () => {
   const accumulators = answers(aggregating.aggregator.fold(groups([{ key: 'a', places: [0, 1, 2] }]), orders, false));
   const window = { startMs: 0, endMs: 500 };
   assert.deepEqual(answers(aggregating.aggregator.result(groups([{ key: 'a', window, accumulators }]))), [6]);
+  // Node.js has these two functions of QuickJS only from version 25 on.
+  Uint8Array.prototype.toBase64 ??= function toBase64() { return Buffer.from(this).toString('base64'); };
+  Uint8Array.fromBase64 ??= (text) => new Uint8Array(Buffer.from(text, 'base64'));
+  sketch.module.init('{}');
+  const visits = Array.from({ length: 3000 }, (_, index) => `{"customer":"c${index % 1000}"}`);
+  const registers = answers(sketch.aggregator.fold(groups([{ key: 'a', places: [...visits.keys()] }]), batch(visits), false));
+  const [estimate] = answers(sketch.aggregator.result(groups([{ key: 'a', accumulators: registers }])));
+  assert.ok(Math.abs(estimate - 1000) < 50, String(estimate));
   alerting.module.init('{"after_ms":5}');
   const [heard, silent] = [false, true].map((silent) => ({ last: 1, silent }));
   const events = [{ key: 'a', time: 1, record: {} }, { key: 'b', time: 6, state: heard }, { key: 'c', time: 0, state: silent, record: {} }];

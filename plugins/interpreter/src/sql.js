@@ -4,6 +4,7 @@
 //     });
 
 import { failure } from '../../sdk-js/levada.js';
+import { warn } from '../../sdk-js/levada-parts.js';
 import { base64, checkedText, Misfit, Reason, resultJson, Written, within } from '../../sdk-js/levada-values.js';
 import { evaluate } from './syntax.js';
 
@@ -17,6 +18,7 @@ const BODY = /^sqlFunction\(.*?, function \([^)]*\) \{([^]*)\n\}\);\n$/;
 const DECLARED = /\b(?:function|const|let|var)\s+([\w$]+)/g;
 const ASSIGNED = /(?<![\w$.]|\b(?:const|let|var)\s+)[A-Za-z_$][\w$]*(?=\s*=(?![=>])|\s+(?:in|of)\s)/g;
 const DEFAULT_EXPORT = '$default';
+const ROUNDED = 'returned a Number above 2^53, so its last digits may be wrong; compute with BigInts, as in BigInt(a) * 1000n';
 
 /**
  * The body of such a script is not strict, as in other databases.
@@ -39,11 +41,13 @@ export function sqlTransform({ name = 'the function', isStrict, returns = 'JSON'
   const count = wrapper.length;
   // An assignment without a declaration makes a global variable, which must not reach the next row.
   const undeclared = [...new Set(body?.match(ASSIGNED))].filter((variable) => !(variable in globalThis));
+  const mayRound = /BIGINT|DECIMAL/.test(JSON.stringify(returns));
   return ({ value = null }) => {
     try {
       if (isStrict && (count > 1 ? value.includes(null) : value === null)) return 'drop';
       const result = count > 1 ? compute(...value) : count === 1 ? compute(value) : compute();
       if (result === undefined) throw new Misfit(result, 'for NULL, return null, as in `return x ?? null`');
+      if (mayRound && !areExact(result, returns, value)) warn(failure(`${name} ${ROUNDED}`, compute));
       return result === null ? 'drop' : new Written(`{"emit":[{"value":${resultJson(inType(result, returns), 'result')}}]}`);
     } catch (error) {
       throw new Reason(failure(error instanceof Misfit ? error.describe(name) : error, compute));
@@ -86,6 +90,30 @@ function definedFunction(name, body, sdk) {
 }
 
 /**
+ * Whether a result has no Number that JavaScript may have rounded, where its type promises all digits. An argument is exact.
+ * @param {any} value
+ * @param {Type} type
+ * @param {unknown} argument or the list of all
+ * @returns {boolean}
+ */
+function areExact(value, type, argument) {
+  if (typeof value === 'number') {
+    return Math.abs(value) <= Number.MAX_SAFE_INTEGER || !/^(?:BIGINT|DECIMAL)/.test(type) || [argument].flat(2).includes(value);
+  }
+  if (typeof value !== 'object' || value === null || typeof type === 'string') return true;
+  return Object.entries(value).every(([name, item]) => areExact(item, innerType(type, name), argument));
+}
+
+/**
+ * @param {Exclude<Type, string>} type
+ * @param {string | number} name of a member, or the index of an item
+ * @returns {Type}
+ */
+function innerType(type, name) {
+  return type.item ?? type.fields.find(([field]) => field.toLowerCase() === String(name).toLowerCase())?.[1] ?? 'JSON';
+}
+
+/**
  * Gives each Date and Uint8Array of a result the form that its declared type has in JSON.
  * @param {unknown} value
  * @param {Type} type
@@ -102,9 +130,8 @@ function inType(value, type) {
   if (!isList && (Object.prototype.toString.call(value) !== '[object Object]' || value.toJSON || Symbol.iterator in value)) return value;
   const copy = isList ? Array.from(value) : { ...value };
   for (const name of isList ? copy.keys() : Object.keys(copy)) {
-    const inner = type.item ?? type.fields.find(([field]) => field.toLowerCase() === String(name).toLowerCase())?.[1] ?? 'JSON';
     try {
-      copy[name] = inType(copy[name], inner);
+      copy[name] = inType(copy[name], innerType(type, name));
     } catch (error) {
       throw within(error, name);
     }

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_extension::{
-    Aggregator, Assignor, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
+    Aggregator, Assignor, Fields, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
     ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits, ModuleVersion, ModuleWork,
     ModuleWorld, Partitioner, Script, Stateful, StopCause, Transform,
 };
@@ -110,6 +110,11 @@ impl Version {
             },
         )??;
         Ok(extension)
+    }
+
+    /// The parts of a record in the JSON form.
+    fn json_fields(&self) -> Fields {
+        if self.continues { self.description.fields | Fields::UNREADABLE } else { self.description.fields }
     }
 
     /// Whether it is the copy of a version for a dry run.

@@ -28,7 +28,7 @@ impl Stateful for StatefulModule {
     }
 
     fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
-        let text = encode_events(events, self.extension.version.description.fields).map_err(form_error)?;
+        let text = encode_events(events, self.extension.version.json_fields()).map_err(form_error)?;
         check_size(text.len())?;
         let asked = if self.extension.version.imports_records { events.events.len() } else { 1 };
         let seeds: Vec<_> = events.events.iter().take(asked).map(|event| event.seed(events.moment.seed)).collect();

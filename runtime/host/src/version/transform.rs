@@ -60,7 +60,7 @@ impl ModuleTransform {
         let exports = self.extension.version.transforms;
         if exports.json {
             check_size(batch.sections.iter().map(|section| section.records.len()).sum())?;
-            match encode_json(batch, self.extension.version.description.fields) {
+            match encode_json(batch, self.extension.version.json_fields()) {
                 Ok(records) => return self.transform_json(batch, records, lent),
                 Err(_) if exports.flat => (),
                 Err(error @ JsonFormError::Record { part: "value", .. }) => {

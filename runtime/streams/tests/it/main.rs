@@ -3,6 +3,7 @@
 mod clock;
 mod entries;
 mod examples;
+mod exceptions;
 mod join_model;
 mod joins;
 mod model;

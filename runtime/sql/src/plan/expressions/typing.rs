@@ -58,7 +58,7 @@ impl Names<'_> {
 }
 
 impl FunctionDeclaration {
-    /// For the parameters that a script gets in a form that can mislead it.
+    /// For the parameters that a script gets in a form that can mislead it, and for arithmetic that can round them.
     pub fn parameter_warnings(&self) -> Vec<String> {
         /// A double keeps any number with so many digits.
         const EXACT_DIGITS: u8 = 15;
@@ -75,6 +75,15 @@ impl FunctionDeclaration {
             warnings.push(format!(
                 "in the parameter {name}, a DECIMAL is a Number, which rounds after {EXACT_DIGITS} digits: for all digits, declare a \
                  STRING and pass CAST(… AS STRING)"
+            ));
+        }
+        if let Some((name, _)) = self.find_parameter(|part| *part == Type::BigInt)
+            && parse_type(&self.returns).is_ok_and(|returns| has_part(&returns, |part| *part == Type::BigInt))
+            && self.script.as_ref().is_some_and(|script| script.body.contains('*') && !script.body.contains("BigInt"))
+        {
+            warnings.push(format!(
+                "in the parameter {name}, a BIGINT is usually a Number, and a product of Numbers rounds above 2^53: for all digits, \
+                 write BigInt({name}) * 1000n"
             ));
         }
         warnings

@@ -38,7 +38,8 @@ const RECORD: Entries = {
   text: 'The value as text.',
   keyBytes: 'The key as bytes.',
   valueBytes: 'The value as bytes.',
-  headers: 'Pairs of a name and a value.',
+  headers: 'Pairs of a name and a value. In a partitioner and an aggregator, the values are bytes.',
+  textHeaders: 'Pairs of a name and a value as text.',
   timestamp: 'Milliseconds since 1970.',
   topic: 'The topic of the record.',
   partition: 'The partition of the record.',
@@ -86,6 +87,8 @@ export const NAMES: Record<string, Entries> = {
     add: 'add(accumulator, record, group, config) returns the accumulator after the record.',
     merge: 'merge(accumulator, later, config) joins two accumulators. Session windows need it.',
     remove: 'remove(accumulator, record, group, config) takes a record out. Tables need it.',
+    load: 'load(stored, config) makes the accumulator from what save has returned.',
+    save: 'save(accumulator, config) returns JSON, so that the accumulator can be any object.',
     window: 'The window of the group. Only the function value gets it.',
   },
   stateful: {

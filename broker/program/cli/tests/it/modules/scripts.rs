@@ -1,6 +1,7 @@
 //! Scripts in the real interpreter. The cases share one broker, and later ones use the topics of earlier ones. The
 //! tests of the dashboard have the dry runs.
 
+mod bad_records;
 mod cuts;
 
 use std::path::Path;
@@ -33,6 +34,7 @@ fn scripts_of_all_worlds_and_functions_run_and_survive_a_restart() {
     a_script_gets_the_parts_that_it_reads(&server);
     a_persistent_query_keeps_the_code_of_its_function(&server);
     super::script_instances::run(&server);
+    bad_records::run(&server);
     server.terminate();
     let server = Server::on(dir.path(), &[]);
     assert_eq!(server.select("shout(s) FROM words"), ["ÄB"]);
@@ -191,6 +193,10 @@ fn functions_return_exact_values_or_fail(server: &Server) {
         let printed = sql(server, &format!("{head} LANGUAGE js AS $$ return p $$")).err;
         assert_eq!(printed.contains("rounds after 15 digits"), is_rounded, "{digits}: {printed}");
     }
+    assert!(!create("BIGINT", "return BigInt(a) * 1000003n").err.contains("rounds above"));
+    assert!(create("BIGINT", "return a * 1000003").err.contains("write BigInt(a) * 1000n"));
+    server.select("f(1767225600123) FROM words");
+    assert!(get(server, "v1/modules/f/logs").to_string().contains("its last digits may be wrong"));
     assert!(create("INT", "a + 1").failed(1).contains("the body returns nothing"));
     for (body, reason) in [
         ("if (a < 0) return 1", "f returned undefined: for NULL, return null"),
