@@ -51,6 +51,31 @@ fn a_new_leader_removes_nothing_until_the_size_is_above_the_limit() {
 }
 
 #[test]
+fn both_size_limits_work_below_the_segment_size() {
+    on_site(1, async |site| {
+        create_on(&site, &[&[1]], &[("segment.bytes", json!(1 << 30)), ("local.retention.bytes", json!(-2))]).await;
+        let large = "x".repeat(100_000);
+        for _ in 0..12 {
+            produce(&site.node(1), "t", vec![to(0, &large)]).await;
+        }
+        alter(&site.node(1), "t", &[("retention.bytes", json!(1_100_000))]).await;
+        for _ in 0..2 {
+            move_to_store(&site).await;
+        }
+        assert_eq!(starts(&site, 1), (1, 1), "the newest records of the only segment stay");
+
+        alter(&site.node(1), "t", &[("retention.bytes", json!(-1)), ("local.retention.bytes", json!(500_000))]).await;
+        for _ in 0..12 {
+            produce(&site.node(1), "t", vec![to(0, &large)]).await;
+        }
+        for _ in 0..2 {
+            move_to_store(&site).await;
+        }
+        assert_eq!(starts(&site, 1), (1, 24));
+    });
+}
+
+#[test]
 fn objects_below_a_truncation_do_not_count_for_the_size() {
     on_site(1, async |site| {
         create_on(&site, &[&[1]], &[]).await;
