@@ -170,6 +170,16 @@ impl Queues {
         if let Some(topic) = view.topic.as_ref().filter(|topic| self.context.catalog.get(topic).is_none()) {
             return Some(format!("there is no topic {topic}"));
         }
+        let image = self.context.metadata.image();
+        // Its lag counts only up to the last end that this node knows.
+        if let Some(leaderless) = view.partitions.iter().find(|part| {
+            self.context.partition_at(part.partition).is_some_and(|partition| {
+                !partition.is_led_here() && partition.row().live_leader(&image.nodes).is_none()
+            })
+        }) {
+            let index = leaderless.partition.partition;
+            return Some(format!("partition {index} of {} has no leader, so the lag may be higher", leaderless.topic));
+        }
         if let Some((at, error)) = read_error
             && let Some(failed) = view.partitions.iter().find(|part| part.partition == at)
         {

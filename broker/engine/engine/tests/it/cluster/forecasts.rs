@@ -5,6 +5,7 @@ use std::time::Duration;
 use levada_api::ForecastState;
 use levada_engine::{AlterTopic, Engine, Forecast};
 use levada_harness::processors::{called, put, spec};
+use levada_harness::queues::Worker;
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate, to};
 use levada_model::{Feature, GroupName, Rate};
 use serde_json::json;
@@ -265,6 +266,24 @@ fn each_replica_stays_close_to_a_size_limit_below_the_segment_size() {
         }
         eventually("each replica has removed its old segments", async || {
             cluster.running().into_iter().all(|node| (10_000..60_000).contains(&cluster.node(node).stats().log_bytes))
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_queue_says_that_its_lag_lacks_a_partition_without_a_leader() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        create(&cluster.node(1), "in", 1, &[("replication.factor", json!(1))]).await;
+        let leader = cluster.leader("in", 0).await;
+        let other = cluster.other_than(&[leader]);
+        let queue = group_at(&cluster, other).await;
+        Worker::create(&cluster.node(other), &queue, "in", &[]).await;
+        cluster.stop(leader).await;
+        eventually("the description names the partition", async || {
+            let described = cluster.node(other).describe_queue(&me(), &group(&queue)).await;
+            described.ok().and_then(|queue| queue.waiting).is_some_and(|text| text.contains("0 of in has no leader"))
         })
         .await;
     });
