@@ -2,6 +2,7 @@
 //!
 //! This file has the node, permissions and calls to other nodes. The folder has a file for each further subject.
 
+mod dead_letters;
 mod metadata;
 mod modules;
 mod positions;

@@ -43,6 +43,8 @@ pub use source::{Origin, RecordLocation};
 
 /// Bytes of letters that are built and stored at once, except a single larger one.
 const PORTION_BYTES: usize = 4 << 20;
+/// Bytes of a processor's letters that share a batch.
+const BATCH_BYTES: usize = 64 << 10;
 
 pub(crate) struct DeadLetters {
     context: Arc<Context>,
@@ -140,38 +142,79 @@ impl DeadLetters {
         owner: &Owner,
         name: &TopicName,
         letter: Record,
-        (source, index, offset): &RecordLocation,
+        location: &RecordLocation,
         processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
+        self.store_all(owner, name, vec![(letter, location.clone())], processor_sources, transaction).await
+    }
+
+    /// Stores a processor's dead letters of one source, in its transaction if it has one, with one append for each
+    /// partition. Creates the topic if it does not exist.
+    pub(crate) async fn store_all(
+        &self,
+        owner: &Owner,
+        name: &TopicName,
+        letters: Vec<(Record, RecordLocation)>,
+        processor_sources: &[TopicName],
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), DeadLetterError> {
+        let (letters, locations): (Vec<Record>, Vec<RecordLocation>) = letters.into_iter().unzip();
+        let Some((source, ..)) = locations.first() else { return Ok(()) };
         let mut sources = vec![source.clone()];
         if source.is_internal() {
             sources.extend_from_slice(processor_sources);
         }
         let target = self.target(owner, &sources, name).await?;
-        let admitted = self.admit(&target, vec![letter]).await?.remove(0);
-        let letter = &admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
+        let admitted: Result<Vec<Record>, String> = self.admit(&target, letters).await?.into_iter().collect();
+        let letters = admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
         let topic = target.topic();
         let state = topic.state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;
-        if state.config.cleanup.compact && letter.key.is_none() {
+        if state.config.cleanup.compact && letters.iter().any(|letter| letter.key.is_none()) {
             return Err(DeadLetterError::Keyless(name.clone()));
         }
-        let partition = choose_partition(topic, &state, letter, format!("{source} {index} {offset}").as_bytes());
+        let mut by_partition: BTreeMap<PartitionIndex, Vec<Record>> = BTreeMap::new();
+        for (letter, (source, index, offset)) in letters.into_iter().zip(&locations) {
+            let partition = choose_partition(topic, &state, &letter, format!("{source} {index} {offset}").as_bytes());
+            by_partition.entry(partition.index()).or_default().push(letter);
+        }
         if let Some(transaction) = transaction {
-            let at = TopicPartition { topic: topic.id(), partition: partition.index() };
-            self.transactions.add_partitions(transaction, &[at]).await?;
+            let partitions: Vec<_> =
+                by_partition.keys().map(|index| TopicPartition { topic: topic.id(), partition: *index }).collect();
+            self.transactions.add_partitions(transaction, &partitions).await?;
         }
         let producer = transaction.map(|handle| (handle.producer_id, handle.producer_epoch, Sequence(0)));
         let new = NewBatch { producer, transactional: transaction.is_some(), ..NewBatch::default() };
         let check = if transaction.is_some() { SequenceCheck::Assigned } else { SequenceCheck::Producer };
-        let mut append = NewAppend::new(Vec::new(), check);
-        add_letter(&mut append, new, &state, letter, self.context.directory.now());
-        let append = partition.push(append).map_err(StoreError::from)?;
-        self.context.access.write_meter(owner).charge(Quota::BytesIn, letter.size_bytes());
-        append.result().await.map_err(StoreError::from)?;
-        Ok(())
+        let mut pending = Vec::with_capacity(by_partition.len());
+        for (index, letters) in by_partition {
+            let mut append = NewAppend::new(Vec::new(), check);
+            for batch in batches_of(&letters, &state) {
+                add_letters(&mut append, new, &state, batch, self.context.directory.now());
+            }
+            let partition = state.partition(index).expect("the partitioner has chosen it");
+            let pushed = partition.push(append);
+            if pushed.is_ok() {
+                let bytes = letters.iter().map(Record::size_bytes).sum();
+                self.context.access.write_meter(owner).charge(Quota::BytesIn, bytes);
+            }
+            pending.push(pushed);
+        }
+        // All appends end first, so that none reaches its partition after the caller has aborted the transaction.
+        let mut error = None;
+        for pushed in pending {
+            let failure = match pushed {
+                Ok(append) => append.results().await.into_iter().find_map(Result::err),
+                Err(refusal) => Some(refusal),
+            };
+            error = error.or(failure);
+        }
+        match error {
+            Some(error) => Err(StoreError::from(error).into()),
+            None => Ok(()),
+        }
     }
 
     /// Stores the letters of a member or a queue. `topics` has the target of each source. Returns where they are, in
@@ -325,7 +368,7 @@ fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timest
         // so that they outlast a change of the owner, and no client can use one first.
         let producer = Some(keyed_producer(&Principal::broker(), topic, &letter.key, [0; 32]));
         let new = NewBatch { producer, ..NewBatch::default() };
-        add_letter(&mut append.append, new, state, &letter.record, now);
+        add_letters(&mut append.append, new, state, std::slice::from_ref(&letter.record), now);
     }
     appends.into_values().collect()
 }
@@ -343,14 +386,34 @@ fn choose_partition<'a>(
     state.partition(index).expect("the partitioner chooses an active partition")
 }
 
-/// Adds a letter to an append, as a batch of its own. With its headers of origin it may be larger than
+/// Divides letters into batches. A batch of several letters stays well below `max.message.bytes`.
+fn batches_of<'a>(letters: &'a [Record], state: &TopicState) -> Vec<&'a [Record]> {
+    let bytes_max = BATCH_BYTES.min(state.config.max_message_bytes / 2);
+    let mut batches = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0;
+    for (index, letter) in letters.iter().enumerate() {
+        bytes += letter.size_bytes();
+        if bytes > bytes_max && index > start {
+            batches.push(&letters[start..index]);
+            start = index;
+            bytes = letter.size_bytes();
+        }
+    }
+    batches.push(&letters[start..]);
+    batches
+}
+
+/// Adds letters to an append, as one batch. With its headers of origin, a single letter may be larger than
 /// `max.message.bytes`: a record that was stored once always fits into the dead letters of its topic.
-fn add_letter(append: &mut NewAppend, new: NewBatch, state: &TopicState, letter: &Record, now: Timestamp) {
+fn add_letters(append: &mut NewAppend, new: NewBatch, state: &TopicState, letters: &[Record], now: Timestamp) {
     let new = NewBatch { compression: state.config.compression, ..new };
-    let mut builder = BatchBuilder::new(new, letter.size_bytes());
-    builder.push(now, letter);
+    let mut builder = BatchBuilder::new(new, letters.iter().map(Record::size_bytes).sum());
+    for letter in letters {
+        builder.push(now, letter);
+    }
     append.batches.push(builder.finish().expect("compressing into memory does not fail"));
-    append.keyless |= letter.key.is_none();
+    append.keyless |= letters.iter().any(|letter| letter.key.is_none());
 }
 
 /// The error if the topic of a member's letters cannot be used.

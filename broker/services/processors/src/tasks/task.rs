@@ -10,6 +10,7 @@ pub(crate) mod batches;
 mod bisection;
 mod commit_pace;
 pub(crate) mod commit_session;
+mod error_rule;
 mod migration_stop;
 mod plan;
 mod read_ahead;

@@ -1,5 +1,5 @@
-//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that
-//! fail.
+//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and finding the records that
+//! fail. Not here: what happens to these (`error_rule`).
 //!
 //! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is
 //! retried, and after the last attempt the document's rule applies. Each turn processes one part, so that other tasks
@@ -13,21 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{Owner, QuotaExceeded};
-use levada_engine::{EngineHandle, FetchError, Origin, Origins, ProduceRecord, RecordLocation, Topic};
+use levada_engine::{EngineHandle, FetchError, Origins, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{
-    Feature, Header, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, dead_letter, limits,
-};
+use levada_model::{Feature, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
+use super::error_rule::WaitingLetters;
 use super::source::Batch;
 use super::{Plan, Task, Turn};
-use crate::document::permissions::{present_owner, source_topics};
-use crate::document::wording::in_words_of;
+use crate::document::permissions::present_owner;
 use crate::registry::processors::Processors;
-use crate::steps::findings::{WarningRule, short_reason};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use crate::steps::pipeline::SteppedInput;
@@ -148,6 +145,7 @@ impl Task {
         let later = batch.judged.rejected.split_off(&next);
         let rejected = mem::replace(&mut batch.judged.rejected, later);
         let mut inputs = find_records(&batch.input, &rejected);
+        let mut letters = WaitingLetters::default();
         for (offset, rejection) in rejected {
             let failed = self.record_at(&processors.engine, batch, offset, inputs.remove(&offset)).await?;
             let what =
@@ -156,8 +154,12 @@ impl Task {
             if self.plan.spec.on_error.then == Then::Pause {
                 self.sources[batch.source].pass(batch, offset);
             }
-            if let Err(halt) = self.apply_rule(processors, batch.source, &failed, &rejection).await {
-                return Err(halt.with_record(failed));
+            match self.letter_by_rule(processors, batch.source, &failed, &rejection) {
+                Ok(letter) => letters.add(letter),
+                Err(halt) => return Err(halt.with_record(failed)),
+            }
+            if letters.is_full() {
+                self.store_waiting_letters(processors, batch.source, &mut letters).await?;
             }
             if let Some((_, record)) = &failed.record
                 && !failed.topic.is_internal()
@@ -165,6 +167,7 @@ impl Task {
                 self.sources[batch.source].counts.findings.note_key(WarningCode::Failed, record.key.as_deref());
             }
         }
+        self.store_waiting_letters(processors, batch.source, &mut letters).await?;
         self.sources[batch.source].pass(batch, next);
         Ok(())
     }
@@ -175,66 +178,6 @@ impl Task {
         counts.errors += 1;
         counts.skipped += u64::from(self.plan.spec.on_error.then == Then::Skip);
         self.plan.log(LogLevel::Error, &format!("{what} failed: {}", rejection.reason));
-    }
-
-    /// Skips a record that failed, stores its dead letter, or stops the processor.
-    pub(crate) async fn apply_rule(
-        &mut self,
-        processors: &Processors,
-        source: usize,
-        FailedRecord { topic, partition, offset, record }: &FailedRecord,
-        Rejection { module, step, attempts, reason, .. }: &Rejection,
-    ) -> Result<(), Halt> {
-        let spec = &self.plan.spec;
-        let location = (topic.clone(), *partition, *offset);
-        let reason = in_words_of(spec, reason);
-        let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
-            (Then::Skip, _) => {
-                let findings = &mut self.sources[source].counts.findings;
-                let cause = "failed, and skipped by on_error";
-                findings
-                    .count(WarningCode::Failed, cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
-                return Ok(());
-            }
-            (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
-            (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
-        };
-        let of = if topic.is_internal() { &spec.sources[0].topic } else { topic };
-        let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
-        let origin = Origin {
-            location: &location,
-            timestamp,
-            group: &self.plan.group,
-            error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
-            module: module.as_ref(),
-            attempts: Some(*attempts),
-            step: if spec.steps.len() > 1 { *step } else { None },
-        };
-        self.sources[source].is_whole = false;
-        let transaction = self.session.output_transaction(processors).await?;
-        let owner = self.owner(processors)?;
-        let sources = source_topics(&self.plan.spec);
-        let mut letter = origin.add_to(record);
-        let image = processors.engine.image();
-        let epoch = image.reset_epoch(&self.plan.definition.name);
-        if epoch > 0 && image.nodes.has(Feature::RedriveFlaws) {
-            letter
-                .headers
-                .push(Header { name: dead_letter::RESET_EPOCH.to_owned(), value: Some(epoch.to_string().into()) });
-        }
-        processors.engine.store_dead_letter(&owner, &to, letter, &location, &sources, transaction).await?;
-        let counts = &mut self.sources[source].counts;
-        counts.dead_letters += 1;
-        let remedy = match &self.plan.spec.sql.query {
-            Some(query) => format!(": remove the cause, and REBUILD {}", query.writes),
-            None if topic.is_internal() => String::new(),
-            None => ": remove the cause, and redrive them".to_owned(),
-        };
-        let cause = format!("failed, and went to the dead letters in {to}{remedy}");
-        counts
-            .findings
-            .count(WarningCode::DeadLettered, &cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
-        Ok(())
     }
 
     /// Stores records in a user's topic, all or none. The partition of a key that the topic encodes follows from the
@@ -292,7 +235,7 @@ impl Task {
     }
 
     /// The owner for whom records are written. Without one, the runner stops the tasks in a moment.
-    fn owner(&self, processors: &Processors) -> Result<Owner, Halt> {
+    pub(super) fn owner(&self, processors: &Processors) -> Result<Owner, Halt> {
         present_owner(&processors.engine, &self.plan.owner(processors)).map_err(Halt::Backoff)
     }
 

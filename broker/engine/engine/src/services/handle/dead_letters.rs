@@ -1,0 +1,26 @@
+//! How a processor stores its dead letters.
+
+use levada_access::Owner;
+use levada_coordinator::TransactionHandle;
+use levada_model::{Record, TopicName};
+use levada_threads::boxed;
+
+use super::EngineHandle;
+use crate::write::dead_letters::{DeadLetterError, RecordLocation};
+
+/// Dead letters.
+impl EngineHandle {
+    /// Stores dead letters of records of one source topic, each with the location of its record. Creates their topic if
+    /// it does not exist. If that topic refuses one letter, it gets none.
+    #[boxed]
+    pub async fn store_dead_letters(
+        &self,
+        owner: &Owner,
+        topic: &TopicName,
+        letters: Vec<(Record, RecordLocation)>,
+        processor_sources: &[TopicName],
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), DeadLetterError> {
+        self.dead_letters.store_all(owner, topic, letters, processor_sources, transaction).await
+    }
+}
