@@ -50,8 +50,11 @@ const RECORD_PARTS = {
 // The fields that the contract does not have, each with those from which it is made.
 const RAW_FIELDS = { text: ['value'], bytes: ['key', 'value'] };
 
-// An instance looks for an author's mistakes in so many records. A check of `load` and `save` counts at least so many for each group.
-const [CHECKED_RECORDS, CHECKED_GROUP_RECORDS_MIN] = [2000, 125];
+// An instance looks for an author's mistakes in so many records.
+const CHECKED_RECORDS = 2000;
+// A check of `load` and `save` counts at least so many records for each group, and one for so many characters of its accumulator. So an
+// instance checks a large accumulator only once, for which the time limit allows.
+const [CHECKED_GROUP_RECORDS_MIN, CHECKED_RECORD_LENGTH] = [125, 16];
 const KNOWN_STACKS_MAX = 100;
 const MISSING_GLOBALS = {
   'ReferenceError: Intl is not defined': 'a module has no locales and no time zones; use the methods for UTC, or FORMAT_TIMESTAMP in SQL',
@@ -895,8 +898,8 @@ function readKeys(bytes, Record) {
   return { records, call };
 }
 
-// Returns the prototype of the records of a batch, and the values that the broker has sent as JSON. A record has only its `indexInCall`, and
-// reads a part when that is used: in QuickJS, an object with all parts would cost more than parsing the value.
+// Returns the prototype of the records of a batch, and the values that the broker has sent as JSON. A record has only its `indexInCall`,
+// and reads a part when that is used: in QuickJS, an object with all parts would cost more than parsing the value.
 function readBatch(bytes, unknown, json) {
   const textAt = textsOf(bytes);
   let found = json ? undefined : findRecords(bytes);
@@ -1023,7 +1026,8 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
       if (value) values[index] = null;
       earlier = state;
-      state = step(state, value ? { __proto__: Record, indexInCall: index, value } : { __proto__: Record, indexInCall: index }, group, config);
+      const record = value ? { __proto__: Record, indexInCall: index, value } : { __proto__: Record, indexInCall: index };
+      state = step(state, record, group, config);
       if (keepsObjects) {
         if (state === undefined) throw new Misfit(state, 'expected the accumulator');
         if (writes && eachRecord) answers.push(form.json(state, config));
@@ -1061,16 +1065,16 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
     }
   }
 
-  // Warns if the group's row depends on where calls end.
-  function checkLoadAndSave(json, group, from, end) {
-    const count = Math.min((end - from) / 4, form.recordsToCheck);
-    form.recordsToCheck -= Math.max(count, CHECKED_GROUP_RECORDS_MIN);
-    const [middle, last] = [from + 4 * (count >> 1), from + 4 * count];
+  // Warns if the group's row depends on where calls end. `result` is its accumulator after this call.
+  function checkLoadAndSave(result, json, group, from, end) {
+    const count = (end - from) / 4;
+    form.recordsToCheck -= Math.max(count, CHECKED_GROUP_RECORDS_MIN, answers.at(-1).length / CHECKED_RECORD_LENGTH);
+    const middle = from + 4 * (count >> 1);
     const reloaded = (state) => restore(form.json(state, config));
-    const inOneCall = rowText(() => addRecords(restore(json), group, from, last, false), group, options, config);
+    const inOneCall = rowText(() => result, group, options, config);
     const inTwoCalls = rowText(() => {
       const half = from < middle ? reloaded(addRecords(restore(json), group, from, middle, false)) : restore(json);
-      return reloaded(addRecords(half, group, middle, last, false));
+      return reloaded(addRecords(half, group, middle, end, false));
     }, group, options, config);
     if (inOneCall === inTwoCalls) return;
     form.recordsToCheck = 0;
@@ -1100,7 +1104,9 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       continue;
     }
     if (!eachRecord && (keepsObjects || from === at)) answers.push(form.json(state, config));
-    if (keepsObjects && form.recordsToCheck > 0) checkLoadAndSave(stored ? textAt(stored, storedEnd) : undefined, group, from, at);
+    if (keepsObjects && form.recordsToCheck > 0 && from < at) {
+      checkLoadAndSave(state, stored ? textAt(stored, storedEnd) : undefined, group, from, at);
+    }
   }
   return answers;
 }

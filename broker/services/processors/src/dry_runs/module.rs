@@ -251,19 +251,21 @@ impl ModuleRun {
         });
         let mut found = Vec::new();
         collect(parts, &mut found)?;
-        if found.is_empty() {
-            // The records can be added, but the module fails on the result: report the last one.
-            found.push((indexes.len() - 1, fault));
-        }
         let is_left = found.len() < indexes.len();
+        let values =
+            if is_left { self.results(aggregator, &[(key.clone(), accumulators, &[])]) } else { Ok(Vec::new()) };
+        let values = match values {
+            Err(busy @ ModuleCallError::Busy(_)) => return Err(busy),
+            // The records can be added, but the module fails on the result: report the last one.
+            Err(error) if found.is_empty() => {
+                found.push((indexes.len() - 1, if error.stopped_by().is_some() { fault } else { error }));
+                Vec::new()
+            }
+            // Without a failed record, the records were only too slow for one call.
+            values => values.unwrap_or_default(),
+        };
         faults.extend(found.into_iter().map(|(at, fault)| (indexes[at], fault)));
-        if !is_left {
-            return Ok(Vec::new());
-        }
-        match self.results(aggregator, &[(key.clone(), accumulators, &[])]) {
-            Err(busy @ ModuleCallError::Busy(_)) => Err(busy),
-            values => Ok(values.unwrap_or_default()),
-        }
+        Ok(values)
     }
 
     /// The values of groups with all their records.

@@ -21,6 +21,7 @@ pub(super) fn run(server: &Server) {
     functions_and_aggregates_leave_out_only_the_failed_rows(server);
     a_partitioner_places_the_other_records(server);
     a_dry_run_warns_of_a_save_that_loses_state(server);
+    a_dry_run_blames_no_record_for_a_key_that_needs_several_calls(server);
     a_script_passes_on_what_it_cannot_read(server);
     a_state_keeps_its_lack_of_a_prototype(server);
 }
@@ -102,6 +103,13 @@ fn a_dry_run_warns_of_a_save_that_loses_state(server: &Server) {
         let printed = format!("{}{}", report.out, report.err);
         assert_eq!(printed.contains("does not behave like x"), warns, "{printed}");
     }
+}
+
+fn a_dry_run_blames_no_record_for_a_key_that_needs_several_calls(server: &Server) {
+    let script = "aggregator({ zero: () => 0, add(count) { for (let i = 0; i < 1e5; i++); return count + 1 }, value: (count) => count })";
+    push(server, "slow-count", script).ok();
+    let printed = server.levada(&["module", "dry-run", "slow-count", "--topic=mixed"]).ok();
+    assert!(printed.contains(&format!(r#""value":{RECORDS}"#)), "{printed}");
 }
 
 fn a_script_passes_on_what_it_cannot_read(server: &Server) {

@@ -16,16 +16,20 @@ export default sketchAggregator({
   },
   value: (digest) => digest.percentile(0.5),
   // `toArray` and `push_centroid` would merge centroids again, so the loaded digest would differ from the saved one.
+  // Its centroids can have NaN, which only bytes keep.
   /** @param {TDigest} digest */
   save(digest) {
-    const centroids = [];
-    digest.centroids.each((centroid) => void centroids.push(centroid));
-    return { n: digest.n, last_cumulate: digest.last_cumulate, centroids };
+    const numbers = [digest.n, digest.last_cumulate];
+    digest.centroids.each(({ mean, n, cumn, mean_cumn }) => void numbers.push(mean, n, cumn, mean_cumn));
+    return new Uint8Array(new Float64Array(numbers).buffer).toBase64();
   },
-  /** @param {{ n: number, last_cumulate: number, centroids: object[] }} stored */
-  load({ centroids, ...counts }) {
-    const digest = Object.assign(new TDigest(COMPRESSION), counts);
-    for (const centroid of centroids) digest.centroids.insert(centroid);
+  /** @param {string} stored */
+  load(stored) {
+    const numbers = new Float64Array(Uint8Array.fromBase64(stored).buffer);
+    const digest = Object.assign(new TDigest(COMPRESSION), { n: numbers[0], last_cumulate: numbers[1] });
+    for (let at = 2; at < numbers.length; at += 4) {
+      digest.centroids.insert({ mean: numbers[at], n: numbers[at + 1], cumn: numbers[at + 2], mean_cumn: numbers[at + 3] });
+    }
     return digest;
   },
 });
