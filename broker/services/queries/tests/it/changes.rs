@@ -395,6 +395,22 @@ fn an_idempotency_key_counts_once_at_any_node_or_is_refused() {
 }
 
 #[test]
+fn an_insert_or_a_delete_with_an_idempotency_key_counts_once_at_any_node() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        cluster.node(1).create_table("t", 3).await;
+        cluster.in_sync().await;
+        cluster.node(1).sql(TABLE).await;
+        let insert = "INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0), ('c', 0, 0), ('d', 0, 0), ('e', 0, 0)";
+        let delete_two = "DELETE FROM t WHERE id IN (SELECT id FROM t ORDER BY id LIMIT 2)";
+        for (sql, left) in [(insert, 5), ("DELETE FROM t WHERE id = 'a'", 4), (delete_two, 2), (insert, 2)] {
+            join_all((1..=3).map(async |node| run_with_key(&cluster.node(node), sql, sql).await.unwrap())).await;
+            assert_eq!(cluster.node(1).rows("SELECT id FROM t").await.len(), left, "{sql}");
+        }
+    });
+}
+
+#[test]
 fn beside_an_older_node_only_insert_and_delete_by_key_change_rows() {
     simulate(1, async {
         let cluster = Cluster::start_with(2, |node, options| {
