@@ -136,22 +136,9 @@ impl DeadLetters {
         self.store_letters(&targets, letters).await
     }
 
-    /// Stores the dead letter of a processor, in its transaction if it has one. Creates the topic if it does not exist.
-    pub(crate) async fn store(
-        &self,
-        owner: &Owner,
-        name: &TopicName,
-        letter: Record,
-        location: &RecordLocation,
-        processor_sources: &[TopicName],
-        transaction: Option<TransactionHandle>,
-    ) -> Result<(), DeadLetterError> {
-        self.store_all(owner, name, vec![(letter, location.clone())], processor_sources, transaction).await
-    }
-
     /// Stores a processor's dead letters of one source, in its transaction if it has one, with one append for each
     /// partition. Creates the topic if it does not exist.
-    pub(crate) async fn store_all(
+    pub(crate) async fn store(
         &self,
         owner: &Owner,
         name: &TopicName,

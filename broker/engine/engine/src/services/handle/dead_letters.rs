@@ -21,6 +21,6 @@ impl EngineHandle {
         processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.dead_letters.store_all(owner, topic, letters, processor_sources, transaction).await
+        self.dead_letters.store(owner, topic, letters, processor_sources, transaction).await
     }
 }

@@ -8,8 +8,7 @@ use levada_engine_errors::{FetchError, ProduceError, StoreError, TransactionErro
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{
-    ClusterError, GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Record, Resource, TopicId,
-    TopicName,
+    ClusterError, GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Resource, TopicId, TopicName,
 };
 use levada_node_context::ExpectedCommit;
 use levada_partition::{Isolation, PartitionKey};
@@ -21,7 +20,6 @@ use levada_topic_catalog::{PartitionHandle, Topic, Turn};
 
 use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
-use crate::write::dead_letters::{DeadLetterError, RecordLocation};
 use crate::write::execute::{ExecuteRecord, ExecuteRequest};
 use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_lasting_key, is_replay};
 
@@ -226,20 +224,6 @@ impl EngineHandle {
     pub async fn has_lasting_key(&self, topic: &TopicName, key: &str) -> Result<bool, ClusterError> {
         let Some(topic) = self.context.find_topic(topic).await? else { return Ok(false) };
         has_lasting_key(&topic, key).await
-    }
-
-    /// Stores the dead letter of the record at `location`, and creates its topic if it does not exist.
-    #[boxed]
-    pub async fn store_dead_letter(
-        &self,
-        owner: &Owner,
-        topic: &TopicName,
-        letter: Record,
-        location: &RecordLocation,
-        processor_sources: &[TopicName],
-        transaction: Option<TransactionHandle>,
-    ) -> Result<(), DeadLetterError> {
-        self.dead_letters.store(owner, topic, letter, location, processor_sources, transaction).await
     }
 
     /// Adds dead letters to the engine's statistics, once they are committed.

@@ -175,8 +175,8 @@ fn only_the_dead_letters_of_a_source_accept_every_letter_of_a_window() {
         let window = (name("__processor.p.state"), p(0), Offset(0));
         for (topic, is_refused) in [("in.dead-letter", false), ("other.dead-letter", true)] {
             require_orders(&node, topic).await;
-            let letter = record("k", "no order").record;
-            let result = engine.store_dead_letter(&owner, &name(topic), letter, &window, &[name("in")], None).await;
+            let letters = vec![(record("k", "no order").record, window.clone())];
+            let result = engine.store_dead_letters(&owner, &name(topic), letters, &[name("in")], None).await;
             assert_eq!(matches!(result, Err(DeadLetterError::Refused { .. })), is_refused, "{topic}: {result:?}");
             assert_eq!(stored(&node, topic).await.is_empty(), is_refused);
         }
