@@ -153,7 +153,7 @@ def start_cluster(sandbox: Sandbox, first: Levada) -> list[Levada]:
 
 def push(sandbox: Sandbox, node: Levada, script: str) -> None:
     (sandbox.folder / "uneven.js").write_text(script)
-    sandbox.run(node.program, "module", "push", "uneven", "uneven.js", "--url", node.url)
+    sandbox.run(node.program, "module", "push", "uneven", "uneven.js", "--activate", "--url", node.url)
 
 
 def set_assignor(node: Levada, group: str) -> bytes:

@@ -181,18 +181,18 @@ fn the_deadline_also_follows_the_assignments_of_the_leader() {
 }
 
 #[test]
-fn the_leaders_assignments_stay_if_the_module_fails_or_is_late() {
+fn the_leaders_assignments_stay_if_the_module_fails_or_never_returns() {
     let twice: Assignment = vec![vec![partition(0)], vec![partition(0)]];
     let failure = AssignorError { reason: "it trapped".to_owned() };
     for (result, reason) in [(Some(Err(failure)), "it trapped"), (Some(Ok(twice)), "and to member"), (None, "5000 ms")]
     {
         let mut consumers = Consumers::with_module("range");
-        let task = consumers.next_task();
+        consumers.next_task();
         match result {
             Some(result) => consumers.world.answer(result),
             None => {
-                (0..5).for_each(|_| consumers.tick());
-                consumers.world.answer(Ok(assign(&task, |_, _| 1)));
+                consumers.world.tasks.clear();
+                consumers.run(5);
             }
         }
         consumers.assert_no_rebalance();
@@ -201,6 +201,21 @@ fn the_leaders_assignments_stay_if_the_module_fails_or_is_late() {
 
         consumers.activate_version();
         consumers.assign_in_turn();
+        assert_eq!(consumers.world.describe().fallback, None);
+    }
+}
+
+#[test]
+fn a_late_result_is_applied_in_one_more_rebalance_without_another_call() {
+    for protocol in ["range", COOPERATIVE] {
+        let mut consumers = Consumers::with_module(protocol);
+        consumers.next_task();
+        (0..8).for_each(|_| consumers.tick());
+        assert_eq!(consumers.shares(), leaders_shares());
+        consumers.assign_in_turn();
+        consumers.run(20);
+        consumers.assert_no_rebalance();
+        assert_eq!(consumers.shares(), [[0, 2], [1, 3]]);
         assert_eq!(consumers.world.describe().fallback, None);
     }
 }

@@ -39,7 +39,9 @@ pub(super) type Assignments = BTreeMap<MemberId, Bytes>;
 pub(super) struct ModuleState {
     /// The call for which the syncs wait.
     task: Option<Task>,
-    /// The result of the last call, while members release partitions.
+    /// The token and the request of a call that the syncs of the present generation could not wait for.
+    late_call: Option<(u64, Request)>,
+    /// The result of the last call, until the members have all its partitions.
     target: Option<Target>,
     /// The static members that have not joined the present generation.
     pub(super) absent: BTreeSet<MemberId>,
@@ -77,6 +79,7 @@ impl ModuleState {
     /// The result of the open call will be ignored.
     pub(super) fn cancel_task(&mut self) {
         self.task = None;
+        self.late_call = None;
     }
 }
 
@@ -110,7 +113,10 @@ impl Group {
         }
     }
 
-    /// The module's result; ignored if the task is not the open one.
+    /// The module's result; ignored if another rebalance has begun.
+    ///
+    /// A valid result can be late because the node had to compile the module first. It becomes the target of another
+    /// rebalance. That one needs no call, so a module that is always late does not rebalance the group for ever.
     pub(in crate::group) fn module_returned(
         &mut self,
         ctx: &mut Context<'_>,
@@ -120,12 +126,18 @@ impl Group {
         if let Some(task) = self.classic.module.task.take_if(|task| task.token == token) {
             let result = checked(&task.request.input, result);
             self.finish_task(ctx, task, result);
+        } else if let Some((_, request)) = self.classic.module.late_call.take_if(|(late, _)| *late == token)
+            && let Ok(assignment) = checked(&request.input, result)
+        {
+            self.classic.module.target = Some(Target { request, assignment });
+            self.prepare(ctx);
         }
     }
 
     /// The module's time is over.
     pub(super) fn module_timed_out(&mut self, ctx: &mut Context<'_>) {
         let task = self.classic.module.task.take().expect("the caller has checked that a task is open");
+        self.classic.module.late_call = Some((task.token, task.request.clone()));
         let reason = format!("it returned nothing within {} ms", self.module_time_ms());
         self.finish_task(ctx, task, Err(reason));
     }
@@ -173,7 +185,7 @@ impl Group {
         self.head.assignor = None;
         self.head.assignor_version = None;
         self.head.fallback = None;
-        self.classic.module.task = None;
+        self.classic.module.cancel_task();
         self.classic.module.target = None;
     }
 
