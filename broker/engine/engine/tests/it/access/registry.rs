@@ -112,3 +112,20 @@ fn each_change_of_the_registry_has_one_entry_and_a_repetition_has_none() {
         assert_eq!(lines.join(", "), expected);
     });
 }
+
+#[test]
+fn a_dry_run_uses_the_schema_of_the_sink_only_for_those_who_may_describe_the_sink() {
+    simulate(1, async {
+        let (node, _) = open(&["in"]).await;
+        create(&node, "out", &[("schema.required", json!("value"))]).await;
+        node.register_schema(&operator(), &named_subject("out-value"), empty_record("")).await.expect("it is stored");
+        send(&node, &operator(), "in", r#"{"extra":1}"#).await.expect("it is stored");
+        for (permission, rows_and_failures) in [("read topic in", (1, 0)), ("describe topic out", (0, 1))] {
+            let who = grant(&node, "a", permission).await;
+            let spec = levada_harness::processors::spec(Vec::new());
+            let tried = node.processors.dry_run_processor(&who, spec, StartPosition::Earliest, 1, None, None).await;
+            let tried = tried.expect("it runs");
+            assert_eq!((tried.rows.len(), tried.failed.len()), rows_and_failures, "{permission}");
+        }
+    });
+}
