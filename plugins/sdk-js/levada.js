@@ -1052,9 +1052,11 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       failRecord(error, name, options);
       // The step may have changed an object before it threw, so the records before the failed one are added again.
       const failed = adding;
-      const isIntact = typeof earlier !== 'object';
       if (from < failed) {
-        json = repeat(() => form.json(isIntact ? earlier : addRecords(restore(json), group, from, failed, false), config));
+        const isIntact = typeof earlier !== 'object';
+        const state = isIntact ? earlier : repeat(() => addRecords(restore(json), group, from, failed, false));
+        if (!keepsObjects) return addWithCopies(state, group, failed + 4, end);
+        json = repeat(() => form.json(state, config));
       }
       const state = restore(json);
       try {
@@ -1063,6 +1065,18 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
         error = next;
       }
     }
+  }
+
+  // The same for a plain accumulator, whose copy costs less than adding the records again.
+  function addWithCopies(state, group, from, end) {
+    for (let at = from; at < end; at += 4) {
+      try {
+        state = addRecords(unshared(state), group, at, at + 4, false);
+      } catch (error) {
+        failRecord(error, name, options);
+      }
+    }
+    return state;
   }
 
   // Warns if the group's row depends on where calls end. `result` is its accumulator after this call.
