@@ -206,6 +206,7 @@ codes! {
     LeaderMoved = "leader-moved", 503, retry, "The leader of the partition changed during the request.";
     LeaderSettling = "leader-settling", 503, retry, "The leader has not yet established the partition's high watermark.";
     NoQuorum = "no-quorum", 503, retry, "The metadata cannot be changed or confirmed, because a majority of the voters is not responding.";
+    OutOfService = "out-of-service", 503, retry, "The node has no controller, or the controller counts it as dead.";
     NodeUnreachable = "node-unreachable", 503, retry, "Another node that the request needs is not responding.";
     UpgradePending = "upgrade-pending", 503, retry, "A node runs an older version that does not support this feature.";
     InletUnavailable = "inlet-unavailable", 503, retry, "The inlet lacks its secret, or its owner lacks a permission.";

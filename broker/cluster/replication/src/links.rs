@@ -8,11 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_model::{NodeId, Tick};
 use serde::{Deserialize, Serialize};
 
+/// A link between other nodes must work this many times longer to be repaired than it must fail to break. A report
+/// shows a new failure only after the ping's timeout, and each false repair returns a node to service.
+const REPAIR_FACTOR: u64 = 3;
+
 /// The links that one node observes: its own, and those of the nodes that it can call.
 #[derive(Clone, Debug)]
 pub struct Links {
     node: NodeId,
-    /// A link breaks, or is repaired, when all pings over this time agree.
+    /// A link breaks when all pings over this time fail.
     settle_ms: u64,
     /// By caller and receiver. A link that works has no entry.
     faults: BTreeMap<(NodeId, NodeId), LinkFault>,
@@ -145,9 +149,11 @@ impl Links {
     }
 
     fn observe(&mut self, link: (NodeId, NodeId), works: bool, now: Tick) {
+        let (caller, _) = link;
+        let repair_ms = if caller == self.node { self.settle_ms } else { self.settle_ms * REPAIR_FACTOR };
         let next = match (self.faults.remove(&link), works) {
             (None | Some(LinkFault::Failing(_)), true) => return,
-            (Some(LinkFault::Recovering(since)), true) if now.0 - since.0 >= self.settle_ms => return,
+            (Some(LinkFault::Recovering(since)), true) if now.0 - since.0 >= repair_ms => return,
             (Some(LinkFault::Failing(since)), false) if now.0 - since.0 >= self.settle_ms => LinkFault::Broken,
             (Some(LinkFault::Broken | LinkFault::Recovering(_)), false) => LinkFault::Broken,
             (None, false) => LinkFault::Failing(now),

@@ -52,6 +52,8 @@ function linkToWarnings({ processors }: Inventory): Pick<Summary, 'href' | 'link
 /** The worst problem is first. */
 function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): Generator<Summary> {
   const { topics, processors, queues, stuck } = inventory;
+  // At one end of the link, it is the cause of the unavailable partitions.
+  for (const link of cluster ? findBrokenLinks(cluster) : []) yield { ...link, href: href('server') };
   for (const { name, partitions } of topics) {
     const unavailable = partitions.find(whyUnavailable);
     if (unavailable)
@@ -62,7 +64,6 @@ function* findProblems(inventory: Inventory, store?: Store, cluster?: Cluster): 
       };
   }
   for (const disk of cluster ? findDisks(cluster, 'critical') : []) yield { ...disk, href: href('server') };
-  for (const link of cluster ? findBrokenLinks(cluster) : []) yield { ...link, href: href('server') };
   for (const { name, state, failure } of processors) {
     if (state === 'failed')
       yield { title: `${name} has failed`, reason: failure?.reason ?? '', href: href('processors', name) };

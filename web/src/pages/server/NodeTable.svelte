@@ -137,6 +137,7 @@
 <style>
   td {
     height: 56px;
+    padding-block: 4px;
   }
   small {
     display: block;

@@ -6,7 +6,7 @@ use levada_replication::{LinkReport, Links};
 const ROUND_MS: u64 = 1_000;
 const SETTLE_MS: u64 = 3_000;
 /// Enough for a link to settle, and for the others to learn the majorities that follow.
-const SETTLE_ROUNDS: usize = 7;
+const SETTLE_ROUNDS: usize = 12;
 
 /// Whether a caller reaches a receiver.
 type Works = fn(u32, u32) -> bool;
@@ -100,7 +100,7 @@ fn a_link_that_works_only_now_and_then_stays_broken() {
     assert_eq!(network.ended(), [NodeId(3)]);
     assert_eq!(network.observers[0].broken(), [(NodeId(2), NodeId(3))]);
     for round in 0..20 {
-        network.ping(1, |from, to| round % 3 != 0 || without_link(from, to));
+        network.ping(1, |from, to| round % 8 != 0 || without_link(from, to));
         assert_eq!(network.observers[0].excluded(&network.ids), [NodeId(3)], "round {round}");
     }
     network.ping(SETTLE_ROUNDS, |_, _| true);

@@ -133,9 +133,10 @@ fn needs_pings(image: &Image) -> bool {
 }
 
 /// The more important end of a broken link stays in service. A live node comes first, so that the choice never
-/// alternates. Then comes the node without which more partitions would have no in-sync replica.
-fn importance(image: &Image, node: NodeId) -> (bool, usize, bool) {
+/// alternates. Then come the partitions that would have no in-sync replica without it, and those that would have fewer.
+fn importance(image: &Image, node: NodeId) -> (bool, usize, usize, bool) {
     let rows = image.topics.iter().flat_map(|(_, topic)| topic.rows());
-    let only_copies = rows.filter(|(_, row)| row.isr == [node]).count();
-    (image.nodes.is_live(node), only_copies, image.nodes.accepts_work(node))
+    let in_sync: Vec<_> = rows.map(|(_, row)| &row.isr).filter(|isr| isr.contains(&node)).collect();
+    let only_copies = in_sync.iter().filter(|isr| isr.len() == 1).count();
+    (image.nodes.is_live(node), only_copies, in_sync.len(), image.nodes.accepts_work(node))
 }

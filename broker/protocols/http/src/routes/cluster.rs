@@ -42,12 +42,12 @@ async fn alive(_: NoParams) -> Result<Json<HealthReport>, ProblemResponse> {
             description = "Also fail with `starting` until the node has caught up for the first time since it started. \
                 In a rolling restart, wait for this before you stop the next node"),
         ("in_service" = Option<bool>, Query,
-            description = "Also fail with `no-quorum` while the node has no controller, or the controller counts it as \
+            description = "Also fail with `out-of-service` while the node has no controller, or the controller counts it as \
                 dead. Use this for a load balancer. Without a quorum, it fails at every node"),
     ),
     responses(
         (status = 200, description = "The broker accepts reads and writes", body = HealthReport),
-        (status = 503, description = "`starting`, `log-fenced` or `no-quorum` with the reason, or `shutting-down`"),
+        (status = 503, description = "`starting`, `log-fenced` or `out-of-service` with the reason, or `shutting-down`"),
     ))]
 async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json<HealthReport>, ProblemResponse> {
     let in_sync = params.flag("in_sync")?;
@@ -58,7 +58,7 @@ async fn ready(State(state): State<AppState>, mut params: Params) -> Result<Json
         return Err(Problem::new(ErrorCode::Starting, reason).into());
     }
     if in_service && let Some(reason) = state.engine()?.out_of_service() {
-        return Err(Problem::new(ErrorCode::NoQuorum, reason.to_string()).into());
+        return Err(Problem::new(ErrorCode::OutOfService, reason.to_string()).into());
     }
     if in_sync {
         state.engine()?.check_in_sync().map_err(|reason| Problem::new(ErrorCode::Starting, reason.to_string()))?;

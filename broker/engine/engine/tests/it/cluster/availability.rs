@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use levada_engine::{AlterTopic, CreateTopic, OutOfService, ProduceError, ProduceRecord};
 use levada_extension::partition_of_key;
-use levada_harness::{Cluster, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to};
+use levada_harness::{
+    Calls, Cluster, Effect, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to,
+};
 use levada_model::NodeId;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
@@ -68,6 +70,20 @@ fn the_end_of_a_broken_link_that_has_the_only_replica_of_a_partition_stays_in_se
 
         cluster.kill(3);
         eventually("node 2 returns without the other end", async || cluster.node(2).out_of_service().is_none()).await;
+    });
+}
+
+#[test]
+fn a_node_that_starts_behind_a_broken_link_does_not_displace_the_end_that_is_in_sync() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        create_on(&cluster, &[&[1, 2, 3]], &[]).await;
+        cluster.stop(2).await;
+        cluster.cut(2, 3);
+        cluster.block(Calls::all().from(2).named("fetch"), Effect::Lose);
+        cluster.restart(2).await;
+        eventually("node 2 is out of service", async || cluster.node(2).out_of_service().is_some()).await;
+        assert_eq!(cluster.replicas(1, "t", 0).row.isr, [NodeId(1), NodeId(3)]);
     });
 }
 
