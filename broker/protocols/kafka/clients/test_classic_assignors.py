@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import time
 from itertools import pairwise
 
@@ -76,8 +77,8 @@ class Member:
 def test_a_module_governs_a_group_through_new_versions_kills_and_a_failover(
     sandbox: Sandbox, broker: Levada, clients: str, protocol: str
 ) -> None:
-    nodes = start_cluster(sandbox, broker)
     push(sandbox, broker, FROM_START)
+    nodes = start_cluster(sandbox, broker)
     assert set_assignor(broker, "billing") == b""
     first_client, second_client, third_client = clients.split()
     arguments = [broker.address, protocol, 30_000]
@@ -144,7 +145,10 @@ def test_kafka_streams_keeps_its_own_assignment_and_the_broker_says_so(sandbox: 
 
 
 def start_cluster(sandbox: Sandbox, first: Levada) -> list[Levada]:
-    """Three nodes in the order of their ids, with the topic `orders`."""
+    """Three nodes in the order of their ids, with the topic `orders`. The first one has compiled a script already."""
+    # A debug build can need minutes to compile the interpreter, and a rebalance does not wait so long.
+    for folder in "bc":
+        shutil.copytree(sandbox.folder / "levada-data/compiled-modules", sandbox.folder / folder / "compiled-modules")
     others = [Levada(sandbox, first.program, "--data-dir", folder, "--join", first.url.removeprefix("http://")) for folder in "bc"]
     wait_for(lambda: [node["voter"] for node in first.http("cluster")["nodes"]], [True] * 3)
     first.create_orders(PARTITIONS)
