@@ -44,6 +44,7 @@ use crate::codec::{Api, ApiRequest, Wire};
 use crate::failure::ConnectionError;
 use crate::messages;
 
+pub(crate) use brokers::has_replacement;
 pub(crate) use nodes::unsupported_version;
 pub(crate) use produce::{BegunProduce, produce};
 

@@ -41,6 +41,9 @@ const IDLE_MAX: Duration = Duration::from_millis(limits::KAFKA_IDLE_MS_MAX);
 /// How long a closing connection discards input. With unread input the system would reset the connection, and the
 /// client could lose its last responses.
 const LINGER: Duration = Duration::from_millis(200);
+/// A node that is out of service closes each connection after this time. A new client needs less to learn the other
+/// nodes.
+const EVICTION_DELAY: Duration = Duration::from_secs(2);
 /// If the checks of a produce take longer than this, they end when the client leaves.
 const PRODUCE_PATIENCE: Duration = Duration::from_secs(1);
 /// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the
@@ -52,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     /// Set when the listener accepts no more requests.
     pub(crate) draining: SetOnce<()>,
-    pub(crate) engine: Arc<SetOnce<Engine>>,
+    engine: Arc<SetOnce<Engine>>,
     /// For the connections that have logged in. The listener limits all.
     connections: PermitPool,
     /// The memory of Produce requests without a response.
@@ -160,6 +163,19 @@ async fn exchange_frames(
         biased;
         ended = async { tokio::try_join!(biased; reading, connection.write(output, to_send)) } => ended?.0,
         error = connection.session.login.until_ended(engine, deadline) => Err(error),
+        () = until_evicted(engine, endpoint) => Ok(()),
+    }
+}
+
+/// Returns when this node is out of service, and the client should move to another one. A client that waits for a
+/// response would not ask the others.
+async fn until_evicted(engine: &Engine, endpoint: &KafkaEndpoint) {
+    loop {
+        engine.until_replaced().await;
+        sleep_until(Instant::now() + EVICTION_DELAY).await;
+        if api::has_replacement(engine, endpoint.name.as_deref()) {
+            return;
+        }
     }
 }
 

@@ -1,5 +1,4 @@
-//! The life of the Kafka listener: accept connections at all its endpoints up to a limit, close them while
-//! the node is out of service, and stop.
+//! The life of the Kafka listener: accept connections at all its endpoints up to a limit, and stop.
 //!
 //! Not here: when the engine opens and closes, which the node decides.
 
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use levada_engine::{Engine, OutOfService};
+use levada_engine::Engine;
 use levada_threads::{absorb_own_wakes, boxed};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -27,9 +26,6 @@ use crate::options::{KafkaEndpoint, KafkaOptions};
 const LISTEN_QUEUE: u32 = 4_096;
 /// How long to wait after the system could not accept a connection, mostly because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// A node that is out of service closes its connections this often. A new client needs less time to learn the other
-/// nodes.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A running listener. Dropping it closes every connection at once.
 pub struct KafkaListener {
@@ -101,17 +97,11 @@ impl Connections {
     async fn run(mut self, sockets: Vec<TcpListener>) {
         let _vital = levada_model::Vital;
         let mut endpoint = 0;
-        let mut eviction = Box::pin(until_eviction(self.shared.clone()));
         loop {
             tokio::select! {
                 biased;
                 _ = self.shared.draining.wait() => break,
                 Some(_) = self.tasks.join_next() => {}
-                () = &mut eviction => {
-                    self.tasks.abort_all();
-                    self.silent.lock().clear();
-                    eviction.set(until_eviction(self.shared.clone()));
-                }
                 accepted = accept(&sockets, &mut endpoint) => match accepted {
                     Ok((stream, peer)) => self.add(stream, peer, endpoint).await,
                     Err(error) => {
@@ -161,22 +151,6 @@ impl Connections {
             silent.lock().remove(&number);
         });
         entries.insert(number, task);
-    }
-}
-
-/// Returns when the clients should move to other nodes. A client that waits for a response would not ask them.
-async fn until_eviction(shared: Arc<Shared>) {
-    let engine = shared.engine.wait().await;
-    loop {
-        engine.until_replaced().await;
-        sleep_until(Instant::now() + EVICTION_INTERVAL).await;
-        let cluster = engine.describe_cluster();
-        let mut others = cluster.nodes.iter().filter(|node| node.id != cluster.node && node.is_live);
-        let has_other_broker =
-            others.any(|node| node.details.kafka_address.is_some() || !node.kafka_listeners.is_empty());
-        if has_other_broker && engine.out_of_service().is_some_and(OutOfService::may_be_replaced) {
-            return;
-        }
     }
 }
 

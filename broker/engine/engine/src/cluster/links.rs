@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
-use super::controller::tick_since;
+use super::controller::{controls_others, tick_since};
 
 /// What this node knows about the links between the nodes.
 pub(crate) struct LinkMonitor {
@@ -108,8 +108,11 @@ impl LinkMonitor {
         let voters = metadata.voters();
         let mut members: Vec<_> = image.nodes.members().map(|(node, _)| node).collect();
         links.retain(&members);
-        // The order visits all partitions, so it is computed only when there is a choice.
-        if !links.excluded(&members).is_empty() {
+        // Live nodes come first also before an election, so that a new controller does not admit an excluded node.
+        members.sort_by_key(|node| !image.nodes.is_live(*node));
+        // The full order visits all partitions, so only a controller computes it, and only when it has a choice.
+        let is_controller = controls_others(&self.context);
+        if is_controller && !links.excluded(&members).is_empty() {
             members.sort_by_cached_key(|node| Reverse(importance(&image, *node)));
         }
         let abstains = links.should_abstain(&voters);
@@ -118,7 +121,7 @@ impl LinkMonitor {
             report: links.report(&voters),
             broken: links.broken(),
             excluded: links.excluded(&members),
-            is_final: links.is_settled() && !abstains,
+            is_final: is_controller && links.is_settled() && !abstains,
         };
         let mut earlier = self.outcome.lock();
         for (from, to) in outcome.broken.iter().filter(|link| !earlier.broken.contains(link)) {
@@ -135,8 +138,11 @@ fn needs_pings(image: &Image) -> bool {
 /// The more important end of a broken link stays in service. A live node comes first, so that the choice never
 /// alternates. Then come the partitions that would have no in-sync replica without it, and those that would have fewer.
 fn importance(image: &Image, node: NodeId) -> (bool, usize, usize, bool) {
-    let rows = image.topics.iter().flat_map(|(_, topic)| topic.rows());
-    let in_sync: Vec<_> = rows.map(|(_, row)| &row.isr).filter(|isr| isr.contains(&node)).collect();
-    let only_copies = in_sync.iter().filter(|isr| isr.len() == 1).count();
-    (image.nodes.is_live(node), only_copies, in_sync.len(), image.nodes.accepts_work(node))
+    let mut in_sync = 0;
+    let mut only_copies = 0;
+    for (_, row) in image.topics.iter().flat_map(|(_, topic)| topic.rows()) {
+        in_sync += usize::from(row.isr.contains(&node));
+        only_copies += usize::from(row.isr == [node]);
+    }
+    (image.nodes.is_live(node), only_copies, in_sync, image.nodes.accepts_work(node))
 }

@@ -2,7 +2,7 @@
 //!
 //! Every node answers every request. So for a leader or coordinator without that endpoint, clients get another node.
 
-use levada_engine::{ClusterDescription, NodeDescription, OutOfService, PartitionAddress};
+use levada_engine::{ClusterDescription, Engine, NodeDescription, OutOfService, PartitionAddress};
 use levada_model::NodeId;
 
 use crate::call::Call;
@@ -34,7 +34,7 @@ impl Brokers {
         let rack = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(|own| own.details.rack.clone());
         let (broker_id, host, port) = call.session.node();
         // Its image may be old, and name this node as a leader. The other nodes tell the client the real leaders.
-        let is_fenced = !live.is_empty() && call.engine.out_of_service().is_some_and(OutOfService::may_be_replaced);
+        let is_fenced = !live.is_empty() && has_replacement(call.engine, call.session.endpoint.as_deref());
         let own = Broker { broker_id, host, port, rack, is_fenced };
         if is_fenced {
             dead.push(own);
@@ -97,6 +97,16 @@ impl Brokers {
     pub(super) fn is_live(&self, node: NodeId) -> bool {
         self.cluster.nodes.iter().any(|known| known.id == node && known.is_live)
     }
+}
+
+/// Whether this node is out of service, and the clients of an endpoint have another broker.
+pub(crate) fn has_replacement(engine: &Engine, endpoint: Option<&str>) -> bool {
+    if !engine.out_of_service().is_some_and(OutOfService::may_be_replaced) {
+        return false;
+    }
+    let cluster = engine.describe_cluster();
+    let mut others = cluster.nodes.iter().filter(|node| node.id != cluster.node && node.is_live);
+    others.any(|node| other_broker(node, endpoint).is_some())
 }
 
 pub(super) fn broker_ids(nodes: &[NodeId]) -> Vec<i32> {
