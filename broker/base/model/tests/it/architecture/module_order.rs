@@ -194,6 +194,7 @@ const ORDERS: &[Order] = &[
         modules: &[
             "findings",
             "outcome",
+            "sink_format",
             "counts",
             "renamed_fields",
             "decoding",
