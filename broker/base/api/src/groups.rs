@@ -17,7 +17,7 @@ pub use describe::{
     AssignorFallback, ClassicGroup, GroupDescription, GroupLag, GroupList, GroupMember, GroupState, GroupSummary,
     MemberState, UncommittedLag,
 };
-pub use join::{AssignorConfig, AssignorWord, JoinGroup, JoinedGroup, SetGroupAssignor, UnusedAssignor};
+pub use join::{AssignorConfig, AssignorWord, JoinGroup, JoinedGroup, SetGroupAssignor};
 pub use offsets::{GroupOffset, GroupOffsets, OffsetPlace, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult};
 pub use place::{GroupPartition, GroupPlace, GroupStart};
 pub use records::{GroupGap, GroupHeartbeat, GroupRecords, OffsetReset, ReadGroup, ResetCause};

@@ -65,7 +65,7 @@ pub use groups::{
     GroupDescription, GroupGap, GroupHeartbeat, GroupLag, GroupList, GroupMember, GroupOffset, GroupOffsets,
     GroupPartition, GroupPlace, GroupRecords, GroupStart, GroupState, GroupSummary, JoinGroup, JoinedGroup,
     MemberState, OffsetPlace, OffsetReset, ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupAssignor,
-    SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag, UnusedAssignor,
+    SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
 };
 pub use inlets::{
     Inlet, InletChallenge, InletCounts, InletDecoder, InletDeliveries, InletDelivery, InletHealth, InletList,

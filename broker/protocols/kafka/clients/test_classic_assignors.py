@@ -1,6 +1,5 @@
 """An assignor module governs unchanged consumers of the classic protocol. The consumers' own callbacks say what they own."""
 
-import json
 import re
 import shutil
 import time
@@ -141,7 +140,6 @@ def test_kafka_streams_keeps_its_own_assignment_and_the_broker_says_so(sandbox: 
     group = broker.http("groups/counter")
     assert "fallback" not in group
     assert 'module:uneven is not used: the members use the classic protocol "stream"' in group["assignor_warning"]
-    assert json.loads(set_assignor(broker, "counter")) == {"warning": group["assignor_warning"]}
 
 
 def start_cluster(sandbox: Sandbox, first: Levada) -> list[Levada]:

@@ -104,8 +104,8 @@ pub struct GroupDescription {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub classic: Option<ClassicGroup>,
-    /// Why the group fell back from the requested assignor to a built-in one, or in a classic group to the assignment of
-    /// its leader; absent if it did not.
+    /// Why the group fell back from the requested assignor to a built-in one, or in a classic group to the assignment
+    /// of its leader; absent if it did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub fallback: Option<AssignorFallback>,

@@ -101,13 +101,6 @@ pub struct SetGroupAssignor {
     pub assignor_config: Option<AssignorConfig>,
 }
 
-/// An assignor that is stored, but has no effect on the group's present members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct UnusedAssignor {
-    /// Why the assignor is not used.
-    pub warning: String,
-}
-
 /// The config for an assignor module, as a JSON object. Two configs are equal if their JSON text is equal.
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]

@@ -14,7 +14,7 @@ use levada_extension::TopicPartition;
 use levada_model::{
     Denied, GroupName, InstanceId, MemberId, ModuleRef, Operation, PartitionIndex, Principal, Resource, TopicName,
 };
-use levada_running_coordinators::{AssignorName, GroupSettingError, KafkaGroupError, UnusedAssignor, refuse_internal};
+use levada_running_coordinators::{AssignorName, GroupSettingError, KafkaGroupError, refuse_internal};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
@@ -235,7 +235,6 @@ impl Engine {
     }
 
     /// Sets or (none) resets the assignor that replaces the choices of a group's members, as for the time-out.
-    /// Returns a warning if the assignor has no effect on the present members.
     #[boxed]
     pub async fn set_group_assignor(
         &self,
@@ -243,16 +242,15 @@ impl Engine {
         group: &GroupName,
         assignor: Option<&str>,
         dry_run: bool,
-    ) -> Result<Option<UnusedAssignor>, GroupSettingError> {
+    ) -> Result<(), GroupSettingError> {
         self.authorize(who, Operation::Alter, Resource::Group(group)).map_err(GroupError::from)?;
         self.authorize_assignor(who, assignor)?;
         refuse_internal(group)?;
         self.parts.groups.set_assignor(who, group, assignor, dry_run).await?;
-        if dry_run {
-            return Ok(None);
+        if !dry_run {
+            self.parts.context.access.audit(TallyKind::Change, who, "alter group", group.as_str());
         }
-        self.parts.context.access.audit(TallyKind::Change, who, "alter group", group.as_str());
-        Ok(self.parts.groups.unused_assignor(group).await?)
+        Ok(())
     }
 
     /// What [`set_group_assignor`](Self::set_group_assignor) has set.

@@ -1,9 +1,7 @@
 //! Whether a group of Kafka's classic protocol uses its assignor. Not here: how it does (`levada_coordinator`).
 
 use levada_coordinator::{ClassicView, MODULE_PROTOCOLS};
-use levada_engine_errors::GroupError;
-use levada_model::{Feature, GroupName, ModuleRef, OlderNode};
-use levada_threads::boxed;
+use levada_model::{Feature, ModuleRef, OlderNode};
 use thiserror::Error;
 
 use super::Groups;
@@ -63,15 +61,5 @@ impl Groups {
             Some(UnusedAssignor { assignor: name.to_owned(), obstacle })
         });
         ClassicGroup { protocol: view.protocol, module_obstacle, unused_assignor }
-    }
-
-    /// The assignor that is set for a group, if it has no effect on the present members.
-    #[boxed]
-    pub async fn unused_assignor(&self, group: &GroupName) -> Result<Option<UnusedAssignor>, GroupError> {
-        match self.view(group).await {
-            Ok((view, _)) => Ok(view.classic.and_then(|classic| self.classic_group(classic).unused_assignor)),
-            Err(GroupError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 }

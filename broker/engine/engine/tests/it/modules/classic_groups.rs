@@ -38,10 +38,11 @@ pub(crate) async fn rebalance(
     (caller.member_id, assignment)
 }
 
-/// Returns the warning.
+/// Returns the warning of the group's description.
 async fn set_assignor(engine: &Engine, assignor: &str) -> Option<String> {
-    let unused = engine.set_group_assignor(&me(), &group(), Some(assignor), false).await.expect("it is set");
-    unused.map(|unused| unused.to_string())
+    engine.set_group_assignor(&me(), &group(), Some(assignor), false).await.expect("it is set");
+    let classic = engine.describe_group(&me(), &group()).await.ok()?.classic?;
+    classic.unused_assignor.map(|unused| unused.to_string())
 }
 
 async fn state(engine: &Engine) -> GroupState {

@@ -1,11 +1,9 @@
 //! Groups as a whole: list, describe, delete, their committed offsets, and their assignors.
 
-use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use levada_api::{
     AssignorConfig, AssignorFallback, ClassicGroup, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset,
     GroupOffsets, GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
-    UnusedAssignor,
 };
 use levada_engine::{CommittedOffset, OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset, Timestamp};
@@ -150,8 +148,6 @@ pub(super) async fn set_offsets(
 #[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
     params(("group" = String, Path, description = "The group's name")),
     responses(
-        (status = 200, description = "The assignor is stored durably, but has no effect on the present members",
-            body = UnusedAssignor),
         (status = 204, description = "The assignor is stored durably"),
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
@@ -161,13 +157,10 @@ pub(super) async fn set_assignor(
     GroupPath(group): GroupPath,
     _: NoParams,
     JsonBody(request): JsonBody<SetGroupAssignor>,
-) -> Result<Response, ProblemResponse> {
+) -> Result<StatusCode, ProblemResponse> {
     let assignor = assignor(&request.assignor, request.assignor_config.as_ref())?;
-    let unused = engine.set_group_assignor(&who, &group, Some(&assignor.vote()), false).await?;
-    Ok(match unused {
-        Some(unused) => Json(UnusedAssignor { warning: unused.to_string() }).into_response(),
-        None => StatusCode::NO_CONTENT.into_response(),
-    })
+    engine.set_group_assignor(&who, &group, Some(&assignor.vote()), false).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Let the members of a group choose its assignor again

@@ -54,10 +54,10 @@ async fn an_assignor_without_effect_warns(harness: &Harness) {
     };
     let member = engine.join_classic_group(&who, &group, join).await.expect("it joins").member_id;
     let path = "/v1/groups/streams/assignor";
-    let set = harness.json(Method::PUT, path, &json!({ "assignor": "range" })).await.expect(200).json();
+    harness.json(Method::PUT, path, &json!({ "assignor": "range" })).await.expect(204);
     let described = harness.get("/v1/groups/streams").await.expect(200).json();
-    assert!(set["warning"].as_str().is_some_and(|warning| warning.starts_with("the assignor range is not used")));
-    assert_eq!(described["assignor_warning"], set["warning"]);
+    let warning = described["assignor_warning"].as_str().expect("a warning");
+    assert!(warning.starts_with("the assignor range is not used"), "{warning}");
     assert_eq!(described["classic"]["protocol"], "stream");
     assert!(described["classic"]["module_obstacle"].is_string());
     harness.delete(path).await.expect(204);
