@@ -42,10 +42,11 @@ pub(super) enum Presence {
 }
 
 /// A passed check for copies. It holds until another process calls as that node, or registers.
-#[derive(PartialEq)]
 pub(super) struct SenderCheck {
     claimant: IncarnationId,
     registered: IncarnationId,
+    /// The registered address did not respond, so the check may have to be repeated.
+    is_provisional: bool,
 }
 
 /// The last call of an old copy of a directory, which may not propose itself.
@@ -83,9 +84,13 @@ impl Membership {
     pub(super) async fn check_sender(&self, sender: NodeId, call: &QuorumCall) -> Result<(), QuorumResponse> {
         let claimant = call.history.last().ok_or(QuorumResponse::Unavailable)?;
         let Some(registered) = self.metadata.host.registration_of(sender) else { return Ok(()) };
-        let check = SenderCheck { claimant, registered };
-        let is_known = claimant == registered || self.checked_senders.lock().get(&sender) == Some(&check);
-        if !is_known && let Some(address) = self.address_to_check(sender) {
+        if self.has_passed(sender, claimant, registered) {
+            return Ok(());
+        }
+        let mut is_provisional = false;
+        if claimant != registered
+            && let Some(address) = self.address_to_check(sender)
+        {
             let presence = if sender == self.metadata.node() {
                 Some(self.own_presence(Some(claimant)))
             } else {
@@ -98,13 +103,12 @@ impl Membership {
                 }
                 Some(Presence::Changing) => return Err(QuorumResponse::Unavailable),
                 // One lost call proves nothing. If the node is dead, the controller soon ends its incarnation.
-                None if address != call.address && self.is_known_as_live(sender) => {
-                    return Err(QuorumResponse::Unavailable);
-                }
-                Some(Presence::Absent | Presence::Claimant | Presence::Stale) | None => (),
+                None if self.is_known_as_live(sender) => return Err(QuorumResponse::Unavailable),
+                None => is_provisional = true,
+                Some(Presence::Absent | Presence::Claimant | Presence::Stale) => (),
             }
         }
-        self.checked_senders.lock().insert(sender, check);
+        self.checked_senders.lock().insert(sender, SenderCheck { claimant, registered, is_provisional });
         Ok(())
     }
 
@@ -166,6 +170,16 @@ impl Membership {
             }
         }
         ((), Vec::new())
+    }
+
+    /// Whether an earlier check of this process still holds. A provisional one ends when another controller counts the
+    /// sender as live. Until then it must hold: each call of an election would otherwise wait for a timeout, and a
+    /// sender that has won could not replicate its own registration to this node.
+    fn has_passed(&self, sender: NodeId, claimant: IncarnationId, registered: IncarnationId) -> bool {
+        let needs_response = self.metadata.controller() != Some(sender) && self.is_known_as_live(sender);
+        self.checked_senders.lock().get(&sender).is_some_and(|check| {
+            check.claimant == claimant && check.registered == registered && !(check.is_provisional && needs_response)
+        })
     }
 
     fn own_presence(&self, claimant: Option<IncarnationId>) -> Presence {

@@ -178,18 +178,33 @@ fn copies_that_have_formed_a_quorum_do_not_take_over_a_node_when_they_reach_it()
 
 #[test]
 fn a_copy_waits_while_the_checks_of_a_live_original_are_lost() {
-    simulate(5, async {
-        let cluster = start(3).await;
-        let before = state(&cluster, 1);
-        copy(&cluster, 3..=3);
-        let checks = cluster.block(Calls::all().named("quorum-presence"), Effect::Lose);
-        cluster.launch(6);
-        pass(LATER).await;
-        assert_eq!(state(&cluster, 1), before);
-        cluster.lift(checks);
-        assert_runs_elsewhere(&cluster, 6, 3).await;
-        assert_works(&cluster, 1..=3).await;
-    });
+    for (machine, node) in [(6, 3), (CLONE, 1)] {
+        simulate(5, async {
+            let cluster = start(3).await;
+            let before = state(&cluster, 2);
+            cluster.set_disk(machine, cluster.disk(node).restart());
+            let checks = cluster.block(Calls::all().named("quorum-presence"), Effect::Lose);
+            cluster.launch(machine);
+            pass(LATER).await;
+            assert_eq!(state(&cluster, 2), before);
+            cluster.lift(checks);
+            assert_runs_elsewhere(&cluster, machine, node).await;
+            assert_works(&cluster, 1..=3).await;
+        });
+    }
+}
+
+#[test]
+fn a_killed_controller_or_follower_restarts_although_all_checks_are_lost() {
+    for node in [1, 3] {
+        simulate(11, async {
+            let cluster = start(3).await;
+            cluster.block(Calls::all().named("quorum-presence"), Effect::Lose);
+            cluster.kill(node);
+            cluster.restart(node).await;
+            assert_works(&cluster, 1..=3).await;
+        });
+    }
 }
 
 #[test]
