@@ -42,6 +42,18 @@ pub enum NodeFailure {
         /// Where the original runs.
         address: String,
     },
+    /// An earlier start has ended with [`RunsElsewhere`](Self::RunsElsewhere). The original may have stopped since.
+    #[error(
+        "this data directory is a copy that was rejected earlier, because node {node} ran at {address}; to restore \
+         a backup, start a fresh copy of the backup; to turn this directory into a new cluster, run \
+         `levada cluster recover`"
+    )]
+    RejectedCopy {
+        /// The node of this directory.
+        node: NodeId,
+        /// Where the original ran.
+        address: String,
+    },
     /// An address to join belongs to another cluster.
     #[error(
         "{address} is a node of another cluster, {other}; this data directory belongs to cluster {own}; correct --join, or \

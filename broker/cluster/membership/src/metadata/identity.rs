@@ -79,7 +79,7 @@ impl Identity {
     pub(super) fn failure_as_copy(&self) -> Option<NodeFailure> {
         let (_, node) = self.member?;
         match self.original_address.clone() {
-            Some(address) => Some(NodeFailure::RunsElsewhere { node, address }),
+            Some(address) => Some(NodeFailure::RejectedCopy { node, address }),
             None => self.is_old_copy.then_some(NodeFailure::OldCopy(node)),
         }
     }

@@ -70,13 +70,13 @@ class Production(Client):
     def assert_copies_stop(self, first: int) -> None:
         """Starts the directories from `first` on with the cluster's own flags, each twice, as a supervisor would."""
         copies = self.configure(first)
-        for _ in range(2):
+        for phrase in ["runs elsewhere, at", "ran at"]:
             for copy in copies:
                 copy.launch(self.program)
             for copy, original in zip(copies, self.nodes, strict=True):
                 copy.process.finish(expected_code=1)
                 log = copy.process.log.read_text()
-                assert f"node {original.number} runs elsewhere, at {original.address}" in log and "cluster remove" not in log
+                assert f"node {original.number} {phrase} {original.address}" in log and "cluster remove" not in log
         self.write_and_check()
 
 

@@ -120,7 +120,8 @@ fn a_snapshot_of_a_running_node_stops_whichever_nodes_it_reaches_and_never_start
 
             cluster.kill(node);
             let reason = cluster.try_restart(node + SPARE).await.expect_err("it remembers");
-            assert!(reason.contains(&format!("node {node} runs elsewhere")) && !reason.contains("remove"), "{reason}");
+            let expected = format!("rejected earlier, because node {node} ran at {}", address(node));
+            assert!(reason.contains(&expected) && !reason.contains("remove"), "{reason}");
         });
     }
 }
