@@ -161,9 +161,11 @@ impl TieredLog {
         Some(found.ok()?.map_or(end, |object| object.base))
     }
 
-    /// Whether the oldest object stays, while it and all later records have so many bytes.
+    /// Whether the oldest object stays, while it and all later records have so many bytes. An object can be much larger
+    /// than a size limit that was lowered, so it stays until the later records fill half of the limit.
     fn keeps(&self, object: &Entry, total_bytes: u64, now: Timestamp) -> bool {
-        let is_too_much = self.limits.bytes.is_some_and(|most| total_bytes > most);
+        let later_bytes = total_bytes.saturating_sub(object.bytes);
+        let is_too_much = self.limits.bytes.is_some_and(|most| total_bytes > most && later_bytes >= (most / 2).max(1));
         let is_too_old = self.limits.ms.is_some_and(|ms| now.0.saturating_sub(object.newest(now).0) > ms);
         object.end > self.log_start && (object.end > self.kept_from || !(is_too_much || is_too_old))
     }

@@ -76,6 +76,22 @@ fn both_size_limits_work_below_the_segment_size() {
 }
 
 #[test]
+fn an_object_stays_until_the_later_records_fill_half_of_the_size_limit() {
+    on_site(1, async |site| {
+        create_on(&site, &[&[1]], &[]).await;
+        write(&site, 0..4).await;
+        move_to_store(&site).await;
+        let batch_bytes = row(&site).bytes / 4;
+        alter(&site.node(1), "t", &[("retention.bytes", json!(3 * batch_bytes))]).await;
+        maintain(&site).await;
+        assert_eq!(starts(&site, 1), (0, 3));
+        write(&site, 4..5).await;
+        maintain(&site).await;
+        assert_records(&site, 3..5).await;
+    });
+}
+
+#[test]
 fn objects_below_a_truncation_do_not_count_for_the_size() {
     on_site(1, async |site| {
         create_on(&site, &[&[1]], &[]).await;
