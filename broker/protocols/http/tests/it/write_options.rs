@@ -222,16 +222,29 @@ impl<'a> Writer<'a> {
 
     /// With too few replicas, only a write that does not wait for them succeeds.
     async fn check_acks(&self) {
+        let (like_all, weaker): (&[&str], &[&str]) = match self.way {
+            Way::Inlet(_) => (&["all", "true", "1", "0"], &["none", "leader"]),
+            Way::ProxyV2 | Way::ProxyV2Partition | Way::ProxyV3 => {
+                (&["all", "true", "-1"], &["none", "0", "leader", "1"])
+            }
+            _ => {
+                self.expect_refused(1, &[("acks", "some")], "acks").await;
+                (&["all"], &["none", "leader"])
+            }
+        };
         let before = self.stored().await;
-        self.expect_refused(1, &[("acks", "some")], "acks").await;
         self.require_replicas(2).await;
-        self.expect_refused(1, &[("acks", "all")], "min.insync.replicas").await;
-        for acks in ["none", "leader"] {
+        for &acks in like_all {
+            self.expect_refused(1, &[("acks", acks)], "min.insync.replicas").await;
+        }
+        for &acks in weaker {
             assert_eq!(self.write(1, &[("acks", acks)]).await, Ok(()), "{:?} with {acks}", self.way);
         }
         self.require_replicas(1).await;
-        assert_eq!(self.write(1, &[("acks", "all")]).await, Ok(()), "{:?}", self.way);
-        assert_eq!(self.stored().await, before + 3, "{:?}", self.way);
+        for &acks in like_all {
+            assert_eq!(self.write(1, &[("acks", acks)]).await, Ok(()), "{:?} with {acks}", self.way);
+        }
+        assert_eq!(self.stored().await, before + weaker.len() + like_all.len(), "{:?}", self.way);
     }
 
     async fn check_refusal(&self, option: WriteOption) {

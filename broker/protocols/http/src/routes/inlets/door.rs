@@ -165,7 +165,7 @@ async fn deliver(
     let target =
         Target { engine: backend.engine.clone(), who: backend.inlets.owner(inlet)?, topic: inlet.topic().clone() };
     Endpoint::Inlet.check_except(&request.headers, |name| inlet.settings.stores_header(name))?;
-    let acks = options::acks_in_foreign_query(&request.query)?;
+    let acks = options::acks_in_foreign_query(&request.query);
     let memory = state.incoming().of(&target.who);
     let contents = {
         let reading = pin!(delivery::read(state, &target, inlet, request, body, delivery));

@@ -168,11 +168,19 @@ pub(super) fn acks(params: &mut Params) -> Result<Acks, Problem> {
     Ok(engine_acks(params.value("acks", AcksWord::read)?.unwrap_or_default()))
 }
 
-/// Reads `acks` from a query whose other parameters are not the broker's, and may have any form.
-pub(crate) fn acks_in_foreign_query(query: &str) -> Result<Acks, Problem> {
-    let value = query.split('&').find_map(|pair| pair.strip_prefix("acks="));
-    let pairs = value.map(|value| ("acks".to_owned(), value.to_owned()));
-    acks(&mut Params::from_pairs(pairs.into_iter().collect()))
+/// Reads `acks` from a query that is not the broker's, and may have any form. An unknown value is the sender's data.
+pub(crate) fn acks_in_foreign_query(query: &str) -> Acks {
+    let word = query.split('&').find_map(|pair| AcksWord::read(pair.strip_prefix("acks=")?).ok());
+    engine_acks(word.unwrap_or_default())
+}
+
+/// The same for REST Proxy, which also accepts Kafka's numbers. Kafka's `-1` is the default, `all`.
+pub(crate) fn acks_in_proxy_query(query: &str) -> Acks {
+    match query.split('&').find_map(|pair| pair.strip_prefix("acks=")) {
+        Some("1") => Acks::Leader,
+        Some("0") => Acks::None,
+        _ => acks_in_foreign_query(query),
+    }
 }
 
 /// The engine's value for `acks`.

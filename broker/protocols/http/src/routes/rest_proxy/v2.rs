@@ -219,7 +219,7 @@ async fn store(
     let known = MEDIA_TYPES.into_iter().find(|(name, _)| Some(*name) == media.as_deref());
     let (_, format) =
         known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|known| known.0)))?;
-    let acks = options::acks_in_foreign_query(request.uri().query().unwrap_or_default())?;
+    let acks = options::acks_in_proxy_query(request.uri().query().unwrap_or_default());
     let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
     let has_key = options.has_key();
     let is_conditional = options.once != Idempotence::No || options.expected_offset.is_some();

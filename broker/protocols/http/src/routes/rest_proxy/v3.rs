@@ -190,7 +190,7 @@ pub(super) async fn produce_stream(
     }
     let has_length = request.headers().contains_key(CONTENT_LENGTH) || http_body::Body::is_end_stream(request.body());
     let target = Target { engine, who, topic: topic.clone() };
-    let acks = options::acks_in_foreign_query(request.uri().query().unwrap_or_default())?;
+    let acks = options::acks_in_proxy_query(request.uri().query().unwrap_or_default());
     let options = WriteOptions::read(Endpoint::ProxyStream, request.headers(), acks)?;
     let intake = Intake::open(&target, &state, request, Boundary::JsonEnd(Nesting::default())).await?;
     let to = Destination { target, cluster: echo(&cluster).into(), options };
