@@ -57,7 +57,7 @@ struct Change<'a> {
     used_names: BTreeSet<String>,
     topic: Arc<Topic>,
     form: KeyForm,
-    /// An idempotency key goes with the last append, so a partition knows the key only when the statement is complete.
+    /// An idempotency key goes with the append of the last rows, so a partition knows it only when all are changed.
     once: &'a Idempotence,
     /// The selected rows that are neither changed nor known to fail the condition by now.
     pending_rows: usize,

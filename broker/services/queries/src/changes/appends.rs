@@ -101,20 +101,19 @@ impl Change<'_> {
             from = end;
         }
         let records = group.iter().flat_map(|row| row.records.iter().cloned()).collect();
-        let mut later_records = self.pending_rows - group.len();
-        later_records += group.iter().map(|row| row.elsewhere.len()).sum::<usize>();
-        if let Appended::Conflict(end) = self.append(records, from, later_records == 0).await? {
+        // A tombstone in another partition cannot carry the idempotency key, because it is dropped after a conflict.
+        let once = if self.pending_rows == group.len() { self.once.clone() } else { Idempotence::No };
+        if let Appended::Conflict(end) = self.append(records, from, once).await? {
             wait_for_bound(partition, Isolation::ReadUncommitted, end, leader_deadline()).await;
             return Ok(false);
         }
         self.changed_rows += group.len() as u64;
         self.pending_rows -= group.len();
         for tombstone in group.iter_mut().flat_map(|row| take(&mut row.elsewhere)) {
-            later_records -= 1;
             let indexed = partitions.iter().find(|other| Some(other.reader.partition.index()) == tombstone.partition);
             // After a conflict, that partition has a new row of the key, which stays.
             if let Some(indexed) = indexed {
-                self.append(vec![tombstone], indexed.reader.next, later_records == 0).await?;
+                self.append(vec![tombstone], indexed.reader.next, Idempotence::No).await?;
             }
         }
         if self.plan.edit.is_none() && partitions.len() > 1 {
@@ -124,7 +123,12 @@ impl Change<'_> {
     }
 
     /// Stores records in one partition, unless one of their keys has a record at `from` or after it.
-    async fn append(&self, records: Vec<ProduceRecord>, from: Offset, is_last: bool) -> Result<Appended, QueryCause> {
+    async fn append(
+        &self,
+        records: Vec<ProduceRecord>,
+        from: Offset,
+        once: Idempotence,
+    ) -> Result<Appended, QueryCause> {
         let engine = &self.service.engine;
         // A produce would create it again, or write to a later topic of its name.
         if self.topic.is_deleted() {
@@ -134,7 +138,7 @@ impl Change<'_> {
         let request = ProduceRequest {
             expected_offset: Some(from),
             conflicts: if self.form.decodes() { Conflicts::SameFramedKeys } else { Conflicts::SameKeys },
-            once: if is_last { self.once.clone() } else { Idempotence::No },
+            once,
             is_erasure: self.plan.edit.is_none(),
             accepted_until: records.iter().filter_map(|new| new.timestamp).max(),
             records,

@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use levada_api::SqlRequest;
 use levada_engine::{Conflicts, Idempotence, ProduceRequest, StartPosition, TransactionOutcome};
 use levada_harness::schemas::{AVRO_ORDER, OrderForm, Orders, framed, register};
-use levada_harness::{Calls, Effect, fetch, me, name, pass, produce, record, request, simulate};
+use levada_harness::{Calls, Effect, begin_with, fetch, me, name, pass, produce, record, request, simulate};
 use levada_model::{FEATURE_LEVEL, Feature, Header, Offset, Record, SchemaType, Timestamp, TransactionalId};
 use levada_queries::{QueryCause, QueryError, SqlWriteOptions};
 use serde_json::{Value, json};
@@ -407,6 +407,25 @@ fn an_insert_or_a_delete_with_an_idempotency_key_counts_once_at_any_node() {
             join_all((1..=3).map(async |node| run_with_key(&cluster.node(node), sql, sql).await.unwrap())).await;
             assert_eq!(cluster.node(1).rows("SELECT id FROM t").await.len(), left, "{sql}");
         }
+    });
+}
+
+#[test]
+fn a_delete_stores_its_idempotency_key_although_its_tombstone_in_another_partition_conflicts() {
+    on_one_node(async |node| {
+        node.create_table("t", 2).await;
+        node.sql(TABLE).await;
+        produce(&node, "t", vec![in_partition(0, "a", r#"{"n":0}"#, 1)]).await;
+        // The key index ends before this record, so the tombstone for it conflicts.
+        let transaction = begin_with(&node, "t", "x", vec![in_partition(1, "a", r#"{"n":1}"#, 2)]).await;
+        let delete = "DELETE FROM t WHERE n = 0";
+        run_with_key(&node, delete, "k").await.unwrap();
+        node.end_transaction(&me(), transaction, TransactionOutcome::Abort).await.unwrap();
+        assert_eq!(node.rows("SELECT id FROM t").await.len(), 0);
+
+        node.sql("INSERT INTO t VALUES ('b', 0, 0)").await;
+        run_with_key(&node, delete, "k").await.unwrap();
+        assert_eq!(node.rows("SELECT id FROM t").await, [json!({"id": "b"})]);
     });
 }
 
