@@ -214,8 +214,8 @@ fn once(headers: &HeaderMap, acks: Acks) -> Result<Idempotence, Problem> {
     if let Some(transaction) = transaction {
         if key.is_some() {
             return Err(invalid(
-                "Transaction and Idempotency-Key exclude each other: use Producer-Sequence to make a retry in a \
-                transaction safe",
+                "Transaction and Idempotency-Key exclude each other: send no key, and if the write fails, abort the \
+                 transaction and repeat it",
             ));
         }
         check_producer(transaction, id, epoch)?;
