@@ -27,7 +27,7 @@ impl SqlWriteOptions {
             return Err(SqlError::invalid(second.span, detail));
         }
         // An `UPDATE` that selects no row leaves no key. In a retry, it could select a row of the other changes.
-        if self.has_key() && changes.iter().any(|change| change.is_update()) {
+        if self.once.is_key() && changes.iter().any(|change| change.is_update()) {
             let detail = "an UPDATE with an Idempotency-Key must be the only change of its request: send each with a key \
                           of its own";
             return Err(SqlError::invalid(second.span, detail));
@@ -38,7 +38,7 @@ impl SqlWriteOptions {
     /// The same for a statement that selects its rows. Only the plan shows that for a `DELETE`.
     pub(crate) fn check_selecting(&self, statement: &Statement, has_later_change: bool) -> Result<(), SqlError> {
         // If it selects no row, it leaves no key. Its retry would then delete the rows of a later `INSERT`.
-        if self.has_key() && has_later_change {
+        if self.once.is_key() && has_later_change {
             let detail = "with an Idempotency-Key, a DELETE that does not name its keys must be the last change of its \
                           request: send each change with a key of its own";
             return Err(SqlError::invalid(statement.span, detail));
@@ -58,17 +58,12 @@ impl SqlWriteOptions {
         options
     }
 
-    fn has_key(&self) -> bool {
-        matches!(self.once, Idempotence::Key { .. })
-    }
-
     /// Rejects the options that only `INSERT … VALUES` and `DELETE` by key honour.
     fn reject_append_options(&self, statement: &Statement) -> Result<(), SqlError> {
         let header = match self.once {
             Idempotence::Transaction { .. } => "Transaction",
-            Idempotence::Producer { .. } => "Producer-Sequence",
-            Idempotence::No | Idempotence::Key { .. } if self.expected_offset.is_some() => "Expected-Offset",
-            Idempotence::No | Idempotence::Key { .. } => return Ok(()),
+            _ if self.expected_offset.is_some() => "Expected-Offset",
+            _ => return Ok(()),
         };
         let detail = format!(
             "the header {header} works only with INSERT … VALUES, and with a DELETE that names its keys: send this \

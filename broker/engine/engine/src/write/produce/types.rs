@@ -48,6 +48,11 @@ impl Idempotence {
     pub fn lasting_key(key: String) -> Self {
         Self::Key { key, body_digest: LASTING_DIGEST }
     }
+
+    /// Whether an idempotency key identifies the request.
+    pub fn is_key(&self) -> bool {
+        matches!(self, Self::Key { .. })
+    }
 }
 
 #[derive(Clone, Debug, Default)]

@@ -120,10 +120,6 @@ impl WriteOptions {
         self
     }
 
-    pub(crate) fn has_key(&self) -> bool {
-        matches!(self.once, Idempotence::Key { .. })
-    }
-
     pub(crate) fn transaction(&self) -> Option<TransactionHandle> {
         if let Idempotence::Transaction { transaction, .. } = self.once { Some(transaction) } else { None }
     }

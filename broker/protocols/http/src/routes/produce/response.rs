@@ -49,7 +49,7 @@ impl Partial {
 
 impl RequestInfo {
     pub(super) fn new(acks: Acks, once: &Idempotence, partial: Partial) -> Self {
-        let has_key = matches!(once, Idempotence::Key { .. });
+        let has_key = once.is_key();
         // The retry of a request with a key stores only the rest.
         Self { acks, has_key, partial: if has_key { Partial::Fail } else { partial } }
     }

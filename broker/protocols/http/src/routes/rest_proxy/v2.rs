@@ -221,7 +221,7 @@ async fn store(
         known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|known| known.0)))?;
     let acks = options::acks_in_proxy_query(request.uri().query().unwrap_or_default());
     let options = WriteOptions::read(Endpoint::WholeBody, request.headers(), acks)?;
-    let has_key = options.has_key();
+    let has_key = options.once.is_key();
     let is_conditional = options.once != Idempotence::No || options.expected_offset.is_some();
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
     let wire = target.engine.wire_format(&target.who, &target.topic).await.map_err(refusal)?;

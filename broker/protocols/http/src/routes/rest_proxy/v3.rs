@@ -296,7 +296,7 @@ impl Destination {
         let mut results: Vec<_> = prepared.iter().map(|record| record.as_ref().err().cloned().map(Err)).collect();
         let valid = prepared.iter().enumerate().filter_map(|(at, record)| Some((at, record.as_ref().ok()?)));
         let valid: Vec<_> = valid.collect();
-        let records_per_append = if self.options.has_key() { 1 } else { valid.len().max(1) };
+        let records_per_append = if self.options.once.is_key() { 1 } else { valid.len().max(1) };
         for stage in valid.chunks(records_per_append * OPEN_APPENDS_MAX) {
             let mut begun = Vec::new();
             for records in stage.chunks(records_per_append) {
