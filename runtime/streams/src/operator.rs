@@ -419,6 +419,11 @@ impl Operator {
             OperatorOptions::Query(_) => self.options.emit == Emit::Changes,
             kind => kind == OperatorOptions::Subtracting,
         };
+        let has_one_part = match self.options.windows {
+            Windows::None => true,
+            Windows::Hopping { size_ms, advance_ms } => size_ms == advance_ms || self.progress.has_panes,
+            Windows::Sliding { .. } | Windows::Session { .. } | Windows::Timers { .. } => false,
+        };
         let mut planner = Planner {
             kind: self.kind,
             options: self.options,
@@ -445,8 +450,17 @@ impl Operator {
             let failures_max = if steps > 1 { 0 } else { usize::MAX };
             let entries = &mut self.store.entries(&mut self.progress.sequence);
             let with_entries = entry_aggregator.map(|aggregator| EntryCalls { aggregator, entries });
-            let PlanRows { mut rows, errors } =
-                plan.execute(calls, with_entries, &records[..outcome.used], failures_max)?;
+            let used = &records[..outcome.used];
+            let mut executed = plan.execute(calls, with_entries, used, failures_max);
+            if steps > 1
+                && let Err(ModuleCallError::Exceptions(exceptions)) = &mut executed
+            {
+                // A failed record can close or join sessions, and overlapping windows are in several calls. So there,
+                // only the first record is certain. If no exception remains, the search with fewer steps decides.
+                let end = if has_one_part { independent_records(used) } else { 0 };
+                exceptions.retain(|exception| exception.index < end.max(1));
+            }
+            let PlanRows { mut rows, errors } = executed?;
             self.store.apply(&plan);
             if let Some(aggregator) = entry_aggregator {
                 self.store.apply_sets(aggregator);
@@ -466,4 +480,13 @@ impl Operator {
         });
         (steps, result)
     }
+}
+
+/// The number of leading records whose exceptions are final, in a plan that folds each record into one part.
+///
+/// A record may throw only because of an earlier one that is left out later. A script leaves out the failed records of
+/// a part itself, but not the other records of their offsets. These may fail in a call that the plan has not made yet.
+/// Late records change nothing, because a part that is closed for one record is closed for all later ones.
+fn independent_records(records: &[KeyedRecord<'_>]) -> usize {
+    records.windows(2).position(|pair| pair[0].offset == pair[1].offset).unwrap_or(records.len())
 }

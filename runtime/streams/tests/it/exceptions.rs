@@ -1,9 +1,11 @@
 //! An operator that skips the records on which a script throws has the rows of an input without these records.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Exception, Groups, ModuleCallError};
+use levada_model::Offset;
 use levada_streams::{Emit, ProcessError, Windows};
 
 use crate::support::{Concat, HOPPING, TUMBLING, Task, calls, events, keyed};
@@ -12,7 +14,7 @@ use crate::support::{Concat, HOPPING, TUMBLING, Task, calls, events, keyed};
 const INPUT: &str = "a@3 a@1 b@2 b@13 a@93 a@4 a@11 b@12 b@23 a@25 a@61";
 const GOOD_INPUT: &str = "a@1 b@2 a@4 a@11 b@12 a@25 a@61";
 
-/// Throws on the records whose time ends with 3, and counts its folds.
+/// Throws on the records whose time ends with 3 and on those of [`conflicts`], and counts its folds.
 #[derive(Default)]
 struct Throwing(AtomicUsize);
 
@@ -24,7 +26,10 @@ impl Aggregator for Throwing {
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         self.0.fetch_add(1, Ordering::Relaxed);
         let bad = batch.records().flatten().enumerate().filter(|(_, record)| record.timestamp.0 % 10 == 3);
-        let exceptions: Vec<_> = bad.map(|(index, _)| Exception { index, reason: "bad".to_owned() }).collect();
+        let mut indexes: BTreeSet<_> = bad.map(|(index, _)| index).collect();
+        indexes.extend(conflicts(groups, batch));
+        let exceptions: Vec<_> =
+            indexes.into_iter().map(|index| Exception { index, reason: "bad".to_owned() }).collect();
         if !exceptions.is_empty() {
             return Err(ModuleCallError::Exceptions(exceptions));
         }
@@ -45,6 +50,51 @@ impl Aggregator for Throwing {
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         Concat(1).migrate(from_version, groups)
+    }
+}
+
+/// The records that their accumulator does not allow: a second deposit `+`, and a withdrawal `-` without a deposit.
+fn conflicts(groups: &Groups, batch: &CallBatch) -> Vec<usize> {
+    let records: Vec<_> = batch.records().flatten().collect();
+    let mut found = Vec::new();
+    for group in &groups.groups {
+        let mut has_deposit = group.accumulators.concat().contains(&b'+');
+        for index in group.records.iter().map(|index| *index as usize) {
+            match records[index].value {
+                Some(b"+") if !has_deposit => has_deposit = true,
+                Some(b"+") => found.push(index),
+                Some(b"-") if !has_deposit => found.push(index),
+                _ => {}
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_record_that_throws_only_because_of_a_skipped_offset_is_kept() {
+    // With `Changes`, a group with one record is folded in a later call than the other groups.
+    let input = events("b@3 a@1=+ a@2=+");
+    let mut records = keyed(&input);
+    records[1].offset = Offset(0);
+    for emit in [Emit::Changes, Emit::Final] {
+        let mut task = Task::new(TUMBLING, emit);
+        task.operator.skip_exceptions(true);
+        let rows = [task.lines(&Throwing::default(), &records), task.rows("c@61")].concat();
+        assert_eq!(rows, Task::new(TUMBLING, emit).rows("a@2=+ c@61"), "{emit:?}");
+    }
+}
+
+#[test]
+fn a_record_that_throws_only_because_of_a_skipped_time_is_kept() {
+    // The record at 23 makes the deposit late, but not the withdrawal.
+    let input = events("b@23 a@14=+ a@19=- c@61");
+    let windows = Windows::Session { gap_ms: 5 };
+    for emit in [Emit::Changes, Emit::Final] {
+        let mut task = Task::new(windows, emit);
+        task.operator.skip_exceptions(true);
+        let rows = task.lines(&Throwing::default(), &keyed(&input));
+        assert_eq!(rows, Task::new(windows, emit).rows("a@14=+ a@19=- c@61"), "{emit:?}");
     }
 }
 
