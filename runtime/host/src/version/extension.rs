@@ -73,11 +73,10 @@ impl Extension {
         let result = result.and_then(|(result, exceptions)| {
             decode(result, exceptions).inspect_err(|fault| telemetry.count_error(fault))
         });
-        // A script with an older interpreter keeps its behaviour: the calls that search for the failed record do not
-        // find what this call has left in its variables.
-        let has_failed = !matches!(result, Ok(_) | Err(ModuleCallError::Unsupported));
+        // The calls that search for the failed record must not find what this call has left in a script's variables.
+        let has_failed = !matches!(result, Ok(_) | Err(ModuleCallError::Unsupported | ModuleCallError::Exceptions(_)));
         if let Some((key, instance)) = instance
-            && !(has_failed && self.version.template.script.is_some() && !self.version.continues)
+            && !(has_failed && self.version.template.script.is_some())
         {
             self.version.host.idle.insert(key, instance);
         }

@@ -24,6 +24,7 @@ pub(super) fn run(server: &Server) {
     a_dry_run_blames_no_record_for_a_key_that_needs_several_calls(server);
     a_script_passes_on_what_it_cannot_read(server);
     a_state_keeps_its_lack_of_a_prototype(server);
+    a_failed_stateful_call_leaves_nothing_in_the_variables(server);
 }
 
 /// Changes its accumulator before it throws.
@@ -136,4 +137,19 @@ fn a_state_keeps_its_lack_of_a_prototype(server: &Server) {
     push(server, "counted", script).ok();
     let definition = json!({ "group_by": { "json": [] }, "stateful": { "module": "counted" } });
     process(server, "counted", "names", definition, "ana,1 constructor,1 Zoe,1");
+}
+
+fn a_failed_stateful_call_leaves_nothing_in_the_variables(server: &Server) {
+    server.levada(&["topic", "create", "ids"]).ok();
+    server.pipe(&["produce", "ids"], "{\"id\":\"a\"}\n{\"id\":\"bad\"}\n").ok();
+    let script = "const seen = new Set();
+        stateful({ handle({ record: { value: { id } } }) {
+          if (id === 'bad') throw new Error('bad');
+          const text = `${seen.has(id) ? 'again' : 'first'} ${id}`;
+          seen.add(id);
+          return { emit: [{ value: text }] };
+        } })";
+    push(server, "first-ids", script).ok();
+    let definition = json!({ "group_by": { "json": "/id" }, "stateful": { "module": "first-ids" } });
+    process(server, "first-ids", "ids", definition, "first a");
 }
