@@ -28,6 +28,18 @@ const { getPrototypeOf, keys, values } = Object;
 const { parse, stringify } = JSON;
 const OBJECT = Object.prototype;
 const ARRAY = Array.prototype;
+const ONLY_HAS_OWN = Object.create(null, { hasOwnProperty: { value: OBJECT.hasOwnProperty, writable: true } });
+
+// The prototype with which an object without one comes back from a state.
+let barePrototype = null;
+
+/**
+ * Before release 0.4.0, each object came back with a prototype. A module that calls `hasOwnProperty` keeps that one method.
+ * @param {string} source of the module
+ */
+export function chooseBarePrototype(source) {
+  barePrototype = source.includes('.hasOwnProperty(') ? ONLY_HAS_OWN : null;
+}
 
 // Stands for a key that is not UTF-8. It equals no text, and an emitted record may pass it on. Any other use fails.
 export const BINARY_KEY = binaryPart('the key is not UTF-8: read keyBytes instead');
@@ -138,7 +150,7 @@ function exactNumber(_, value, context) {
 // What JavaScript has written from a Number, such as a large sum, stays a Number.
 function storedValue(name, value, context) {
   if (typeof value === 'number') return String(value) === context?.source ? value : exactNumber(name, value, context);
-  if (value?.[BARE] === 0 && delete value[BARE]) return Object.setPrototypeOf(value, null);
+  if (value?.[BARE] === 0 && delete value[BARE]) return Object.setPrototypeOf(value, barePrototype);
   const mark = value?.[BIGINT];
   return mark?.[1] === LARGE && /^-?\d+$/.test(mark[0]) ? BigInt(mark[0]) : value;
 }
@@ -191,7 +203,9 @@ function checkedJson(value, kind, name) {
  * @param {unknown} value
  */
 function isBare(value) {
-  return typeof value === 'object' && value !== null && getPrototypeOf(value) === null && !JSON.isRawJSON?.(value);
+  if (typeof value !== 'object' || value === null) return false;
+  const prototype = getPrototypeOf(value);
+  return prototype === ONLY_HAS_OWN || (prototype === null && !JSON.isRawJSON?.(value));
 }
 
 /**
@@ -308,7 +322,7 @@ function regularCopy(value, depth, owned) {
   // These functions are much faster than the loop. A zero may be -0, and `every` skips holes.
   const hasOnlyNumbers = items.every(isFinite) && !items.includes(0) && (isObject || !items.includes(undefined));
   if (hasOnlyNumbers && value === owned) return value;
-  const copy = hasPrototype ? { ...value } : isObject ? { __proto__: null, ...value } : [...value];
+  const copy = hasPrototype ? { ...value } : isObject ? { __proto__: barePrototype, ...value } : [...value];
   if (hasOnlyNumbers) return copy;
   let names;
   for (let index = 0, { length } = items; index < length; index++) {
@@ -331,7 +345,7 @@ function checkClass(value, isState) {
 // The records that a module gets have prototypes of their own, but no class.
 function isPlain(object) {
   const prototype = getPrototypeOf(object);
-  return prototype === null || (prototype.constructor === Object && !(Symbol.toStringTag in object));
+  return prototype === null || prototype === ONLY_HAS_OWN || (prototype.constructor === Object && !(Symbol.toStringTag in object));
 }
 
 // Copies the arrays and plain objects of a value that need not be JSON.
@@ -339,7 +353,7 @@ export function unshared(value) {
   if (typeof value !== 'object' || value === null) return value;
   if (isArray(value)) return value.map(unshared);
   if (getPrototypeOf(value) !== OBJECT && !isBare(value)) return value;
-  const copy = isBare(value) ? { __proto__: null, ...value } : { ...value };
+  const copy = isBare(value) ? { __proto__: barePrototype, ...value } : { ...value };
   for (const name in copy) if (typeof copy[name] === 'object') copy[name] = unshared(copy[name]);
   return copy;
 }
@@ -413,8 +427,21 @@ export function reactionJson(reaction, input, isTombstone) {
   const json = state === undefined ? '{' : '{"state":' + checkedJson(state, 'state', 'state');
   let rest = '';
   if (timer !== undefined) rest = ',"timer":' + (isSafeInteger(timer) || timer === null ? timer : millisecondsOf(timer, 'timer'));
-  if (emit !== undefined && emit !== null) rest += `,"emit":[${recordsJson(emit, input, isTombstone)}]`;
+  if (emit !== undefined && emit !== null) rest += `,"emit":[${recordsJson(withoutPlaces(emit), input, isTombstone)}]`;
   return json + (state === undefined ? rest.slice(1) : rest) + '}';
+}
+
+/**
+ * A stateful module may emit a record that it has stored. Such a record still has the place from which it was read.
+ * @param {any} records
+ */
+function withoutPlaces(records) {
+  if (!isArray(records)) return records;
+  return records.map((record) => {
+    if (!record || !PLACE.every((name) => Object.hasOwn(record, name))) return record;
+    const { topic, partition, offset, ...parts } = record;
+    return parts;
+  });
 }
 
 function recordsJson(records, input, isTombstone) {

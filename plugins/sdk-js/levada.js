@@ -22,8 +22,8 @@
 
 import { findReads, mentions, script, warn, warnings } from './levada-parts.js';
 import {
-  BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, eventsFromJson, fromJson, isKept, kindOf, Misfit, reactionJson,
-  Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
+  BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, chooseBarePrototype, eventsFromJson, fromJson, isKept, kindOf, Misfit,
+  reactionJson, Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
 const LAYOUT_VERSION = 1;
@@ -694,6 +694,7 @@ function createModule(options, fields, ownOptions) {
   const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
   if (waiting) throw new Error(`${waiting} is async, but a module cannot wait for anything; remove the word async`);
   warnOfUnknownOptions(options, [...ownOptions, ...COMMON_OPTIONS]);
+  chooseBarePrototype(script.text ?? Object.values(options).filter((option) => typeof option === 'function').join());
   let state;
   const module = {
     describe: () => ({

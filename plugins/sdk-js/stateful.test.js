@@ -22,6 +22,16 @@ test('a handler gets each event, the config and the call', () => {
   assert.deepEqual(results, events.map((event) => ({ state: [event, 5, 7, '9223372036854775808'] })));
 });
 
+test('a record from the state can be emitted later, without its place', () => {
+  const module = started({ handle: ({ state, record }) => (record?.value === 1 ? { state: [record] } : { emit: state }) });
+  const parts = { key: 'k', value: 1, headers: [['a', 'b']], timestamp: 5 };
+  const record = { ...parts, topic: 't', partition: 0, offset: 7 };
+  const [{ state }] = handle(module, [{ key: 'a', time: 1, record }]);
+  const flushes = [{ key: 'a', time: 2, state }, { key: 'a', time: 2, state, record: { ...record, value: 2, offset: 8 } }];
+  assert.deepEqual(handle(module, flushes), [{ emit: [parts] }, { emit: [parts] }]);
+  assert.throws(() => resultOf({ emit: [{ value: 1, topic: 't', partition: 0 }] }), failure(/ as emit\[0\]\.topic: a record has/));
+});
+
 test('undefined keeps, and null removes', () => {
   for (const nothing of [undefined, null, {}, { state: undefined, timer: undefined }]) assert.deepEqual(resultOf(nothing), {});
   for (const result of [{ state: null, timer: null }, { state: false, timer: 0 }, { emit: [{}, { to: 'other', tombstone: true }] }]) {

@@ -348,8 +348,8 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
     Optional: `merge(accumulator, later, config)`, `remove(accumulator, record, group, config)`,
     `migrate(from_version, accumulator, config)`.
 
-    An accumulator is stored as JSON. A Counter, a defaultdict, a namedtuple or another subclass of dict or list gets its type back
-    where the result of `zero` has that type. Any other tuple comes back as a list, and the module's log warns of such a change."""
+    An accumulator is stored as JSON. A Counter, a defaultdict or another subclass of dict or list gets its type back where the result
+    of `zero` has that type. A tuple, also a named one, comes back as a list, and the module's log warns of such a change."""
     types = _StateTypes("accumulator")
     init = options.pop("init", lambda config: config)
 
@@ -753,10 +753,10 @@ def _part_of(model: Any, name: str | int) -> Any:
 
 
 def _is_restorable(value: Any) -> bool:
-    """Whether JSON and the type are all that a value consists of. A plain tuple stays a list, because modules that return one may
-    change that list, or compare it with other lists."""
+    """Whether JSON and the type are all that a value consists of. A tuple, also a named one, stays a list, because modules
+    may change that list, or compare it with other lists."""
     has_attributes = getattr(value, "__dict__", None) or getattr(value, "__slots__", None)
-    return not has_attributes and (isinstance(value, (dict, list)) or (isinstance(value, tuple) and hasattr(value, "_fields")))
+    return not has_attributes and isinstance(value, (dict, list))
 
 
 def _restore(value: Any, model: Any) -> Any:
@@ -775,8 +775,6 @@ def _restore(value: Any, model: Any) -> Any:
     kind: Any = type(model)
     if kind is type(value) or not _is_restorable(model):
         return value
-    if isinstance(model, tuple):
-        return tuple.__new__(kind, value) if len(value) == len(model) else value
     if isinstance(model, list):
         restored = list.__new__(kind)
         list.extend(restored, value)

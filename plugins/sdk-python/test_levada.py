@@ -274,7 +274,6 @@ class StateTypesTest(unittest.TestCase):
             (tree, changing(lambda state, value: state["a"][min(value)][str(value["tea"])])),
             (OrderedDict, changing(lambda state, value: (state.update(value), state.move_to_end("tea")))),
             (Rows, changing(Rows.append)),
-            (lambda: Pair(0, Counter()), lambda pair, value: Pair(pair.count + 1, pair.names + Counter(value))),
         ]:
             expected = zero()
             for value in values:
@@ -303,10 +302,19 @@ class StateTypesTest(unittest.TestCase):
         self.assertEqual(answers(made.subtract(one, batch(['{"tea":1}']))), [{"tea": 1}])
         self.assertEqual(answers(made.migrate(0, one)), [{"dict": 1}])
 
+    def test_a_named_tuple_of_zero_comes_back_as_a_list_that_merge_may_change(self) -> None:
+        def merge(pair: list[int], later: list[int], config: Any) -> list[int]:
+            pair[0] += later[0]
+            return pair
+
+        made = aggregating(lambda: Pair(0, 0), lambda pair, value: [pair[0] + value, 0], merge=merge)
+        self.assertEqual(answers(made.merge(groups([{"key": "a", "accumulators": [[1, 0], [2, 0]]}]))), [[3, 0]])
+
     def test_a_type_that_cannot_be_restored_warns_once(self) -> None:
         for zero, state, expected in [
             (list, [1, [("a", "b")]], "tuple as accumulator[1][0], which comes back as a plain list"),
             (lambda: (0, 0), (1, 2), "tuple as accumulator, which comes back as a plain list"),
+            (lambda: Pair(0, 0), Pair(1, 2), "Pair as accumulator, which comes back as a plain list"),
             (dict, {"tea": Counter()}, "Counter as accumulator['tea'], which comes back as a plain dict"),
             (Counter, Counter(tea=Level.LOW), "Level as accumulator['tea'], which comes back as a plain int"),
             (WithAttribute, WithAttribute(), "WithAttribute as accumulator, which comes back as a plain dict"),
