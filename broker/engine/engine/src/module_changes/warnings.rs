@@ -38,9 +38,10 @@ impl fmt::Display for ModuleWarning {
             Self::Aggregate(aggregate) => write!(f, "{aggregate}"),
             Self::SplitKeys(topic) => write!(
                 f,
-                "The topic {topic} is compacted, but its partitioner reads more than the key. So a tombstone or an update \
-                 can go to another partition than its row, and that row then comes back. Use a partitioner that reads only \
-                 the key, or delete rows with DELETE in SQL, which finds them in all partitions."
+                "The topic {topic} is compacted, but its partitioner reads more than the key. So a tombstone or an \
+                 update can go to another partition than its row, and that row then comes back. Use a partitioner \
+                 that reads only the key, or delete rows with DELETE in SQL, which finds them in all partitions. If \
+                 the partitioner is a script that needs only the key, declare fields: ['key']."
             ),
         }
     }

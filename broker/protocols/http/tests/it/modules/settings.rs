@@ -66,6 +66,7 @@ async fn a_compacted_topic_warns_of_a_partitioner_that_reads_more_than_the_key()
     let activated =
         put(&harness, "p?activate=true", module(&["partitioner"], json!({ "to": 1 }))).await.expect(201).json();
     assert!(activated["warnings"][0].to_string().contains("The topic keyed is compacted"), "{activated}");
+    assert!(activated["warnings"][0].to_string().contains("declare fields: ['key']"), "{activated}");
     for (name, change) in
         [("single", json!({ "partitions": 2 })), ("stream", json!({ "config": { "cleanup.policy": "compact" } }))]
     {
