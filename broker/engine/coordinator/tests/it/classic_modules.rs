@@ -231,6 +231,21 @@ fn the_module_is_not_called_for_a_topic_that_its_subscriber_may_not_see() {
 }
 
 #[test]
+fn a_static_member_that_restarts_with_a_hidden_topic_does_not_get_the_modules_assignment() {
+    let mut consumers = Consumers::with_module("range");
+    consumers.all[1].instance = Some("static".to_owned());
+    consumers.assign_in_turn();
+    consumers.run(3);
+    assert_eq!(consumers.shares(), [[0, 2], [1, 3]]);
+    consumers.fail_over();
+    consumers.all[1].has_hidden_topic = true;
+    consumers.restart(1);
+    consumers.run(10);
+    assert_eq!(consumers.shares(), leaders_shares());
+    assert!(consumers.fallback_reason().contains("may not describe"));
+}
+
+#[test]
 fn a_new_version_starts_a_rebalance_also_during_a_failover_but_a_failover_alone_does_not() {
     let mut consumers = Consumers::with_module("range");
     consumers.assign_in_turn();

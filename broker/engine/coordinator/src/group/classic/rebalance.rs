@@ -125,8 +125,10 @@ impl Group {
             .iter()
             .map(|protocol| &protocol.name)
             .eq(join.protocols.iter().map(|protocol| &protocol.name));
-        // A module must learn of other topics, because no leader compares them with the assignment.
-        let suits_module = self.head.assignor.is_none() || self.topics_of(&old) == Some(join.topics());
+        // A module must learn of other topics, because no leader compares them with the assignment. And its
+        // stored assignment would reveal a topic that this member may not describe.
+        let suits_module =
+            self.head.assignor.is_none() || (self.topics_of(&old) == Some(join.topics()) && !join.has_hidden_topic);
         self.insert_classic(ctx, &id, &join, old.assignment);
         if led && let Some(classic) = &mut self.head.classic {
             classic.leader = Some(id.clone());
