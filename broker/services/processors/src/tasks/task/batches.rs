@@ -369,19 +369,14 @@ impl Task {
     }
 }
 
-/// The records of a read that are rejected. One pass finds them all, because a read can have thousands.
-fn find_records(input: &Input, rejected: &BTreeMap<Offset, Rejection>) -> BTreeMap<Offset, (Timestamp, Record)> {
-    let Some((last, _)) = rejected.last_key_value() else { return BTreeMap::new() };
+/// The records of a read with these offsets. One pass finds them all, because a read can have thousands.
+fn find_records<T>(input: &Input, wanted: &BTreeMap<Offset, T>) -> BTreeMap<Offset, (Timestamp, Record)> {
+    let Some((last, _)) = wanted.last_key_value() else { return BTreeMap::new() };
     let records = input.records().take_while(|record| record.offset <= *last);
     records
-        .filter(|record| rejected.contains_key(&record.offset))
+        .filter(|record| wanted.contains_key(&record.offset))
         .filter_map(|record| Some((record.offset, (record.timestamp, record.to_record().ok()?))))
         .collect()
-}
-
-fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
-    let record = input.records().find(|record| record.offset == offset)?;
-    Some((record.timestamp, record.to_record().ok()?))
 }
 
 async fn read_record(
@@ -392,5 +387,6 @@ async fn read_record(
     let Some(topic) = engine.topic(name) else { return Ok(None) };
     let Some(partition) = topic.state().partition(*index).cloned() else { return Ok(None) };
     let fetched = engine.read(&topic, &partition, *offset, 1, 1).await?;
-    Ok(find_record(&Input::new(who, name, fetched, None, engine.moment(None)).await, *offset))
+    let input = Input::new(who, name, fetched, None, engine.moment(None)).await;
+    Ok(find_records(&input, &BTreeMap::from([(*offset, ())])).remove(offset))
 }
