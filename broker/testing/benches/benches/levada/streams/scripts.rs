@@ -47,7 +47,6 @@ pub(super) fn sketches(setting: &Setting<'_>) {
 }
 
 /// Starts a broker with orders, and uploads the bundles of these scripts.
-#[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 fn start(setting: &Setting<'_>, names: &[&str]) -> Loaded {
     let loaded = Loaded::new(&Setting { dir: &setting.dir.join("data"), records: setting.records / 10, ..*setting });
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/levada/streams/scripts");
