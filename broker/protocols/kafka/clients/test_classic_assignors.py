@@ -6,7 +6,6 @@ import time
 from itertools import pairwise
 
 import pytest
-
 from install import java_command, member_command
 from processes import TIMEOUT_S, Levada, Sandbox, wait_for
 
