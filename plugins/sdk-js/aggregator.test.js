@@ -206,8 +206,10 @@ test('a named member fails an array of any length, and an object keeps its lack 
 test('an object without a prototype has hasOwnProperty only in a module that calls it', () => {
   const values = ['"constructor"', '"constructor"', '"__proto__"', '"toString"'];
   const zero = () => Object.create(null);
+  // eslint-disable-next-line no-prototype-builtins -- The test is about this call.
   const asking = started({ zero, add: (all, { value }) => (all.hasOwnProperty(value), (all[value] = (all[value] ?? 0) + 1), all) });
   assert.equal(JSON.stringify(fold(asking, numbered(values), values)), '[{"constructor":2,"__proto__":1,"toString":1}]');
+  // eslint-disable-next-line no-prototype-builtins -- The test is about this call.
   const nested = started({ zero: () => ({ own: zero() }), add: ({ own }) => ({ own, gone: undefined, has: own.hasOwnProperty('a') }) });
   assert.equal(fold(nested, numbered(values), values)[0].has, false);
   const counting = started({ zero, add: (all, { value }) => ((all[value] = (all[value] ?? 0) + 1), all) });

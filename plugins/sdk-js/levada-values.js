@@ -439,7 +439,8 @@ function withoutPlaces(records) {
   if (!isArray(records)) return records;
   return records.map((record) => {
     if (!record || !PLACE.every((name) => Object.hasOwn(record, name))) return record;
-    const { topic, partition, offset, ...parts } = record;
+    const parts = { ...record };
+    for (const name of PLACE) delete parts[name];
     return parts;
   });
 }
