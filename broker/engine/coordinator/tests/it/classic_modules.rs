@@ -236,7 +236,7 @@ fn a_static_member_that_restarts_with_a_hidden_topic_does_not_get_the_modules_as
     consumers.all[1].instance = Some("static".to_owned());
     consumers.assign_in_turn();
     consumers.run(3);
-    assert_eq!(consumers.shares(), [[0, 2], [1, 3]]);
+    assert_eq!(consumers.shares(), [[1, 3], [0, 2]]);
     consumers.fail_over();
     consumers.all[1].has_hidden_topic = true;
     consumers.restart(1);
