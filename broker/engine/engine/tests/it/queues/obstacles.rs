@@ -48,7 +48,7 @@ fn a_partition_without_its_replica_is_reported_until_it_can_be_read() {
         cluster.in_sync().await;
         worker.try_receive(receiving(1, SECOND)).await.expect_err("the record cannot be read");
         let waiting = worker.describe().await.waiting;
-        assert!(waiting.as_ref().is_some_and(|why| why.starts_with("partition 0 of t cannot be read")), "{waiting:?}");
+        assert!(waiting.as_ref().is_some_and(|why| why.starts_with("partition 0 of t has no leader")), "{waiting:?}");
 
         cluster.restart(3).await;
         cluster.in_sync().await;
