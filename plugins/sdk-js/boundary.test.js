@@ -97,6 +97,26 @@ test('a part that JSON cannot hold fails only the record whose function uses it'
   assert.match(outcomeOf(({ headers }) => ({ emit: [{ value: headers }] })), /the header is not UTF-8/);
 });
 
+test('a stateful script can store a record whose key and header are not UTF-8', (context) => {
+  asScript(context);
+  const headers = [['trace', { base64: '/w==' }], ['tenant', 'acme']];
+  const record = { value: { n: null }, headers, unreadable: ['key', 'headers'] };
+  const emittedLater = (toRecord) => {
+    const made = stateful({
+      handle: (event) => (event.record ? { state: [event.record] } : { state: event.state, emit: event.state.map(toRecord) }),
+    });
+    made.module.init('{}');
+    const [{ state }] = handle(made.stateful, [{ key: 'a', time: 1, record }]);
+    const [later] = handle(made.stateful, [{ key: 'a', time: 2, state }]);
+    assert.deepEqual(later.state, state);
+    return later.emit;
+  };
+  assert.deepEqual(emittedLater(({ value }) => ({ value })), [{ value: { n: null } }]);
+  assert.deepEqual(emittedLater((stored) => ({ ...stored, key: 'a' })), [{ key: 'a', value: { n: null }, headers }]);
+  assert.throws(() => emittedLater((stored) => stored), { val: /emit\[0\]\.key: a state cannot keep a key that is not UTF-8/ });
+  assert.throws(() => emittedLater(({ key }) => ({ value: `${key}` })), { val: /the key of the stored record is not UTF-8/ });
+});
+
 test('an exception fails only its record, with its line', (context) => {
   asScript(context);
   const records = JSON.stringify([{ value: { n: 1 } }, { value: {} }, { value: { n: 3 } }]);

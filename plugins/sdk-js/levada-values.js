@@ -13,6 +13,8 @@ const hostRecords = await import('levada:contract/records@0.2.0').catch(() => un
 // no other state needs a search for the name.
 const BIGINT = 'levada:bigint';
 const LARGE = 1e15;
+// Marks a part of a stored record that is not UTF-8 in the same way. A header has its value in Base64 there, and a key has null.
+const BINARY = 'levada:binary';
 // An object without a prototype ends with this white space, which other readers of the state do not notice. Only while the state is
 // written or parsed, a member stands for it.
 const BARE_END = '\t \t}';
@@ -43,13 +45,16 @@ export function chooseBarePrototype(source) {
 
 // Stands for a key that is not UTF-8. It equals no text, and an emitted record may pass it on. Any other use fails.
 export const BINARY_KEY = binaryPart('the key is not UTF-8: read keyBytes instead');
+// The same in a record that comes back from a state. The module never had the key's bytes, so it cannot pass this one on.
+const STORED_BINARY_KEY = binaryPart('the key of the stored record is not UTF-8');
 
 /**
  * The same for the value of a header. It has only the member `bytes`.
- * @param {Uint8Array} bytes
+ * @param {string} encoded the value in Base64
  * @returns {object}
  */
-export function binaryHeader(bytes) {
+export function binaryHeader(encoded) {
+  const bytes = Uint8Array.from(atob(encoded), (character) => character.charCodeAt(0));
   return binaryPart('the value of the header is not UTF-8: read its member bytes instead', bytes);
 }
 
@@ -61,7 +66,11 @@ function binaryPart(reason, bytes) {
   function fail() {
     throw new Error(reason);
   }
-  const part = new Proxy({}, { get: (_, name) => (name === 'bytes' && bytes) || fail(), ownKeys: fail });
+  function get(_, name) {
+    if (name === 'toJSON' && writing === 'state') return () => ({ [BINARY]: [bytes ? base64(bytes) : null, LARGE] });
+    return (name === 'bytes' && bytes) || fail();
+  }
+  const part = new Proxy({}, { get, ownKeys: fail });
   binaryParts.set(part, bytes);
   return part;
 }
@@ -151,6 +160,8 @@ function exactNumber(_, value, context) {
 function storedValue(name, value, context) {
   if (typeof value === 'number') return String(value) === context?.source ? value : exactNumber(name, value, context);
   if (value?.[BARE] === 0 && delete value[BARE]) return Object.setPrototypeOf(value, barePrototype);
+  const binary = value?.[BINARY];
+  if (binary?.[1] === LARGE) return binary[0] === null ? STORED_BINARY_KEY : binaryHeader(binary[0]);
   const mark = value?.[BIGINT];
   return mark?.[1] === LARGE && /^-?\d+$/.test(mark[0]) ? BigInt(mark[0]) : value;
 }
@@ -264,7 +275,7 @@ function bigIntToJson() {
 function check(value, isState, depth, name) {
   try {
     if (typeof value !== 'object') return checkPrimitive(value);
-    if (value === null) return;
+    if (value === null || (isState && binaryParts.has(value))) return;
     if (depth > DEPTH_MAX) throw new Misfit(value, `it contains itself, or has more than ${DEPTH_MAX} levels`);
     if (value instanceof Date) return checkDate(value, isState);
     if (typeof value.toJSON === 'function') return check(value.toJSON(), isState, depth + 1);
@@ -494,6 +505,7 @@ function recordJson(record, input, isTombstone) {
       case 'keyBytes':
       case 'key_base64': {
         if (part === BINARY_KEY) break;
+        if (part === STORED_BINARY_KEY) throw new Misfit(part, 'a state cannot keep a key that is not UTF-8; set another key', '.key');
         const member = part === null ? '"key":null' : partMember('key', name, part);
         if (key && member !== key) throw new Misfit(part, 'the record has its key in another form too', `.${name}`);
         key = member;

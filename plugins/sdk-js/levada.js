@@ -417,7 +417,7 @@ function markUnreadable(record) {
   delete record.unreadable;
   if (unreadable.includes('key')) record.key = BINARY_KEY;
   if (unreadable.includes('headers')) {
-    for (const header of record.headers) if (header[1]?.base64) header[1] = binaryHeader(bytesOf(atob(header[1].base64)));
+    for (const header of record.headers) if (header[1]?.base64) header[1] = binaryHeader(header[1].base64);
   }
   if (unreadable.includes('value')) {
     Object.defineProperty(record, 'value', ownMember('value', () => {
