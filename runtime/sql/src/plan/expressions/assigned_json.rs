@@ -1,0 +1,160 @@
+//! A value that `INSERT … VALUES` or `UPDATE` assigns to a `JSON` column stays JSON, as in PostgreSQL: `||` merges, and
+//! a cast parses its string. In a query, both give strings, and stored definitions depend on that.
+//!
+//! [`mark`] finds the parts of an expression that become the stored value. Once their types are known, [`write_out`]
+//! replaces these parts with calls. Not here: the functions that it calls (`crate::functions`).
+
+use std::sync::Arc;
+
+use levada_model::json;
+
+use super::names::Names;
+use super::{meanings, trees};
+use crate::functions::{Evaluates, Means, built_in};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem, SubqueryKind};
+use crate::types::Type;
+
+const PARSE: &str = "PARSE_JSON";
+const CONCAT_VALUES: &str = "CONCAT_VALUES";
+
+/// What a value is assigned to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::plan) enum JsonTarget {
+    /// A column that is declared as `JSON`.
+    Column,
+    /// An undeclared field, or a part of a value. It is often meant to be a string, as in `name = first || last`.
+    Field,
+}
+
+/// Marks an expression that is not resolved yet.
+pub(in crate::plan) fn mark(value: &mut Expr, target: JsonTarget) {
+    if value.provenance == Provenance::Plain {
+        value.provenance = Provenance::AssignedJson { is_column: target == JsonTarget::Column };
+    }
+    match &mut value.kind {
+        ExprKind::Binary { operator: Operator::Concat, .. } | ExprKind::Cast { to: Type::Json, .. } => {
+            for operand in value.children_mut() {
+                let is_chain = matches!(operand.kind, ExprKind::Binary { operator: Operator::Concat, .. });
+                mark(operand, if is_chain { target } else { JsonTarget::Field });
+            }
+        }
+        ExprKind::Call { name, arguments, .. }
+            if built_in(name).is_some_and(|function| function.traits.means == Means::Json) =>
+        {
+            arguments.iter_mut().for_each(|argument| mark(argument, JsonTarget::Field));
+        }
+        // A grouped value must keep the text that it has in `GROUP BY`.
+        ExprKind::Query(inner) if inner.kind == SubqueryKind::Value && inner.query.group_by.values.is_empty() => {
+            if let [SelectItem::Value { value, .. }] = &mut Arc::make_mut(&mut inner.query).items[..] {
+                mark(value, target);
+            }
+        }
+        _ => choices(value).into_iter().for_each(|choice| mark(choice, target)),
+    }
+}
+
+/// Writes out the marked parts of a resolved expression, from the inside.
+pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
+    let Provenance::AssignedJson { is_column } = expr.provenance else { return };
+    expr.provenance = Provenance::Plain;
+    expr.children_mut().into_iter().for_each(|child| write_out(child, names));
+    match &mut expr.kind {
+        ExprKind::String(_) if is_column => parse_literal(expr),
+        ExprKind::Binary { operator: Operator::Concat, left, right } => {
+            let operands = [(**left).clone(), (**right).clone()];
+            if let Some((function, arguments)) = concatenation(operands, is_column, names) {
+                *expr = Expr::call(function, arguments, expr.span);
+            }
+        }
+        ExprKind::Cast { value, to: Type::Json } => {
+            // Only the record shows whether such a call gives a string.
+            if is_call(value, CONCAT_VALUES) {
+                **value = trees::cast((**value).clone(), &Type::String);
+            }
+            if type_of(value, names) == Some(Type::String) {
+                *expr = Expr::call(PARSE, vec![(**value).clone()], expr.span);
+            }
+        }
+        ExprKind::Call { name, .. } if names.module(name).is_some() => (),
+        ExprKind::Call { name, .. } if name.text.eq_ignore_ascii_case("JSON_CONCAT") => {
+            *expr = Expr::call(PARSE, vec![expr.clone()], expr.span);
+        }
+        _ => unify_as_json(choices(expr), names),
+    }
+}
+
+/// The call for `||`. None if no operand is JSON, or if the operator concatenates arrays.
+fn concatenation(operands: [Expr; 2], is_column: bool, names: &Names<'_>) -> Option<(&'static str, Vec<Expr>)> {
+    let types = [type_of(&operands[0], names)?, type_of(&operands[1], names)?];
+    let has_json = types.iter().any(|sql_type| matches!(sql_type, Type::Json | Type::Struct(_) | Type::Map(_)));
+    if !has_json || types.iter().any(|sql_type| matches!(sql_type, Type::Array(_))) {
+        return None;
+    }
+    let has_text = operands.iter().zip(&types).any(|(operand, sql_type)| match &operand.kind {
+        ExprKind::String(text) => json::check(text.as_bytes()).is_err(),
+        _ => *sql_type == Type::String || is_call(operand, CONCAT_VALUES),
+    });
+    if has_text || !is_column {
+        return Some((CONCAT_VALUES, operands.into()));
+    }
+    // The function parses strings itself, so that `'null'::jsonb` is an element, and does not make the result NULL.
+    let arguments = operands.into_iter().map(|operand| match &operand.kind {
+        ExprKind::Call { arguments, .. } if is_call(&operand, PARSE) && arguments.len() == 1 => arguments[0].clone(),
+        _ => operand,
+    });
+    Some(("JSONB_CONCAT", arguments.collect()))
+}
+
+/// Otherwise JSON would take the type of the other choices, so `COALESCE(data, '{}')` would be the text of `data`.
+fn unify_as_json(choices: Vec<&mut Expr>, names: &Names<'_>) {
+    let types: Vec<_> = choices.iter().map(|choice| type_of(choice, names)).collect();
+    if !types.contains(&Some(Type::Json)) {
+        return;
+    }
+    for (choice, sql_type) in choices.into_iter().zip(types) {
+        parse_literal(choice);
+        if sql_type.is_some_and(|sql_type| !matches!(sql_type, Type::Json | Type::Null)) {
+            *choice = trees::cast(choice.clone(), &Type::Json);
+        }
+    }
+}
+
+/// Parses a written string that spells an object or an array. The value of a `?` is JSON already, and can be any text
+/// that a user has typed.
+fn parse_literal(value: &mut Expr) {
+    if let ExprKind::String(text) = &value.kind
+        && value.parameter().is_none()
+        && json::check(text.as_bytes()).is_ok_and(|spelled| spelled.starts_with(['{', '[']))
+    {
+        *value = Expr::call(PARSE, vec![value.clone()], value.span);
+    }
+}
+
+/// The values among which `CASE`, `COALESCE` or a similar function chooses. Any other expression has none.
+fn choices(expr: &mut Expr) -> Vec<&mut Expr> {
+    match &mut expr.kind {
+        ExprKind::Case { branches, otherwise, .. } => {
+            branches.iter_mut().map(|(_, result)| result).chain(otherwise.as_deref_mut()).collect()
+        }
+        ExprKind::Call { name, arguments, .. } => {
+            let first = match built_in(name).map(|function| (function.name, function.traits.evaluates)) {
+                Some(("NULLIF", _) | (_, Evaluates::UntilNotNull)) => 0,
+                Some((_, Evaluates::OneBranch)) => 1,
+                Some((_, Evaluates::All)) | None => arguments.len(),
+            };
+            arguments.iter_mut().skip(first).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// None if the value has an error, which the check of the whole expression reports.
+fn type_of(value: &Expr, names: &Names<'_>) -> Option<Type> {
+    let mut settled = value.clone();
+    meanings::settle(&mut settled, names);
+    names.result_type(&settled).ok()
+}
+
+fn is_call(expr: &Expr, function: &str) -> bool {
+    matches!(&expr.kind, ExprKind::Call { name, .. } if name.text == function)
+}
