@@ -103,7 +103,7 @@ const ALIASES: &[(&str, &str, Feature)] = &[
     ("JSONB_AGG", "JSON_AGG", Feature::SqlPostgres),
 ];
 /// Functions of other products, and what to write instead.
-const ALTERNATIVES: [(&[&str], &str); 9] = [
+const ALTERNATIVES: [(&[&str], &str); 8] = [
     (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), or value = ANY (array), with one of =, <>, <, <=, > and >="),
     (&["MODE"], "GROUP BY value ORDER BY COUNT(*) DESC LIMIT 1"),
     (
@@ -124,7 +124,6 @@ const ALTERNATIVES: [(&[&str], &str); 9] = [
     (&["TO_DATE"], "PARSE_DATE(text, pattern)"),
     (&["STRPTIME"], "PARSE_TIMESTAMP(text, pattern), with a pattern such as 'yyyy-MM-dd HH:mm'"),
     (&["STRFTIME"], "FORMAT_TIMESTAMP(time, pattern)"),
-    (&["PARSE_JSON"], "CAST(text AS MAP<STRING, JSON>), or text->field"),
     (&["UNNEST"], "EXPLODE(array) in the columns of SELECT, or CROSS JOIN UNNEST(array)"),
 ];
 /// The end of a range of arguments that has no limit of its own.

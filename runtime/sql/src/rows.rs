@@ -39,6 +39,7 @@ pub use program::RowProgram;
 pub use ranks::Rank;
 pub(crate) use routing::time_ms;
 pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
+pub(crate) use run::to_time;
 
 /// Each row with which a document reads a topic, with the steps after it.
 pub fn source_rows<'a>(document: &'a ProcessorDocument, topic: &str) -> Vec<(&'a ProcessorRow, &'a [ProcessorStep])> {

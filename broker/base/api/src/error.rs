@@ -188,6 +188,7 @@ codes! {
     InvalidSql = "invalid-sql", 422, final, "A statement has an unknown name or a wrong type, or is not supported.";
     SqlTooLarge = "sql-too-large", 422, final, "A statement or its result exceeds a SQL limit.";
     IncompleteResult = "incomplete-result", 422, final, "The result may be missing records or values, and CSV cannot carry that warning.";
+    SuspiciousChange = "suspicious-change", 422, final, "An UPDATE or DELETE has a warning, and the request has strict_changes.";
     UpgradeRequired = "upgrade-required", 426, final, "This path is only for WebSockets.";
     QuotaExceeded = "quota-exceeded", 429, retry, "The principal has reached one of its quotas on this node.";
     StorageQuota = "storage-quota", 429, retry, "The topics with this prefix have reached their storage quota.";

@@ -9,7 +9,7 @@ use levada_model::limits::{DETAIL_CHARS_MAX, ECHO_CHARS_MAX, PROBLEM_ERRORS_MAX}
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Effect, ErrorCode, MirrorFinding, ModuleUse, Placement, RefusedCommit};
+use crate::{Effect, ErrorCode, MirrorFinding, ModuleUse, Placement, RefusedCommit, WarningDetail};
 
 /// An error in the request's body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -106,6 +106,13 @@ pub struct Members {
     /// The findings of the database check, with the SQL statements that fix them (`mirror-check-failed`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<MirrorFinding>,
+    /// The number of rows that the statement would change (`suspicious-change`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rows: Option<u64>,
+    /// The warnings that have stopped the statement (`suspicious-change`).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warning_details: Vec<WarningDetail>,
     /// The accepted values (status 406 and 415).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,

@@ -85,7 +85,7 @@ pub(crate) async fn run(command: SqlCommand, connection: &Connection) -> anyhow:
     if text.is_none() && (!params.is_empty() || cursor.is_some()) {
         return Err(Usage("--param and --cursor need statements as an argument or in a file".to_owned()).into());
     }
-    let fields = SqlRequest { sql: String::new(), params, from, idle_ms, wait_ms, interval_ms, cursor };
+    let fields = SqlRequest { params, from, idle_ms, wait_ms, interval_ms, cursor, ..SqlRequest::default() };
     let mut runner = Runner::new(connection.client().await?, fields, output, confirmation);
     let Some(text) = text else { return shell::run(runner).await };
     // Ctrl-C ends the question only while nothing listens for it.

@@ -189,6 +189,7 @@ impl QueryService {
             // A statement is planned again if the metadata change under it.
             loop {
                 let (planned, slips) = self.plan(context, &statement).await?;
+                changes::check_named_keys(self, context, &statement, &planned, &slips).await?;
                 match planned.plan {
                     Plan::Explain(stages) => {
                         let inner = statement.explained().expect("the statement is an EXPLAIN");
@@ -207,8 +208,8 @@ impl QueryService {
                     Plan::Set { start } => context.set(start),
                     Plan::Change(_) => {
                         options.check_selecting(&statement, begun_changes < change_count)?;
-                        match changes::run(self, context, &statement, planned, &options.once).await? {
-                            Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
+                        match changes::run(self, context, &statement, (planned, slips), &options.once).await? {
+                            Some((answer, warnings)) => context.add(answer, warnings),
                             None => continue,
                         }
                     }

@@ -7,6 +7,7 @@
 mod appends;
 mod records;
 mod selection;
+mod suspicions;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use levada_sql::syntax::Statement;
 use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::suspicions::check_named_keys;
 use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::key_index::KeyForm;
@@ -91,7 +93,7 @@ pub(crate) async fn run(
     service: &Arc<QueryService>,
     context: &RequestContext,
     statement: &Statement,
-    planned: Planned,
+    (planned, slips): (Planned, Vec<Warning>),
     once: &Idempotence,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let who = &context.who;
@@ -116,7 +118,7 @@ pub(crate) async fn run(
         used_names,
         topic,
         changed_rows: 0,
-        warnings: warnings.into_iter().map(Warning::advice).collect(),
+        warnings: slips.into_iter().chain(warnings.into_iter().map(Warning::advice)).collect(),
     };
     let prepared = change.prepare(None).await?;
     if prepared.is_rebuilt(&service.engine.image()) {
@@ -182,6 +184,7 @@ impl Change<'_> {
             );
             return Err(self.invalid(detail));
         }
+        suspicions::check(self.context, self.statement, selected, &self.warnings)?;
         for rows in self.divide(rows) {
             match self.change_rows(rows, has_turn).await {
                 Ok(()) => (),

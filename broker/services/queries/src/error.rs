@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_engine::{
     ClusterError, ColdReadError, FetchError, ModuleError, ProduceError, RegistryError, StoreError, TopicError,
 };
-use levada_model::{Denied, TopicName};
+use levada_model::{Denied, TopicName, Warning};
 use levada_processors::{ProcessorError, RunError};
 use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
 use levada_sql::{Position, Span, SqlError};
@@ -63,6 +63,19 @@ pub enum QueryCause {
         /// So many are changed. If the cause leaves a doubt, the rows of one more append may be.
         rows: u64,
         cause: Box<QueryCause>,
+    },
+    /// An `UPDATE` or a `DELETE` has warnings, and its request has `strict_changes`. It has changed no row.
+    #[error(
+        "the statement would change {rows} of the table's rows, but has a warning: {}; correct the statement, or send \
+        it without strict_changes",
+        Warning::join(.warnings).unwrap_or_default()
+    )]
+    Suspicious {
+        /// The whole statement.
+        span: Span,
+        /// The rows that it selects, or the keys that it names.
+        rows: u64,
+        warnings: Vec<Warning>,
     },
     /// The node cannot do it now. A retry may succeed.
     #[error("{0}")]
@@ -124,7 +137,11 @@ pub enum QueryCause {
 impl QueryError {
     /// The error of a request with this text.
     pub(crate) fn in_text(cause: QueryCause, text: &str, is_partial: bool) -> Self {
-        let position = if let QueryCause::Sql(error) = &cause { error.position(text) } else { None };
+        let position = match &cause {
+            QueryCause::Sql(error) => error.position(text),
+            QueryCause::Suspicious { span, .. } => span.position(text),
+            _ => None,
+        };
         Self { cause, position, is_partial }
     }
 }

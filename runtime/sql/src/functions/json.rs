@@ -1,5 +1,5 @@
 //! ksqlDB's functions of texts that are JSON. JSON of another kind than a function needs gives NULL. Other text is a
-//! failure.
+//! failure. The last three give `JSON`, for the values that a statement assigns to a `JSON` column.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,6 +14,10 @@ use crate::cast::expected;
 use crate::error::SqlError;
 use crate::types::Type;
 use crate::value::{Failure, Value};
+
+const TEXT_BESIDE_JSON: Failure = Failure::Invalid(
+    "expected JSON on both sides of ||; write TO_JSON(…) to add a string, or CAST(… AS STRING) to concatenate strings",
+);
 
 pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     FunctionInfo {
@@ -95,6 +99,39 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(concat),
     },
+    FunctionInfo {
+        name: "PARSE_JSON",
+        signatures: &["PARSE_JSON(STRING) -> JSON"],
+        summary: "The value that the string spells. Implements a cast in a value for a `JSON` column.",
+        example: "PARSE_JSON('[1, 2]')",
+        result: "[1,2]",
+        arguments: 1..=1,
+        since: Feature::SqlJsonValues,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
+        code: Code::Scalar(parse),
+    },
+    FunctionInfo {
+        name: "JSONB_CONCAT",
+        signatures: &["JSONB_CONCAT(T, T) -> JSON"],
+        summary: "Implements `a || b` for a `JSON` column: two objects are merged, and any other values become one array. A `STRING` is parsed as JSON.",
+        example: r#"JSONB_CONCAT('{"a": 1}', '{"b": 2}')"#,
+        result: r#"{"a":1,"b":2}"#,
+        arguments: 2..=2,
+        since: Feature::SqlJsonValues,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
+        code: Code::Scalar(|_| Ok(Function::new(Type::Json, |args| concat_json([args.some(0)?, args.some(1)?], args)))),
+    },
+    FunctionInfo {
+        name: "CONCAT_VALUES",
+        signatures: &["CONCAT_VALUES(T, T) -> JSON"],
+        summary: "Implements `a || b` for an undeclared field: `JSONB_CONCAT` if a value is an object or an array, and otherwise the concatenated strings.",
+        example: "CONCAT_VALUES(ARRAY[1], 2)",
+        result: "[1,2]",
+        arguments: 2..=2,
+        since: Feature::SqlJsonValues,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
+        code: Code::Scalar(|_| Ok(Function::new(Type::Json, concat_values))),
+    },
 ];
 
 fn is_json(call: &mut Call<'_>) -> Result<Function, SqlError> {
@@ -156,19 +193,72 @@ fn concat(call: &mut Call<'_>) -> Result<Function, SqlError> {
     (0..call.len()).try_for_each(|index| call.expect(index, &Type::String))?;
     Ok(Function::new(Type::String, |args| {
         let texts = (0..args.len()).map(|index| checked(args, index)).collect::<Result<Vec<_>, _>>()?;
-        check_bytes(texts.iter().map(String::len).sum())?;
-        let whole = if let [only] = &texts[..] {
-            Value::json(only)
-        } else if texts.iter().all(|text| text.starts_with('{')) {
-            Value::Struct(merged(texts.iter().map(String::as_str)).into())
-        } else {
-            let lists = texts
-                .iter()
-                .map(|text| if text.starts_with('[') { json::elements(text).collect() } else { vec![&**text] });
-            Value::Array(lists.flatten().map(Value::json).collect())
-        };
-        Ok(Value::String(whole.to_json().into()))
+        Ok(Value::String(concatenated(&texts)?.to_json().into()))
     }))
+}
+
+fn parse(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    call.expect(0, &Type::String)?;
+    if matches!(call.constant(0), Some(Value::String(text)) if json::check(text.as_bytes()).is_err()) {
+        let detail =
+            r#"the string is not JSON: expected one such as '{"color": "red"}', or TO_JSON(…) for a JSON string"#;
+        return Err(call.error(Some(0), detail));
+    }
+    Ok(Function::new(Type::Json, |args| Ok(Value::json(&checked(args, 0)?).into_owned())))
+}
+
+fn concat_values<'a>(args: &mut Arguments<'a, '_>) -> Result<Value<'a>, Failure> {
+    let values = [args.some(0)?, args.some(1)?];
+    let has_container = values.iter().any(|value| match value {
+        Value::Json(text) => text.starts_with(['{', '[']),
+        other => matches!(other, Value::Array(_) | Value::Map(_) | Value::Struct(_)),
+    });
+    if has_container {
+        return concat_json(values, args);
+    }
+    let mut whole = String::new();
+    for value in values {
+        let Value::String(text) = value.cast(&Type::String)? else { return Err(Failure::Null) };
+        check_bytes(whole.len() + text.len())?;
+        whole.push_str(&text);
+    }
+    Value::String(whole.into()).cast(&Type::Json)
+}
+
+/// PostgreSQL's `jsonb || jsonb`.
+fn concat_json(values: [Value<'_>; 2], args: &mut Arguments<'_, '_>) -> Result<Value<'static>, Failure> {
+    args.faults().spend(values.iter().map(Value::size_bytes).sum())?;
+    let [left, right] = values.map(|value| match value {
+        Value::String(text) => json::check(text.as_bytes()).map(str::to_owned).map_err(|_| TEXT_BESIDE_JSON),
+        other => Ok(other.to_json()),
+    });
+    let mut texts = [left?, right?];
+    // A query reads an object in a JSON string as that object, so the merge must keep its fields readable.
+    if texts[1].starts_with('{')
+        && let Some(object) = object_in_string(&texts[0])
+    {
+        texts[0] = object;
+    }
+    Ok(concatenated(&texts)?.cast(&Type::Json)?.into_owned())
+}
+
+fn object_in_string(string: &str) -> Option<String> {
+    let text = json::string(string)?;
+    json::check(text.as_bytes()).ok().filter(|inner| inner.starts_with('{')).map(str::to_owned)
+}
+
+/// Merges objects. Any other values become one array, in which each array is replaced by its elements.
+fn concatenated(texts: &[String]) -> Result<Value<'_>, Failure> {
+    check_bytes(texts.iter().map(String::len).sum())?;
+    Ok(if let [only] = texts {
+        Value::json(only)
+    } else if texts.iter().all(|text| text.starts_with('{')) {
+        Value::Struct(merged(texts.iter().map(String::as_str)).into())
+    } else {
+        let lists =
+            texts.iter().map(|text| if text.starts_with('[') { json::elements(text).collect() } else { vec![&**text] });
+        Value::Array(lists.flatten().map(Value::json).collect())
+    })
 }
 
 /// The members of these objects. Each name has its first place, and its last value.

@@ -1,6 +1,7 @@
 //! The expressions of a query: their names, types and meanings, and the forms that the planner rewrites. Begin with
 //! `names`. Not here: how an expression is evaluated (`crate::expression`).
 
+pub(super) mod assigned_json;
 pub(super) mod clock;
 pub(super) mod lists;
 pub(super) mod meanings;

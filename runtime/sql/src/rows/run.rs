@@ -499,7 +499,11 @@ fn doubts_of<'d>(column: &'d str, reader: &Reader, faults: &'d mut Faults) -> Do
 
 /// The value of a `TIMESTAMP` column as a time, or NULL.
 #[expect(clippy::disallowed_methods, reason = "a pattern states its units")]
-fn to_time<'a>(value: Value<'a>, pattern: Option<&TimePattern>, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
+pub(crate) fn to_time<'a>(
+    value: Value<'a>,
+    pattern: Option<&TimePattern>,
+    doubts: &mut Doubts<'_>,
+) -> Result<Value<'a>, Failure> {
     let Some(pattern) = pattern else { return value.change_type(&Type::Timestamp, true, doubts) };
     match value.cast(&Type::String)? {
         Value::String(text) => pattern.parse(&text, &TimeZone::UTC).map(Value::computed_timestamp),

@@ -27,6 +27,8 @@ pub(crate) enum Provenance {
     ImpliedSelector,
     /// The division with this number, in a copy of an expression whose types are being checked.
     Quotient(u32),
+    /// A part of a value that a statement stores as JSON: in a declared column, or else in a field.
+    AssignedJson { is_column: bool },
 }
 
 impl Provenance {
@@ -41,6 +43,7 @@ impl Provenance {
             | Self::WindowTime
             | Self::DatabaseCast(_)
             | Self::ImpliedSelector
+            | Self::AssignedJson { .. }
             | Self::Quotient(_) => Self::Plain,
         }
     }

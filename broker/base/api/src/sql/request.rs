@@ -41,6 +41,10 @@ pub struct SqlRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cursor: Option<String>,
+    /// Makes an `UPDATE` or a `DELETE` with any warning fail with `suspicious-change` before it changes a row. By
+    /// default, the statement runs, and the warning follows its `done` line.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_changes: bool,
 }
 
 impl SqlRequest {
@@ -53,9 +57,10 @@ impl SqlRequest {
 /// Parameters are equal if their JSON text is equal.
 impl PartialEq for SqlRequest {
     fn eq(&self, other: &Self) -> bool {
-        let Self { sql, params, from, idle_ms, wait_ms, interval_ms, cursor } = self;
+        let Self { sql, params, from, idle_ms, wait_ms, interval_ms, cursor, strict_changes } = self;
         (sql, from, cursor) == (&other.sql, &other.from, &other.cursor)
             && (*idle_ms, *wait_ms, *interval_ms) == (other.idle_ms, other.wait_ms, other.interval_ms)
+            && *strict_changes == other.strict_changes
             && params.iter().map(|value| value.get()).eq(other.params.iter().map(|value| value.get()))
     }
 }

@@ -160,6 +160,7 @@ impl<'f> Members<'f> {
             wait_ms: self.take_whole("wait_ms")?,
             interval_ms: self.take_whole("interval_ms")?,
             cursor: self.take("cursor")?,
+            strict_changes: false,
         };
         let versions = self.take("versions")?.unwrap_or(false);
         Ok(ClientFrame::Query { id: self.need("id")?, request: Box::new(request), versions })

@@ -1,6 +1,6 @@
 //! Errors of statements, queries and look-ups.
 
-use levada_api::{Effect, ErrorCode, Problem, echo};
+use levada_api::{Effect, ErrorCode, Problem, WarningDetail, echo};
 use levada_queries::{ApplyError, HolderError, QueryCause, QueryError};
 use levada_sql::SqlErrorKind;
 
@@ -22,6 +22,12 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
         QueryCause::Sql(error) => Problem::new(code(error.kind), error.detail),
         QueryCause::Field { field, reason } => invalid_value(field, reason, fields),
         QueryCause::EndedEarly { rows, cause } => ended_early(rows, self::problem((*cause).into(), fields)),
+        ref cause @ QueryCause::Suspicious { rows, ref warnings, .. } => {
+            Problem::new(ErrorCode::SuspiciousChange, cause.to_string()).with(|members| {
+                members.rows = Some(rows);
+                members.warning_details = warnings.iter().map(WarningDetail::from).collect();
+            })
+        }
         QueryCause::Busy(reason) => Problem::new(ErrorCode::Overloaded, reason),
         cause @ QueryCause::LiveResultTooLarge => Problem::new(ErrorCode::SqlTooLarge, cause.to_string()),
         cause @ QueryCause::NamesChanged => Problem::new(ErrorCode::QueryChanged, cause.to_string()),

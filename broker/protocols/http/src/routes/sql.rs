@@ -101,7 +101,7 @@ enum Form {
 /// `Accept: text/event-stream` and `Accept: text/csv` work as for `GET /v1/sql`.
 ///
 /// You can also send the bare SQL as the body, with the media type `application/sql`. The other fields then become
-/// query parameters, as for `GET /v1/sql`.
+/// query parameters, as for `GET /v1/sql`, and so does `strict_changes`.
 ///
 /// The bearer of a ticket (a scoped, short-lived token) can run one of the ticket's named queries, using the JSON
 /// fields `name`, `params`, `cursor` and `interval_ms`.
@@ -132,7 +132,8 @@ enum Form {
         (status = 409, description = "`sql-name-conflict`, `processor-state-conflict`, `processors-full`, \
             `incompatible-schema`, `transaction-ended`"),
         (status = 412, description = "The expected offset is not the next offset"),
-        (status = 422, description = "`invalid-sql`, `sql-too-large`, `incomplete-result`, `invalid-field`, or a record or a topic is invalid"),
+        (status = 422, description = "`invalid-sql`, `sql-too-large`, `incomplete-result`, `suspicious-change`, \
+            `invalid-field`, or a record or a topic is invalid"),
     ))]
 async fn run_sql(
     State(state): State<AppState>,
@@ -143,7 +144,10 @@ async fn run_sql(
 ) -> Result<Response, ProblemResponse> {
     let headers = request.headers().clone();
     let is_text = content_type(&headers).is_some_and(|media| media == SQL);
-    let fields = is_text.then(|| read_fields(&mut params)).transpose()?;
+    let mut fields = is_text.then(|| read_fields(&mut params)).transpose()?;
+    if let Some(fields) = &mut fields {
+        fields.strict_changes = params.flag("strict_changes")?;
+    }
     let form = read_form(params, &headers)?;
     if !is_text && !is_json(&headers) {
         return Err(unsupported_media_type(&headers, &[JSON, SQL]).into());
@@ -326,6 +330,7 @@ fn read_fields(params: &mut Params) -> Result<SqlRequest, Problem> {
         wait_ms: Some(params.clamped("wait_ms", 0, SQL_WAIT_MS, SQL_WAIT_MS_MAX)?),
         interval_ms: params.integer("interval_ms")?,
         cursor: params.text("cursor"),
+        strict_changes: false,
     })
 }
 

@@ -17,6 +17,7 @@ use crate::faults::Faults;
 use crate::formats::{Layout, encoded};
 use crate::limits::SQL_WRITE_BYTES_MAX;
 use crate::plan::catalog::{self, Catalog, Column, Declaration, column_index};
+use crate::plan::expressions::assigned_json::{self, JsonTarget};
 use crate::plan::expressions::clock;
 use crate::plan::expressions::lists;
 use crate::plan::expressions::meanings;
@@ -88,9 +89,13 @@ pub(in crate::plan) fn insert(
             return Err(SqlError::invalid(*span, detail));
         }
         let mut values = Vec::new();
-        for (expr, (_, sql_type)) in row.iter().zip(&inserter.places) {
+        for (expr, (place, sql_type)) in row.iter().zip(&inserter.places) {
             reject_calls(expr, "INSERT … VALUES", catalog)?;
-            values.push(evaluator.evaluate(expr, sql_type)?);
+            let mut expr = expr.clone();
+            if let Some(target) = inserter.json_target(place) {
+                assigned_json::mark(&mut expr, target);
+            }
+            values.push(evaluator.evaluate(&expr, sql_type)?);
         }
         let record =
             inserter.record(values, &mut evaluator.faults).map_err(|detail| SqlError::invalid(*span, detail))?;
@@ -206,6 +211,18 @@ impl Inserter {
         })
     }
 
+    /// A key has the rules of a query, so that the same expression finds its row again.
+    fn json_target(&self, place: &Place) -> Option<JsonTarget> {
+        match place {
+            Place::Column(index) => {
+                let column = &self.columns[*index];
+                (column.sql_type == Type::Json && !column.is_key).then_some(JsonTarget::Column)
+            }
+            Place::Field(_) | Place::Value => Some(JsonTarget::Field),
+            Place::Key | Place::Time => None,
+        }
+    }
+
     /// A row of a table replaces the whole row of its key.
     fn missing_columns_warning(&self) -> Result<Option<String>, SqlError> {
         let named: Vec<_> = self
@@ -319,6 +336,7 @@ impl<'a> Evaluator<'a> {
             Ok(true)
         })?;
         lists::write_out(&mut expr, &self.names)?;
+        assigned_json::write_out(&mut expr, &self.names);
         meanings::settle(&mut expr, &self.names);
         let value = bind_as(&expr, sql_type, &mut NoColumns)?.evaluate(&[], &mut self.faults).into_owned();
         if let Some(detail) = self.faults.too_large() {

@@ -7,7 +7,7 @@ use crate::error::{Span, SqlError};
 use crate::limits::{SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 use crate::plan::expressions::trees::{self, rewrite};
 use crate::plan::expressions::typing::{Place, Typing};
-use crate::plan::expressions::{clock, lists, meanings, postgres, ratios};
+use crate::plan::expressions::{assigned_json, clock, lists, meanings, postgres, ratios};
 use crate::plan::tickets::memberships;
 use crate::rows::pseudo_column;
 use crate::syntax::{Expr, ExprKind, Name, NamedType, OverWindow};
@@ -76,6 +76,7 @@ impl Names<'_> {
         }
         postgres::write_out(&mut resolved, self)?;
         lists::write_out(&mut resolved, self)?;
+        assigned_json::write_out(&mut resolved, self);
         meanings::settle(&mut resolved, self);
         ratios::widen(&mut resolved, self)?;
         Ok(resolved)

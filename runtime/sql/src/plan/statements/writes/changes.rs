@@ -4,13 +4,14 @@
 use levada_api::ProcessorRow;
 use levada_model::{Offset, PartitionIndex, json};
 
-use super::edit::{Assignment, NewValue, RowEdit, Slot};
+use super::edit::{Assignment, NewValue, RowEdit, RowTime, Slot};
 use super::{Evaluator, delete_keys, layout_of};
 use crate::error::{Span, SqlError};
 use crate::faults::excerpt;
 use crate::formats::ValueLayout;
 use crate::functions::is_aggregate;
 use crate::plan::catalog::{self, Catalog, Declaration};
+use crate::plan::expressions::assigned_json::{self, JsonTarget};
 use crate::plan::plan_expanded;
 use crate::plan::planner::{Mode, Planner};
 use crate::plan::statements::views;
@@ -63,14 +64,20 @@ pub(in crate::plan) fn update(
             return Err(SqlError::invalid(column.span, format!("{column} gets a second value here: remove one")));
         }
         check_one_row(value)?;
-        let new = if is_literal(value) {
-            NewValue::Constant(evaluator.evaluate(value, &sql_type)?)
+        let mut value = value.clone();
+        if sql_type == Type::Json {
+            let is_declared = target.row.columns.is_some();
+            assigned_json::mark(&mut value, if is_declared { JsonTarget::Column } else { JsonTarget::Field });
+        }
+        let new = if is_literal(&value) {
+            NewValue::Constant(evaluator.evaluate(&value, &sql_type)?)
         } else {
             let member = format!("new {}", computed.len());
-            computed.push(SelectItem::Value { value: value.clone(), alias: Some(Name::exact(&member)) });
+            computed.push(SelectItem::Value { value, alias: Some(Name::exact(&member)) });
             NewValue::Computed { member, sql_type: Type::Null }
         };
-        assignments.push(Assignment { column: column.clone(), slot, sql_type, new });
+        let row_time = RowTime::of(column, &target.row)?;
+        assignments.push(Assignment { column: column.clone(), slot, sql_type, row_time, new });
     }
     let mut plan = select(statement, &target, Query { items: computed, ..query.clone() }, catalog, settings)?;
     for (assignment, value) in assignments.iter_mut().zip(query.expressions()) {

@@ -4,14 +4,18 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 
-use levada_api::{RowFormat, SinkSchema};
+use levada_api::{ProcessorRow, RowFormat, SinkSchema};
 use levada_model::json;
 
+use crate::error::SqlError;
 use crate::faults::excerpt;
 use crate::formats::delimited::{self, Part};
 use crate::formats::{ValueLayout, encoded};
+use crate::rows::to_time;
 use crate::syntax::Name;
+use crate::time_pattern::TimePattern;
 use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -32,7 +36,15 @@ pub(super) struct Assignment {
     pub(super) column: Name,
     pub(super) slot: Slot,
     pub(super) sql_type: Type,
+    /// Set for the column that the property `TIMESTAMP` names.
+    pub(super) row_time: Option<RowTime>,
     pub(super) new: NewValue,
+}
+
+/// How a column gives each row its time.
+#[derive(Clone, Debug)]
+pub(super) struct RowTime {
+    pattern: Option<Arc<TimePattern>>,
 }
 
 /// Where a column is in a value.
@@ -192,7 +204,30 @@ impl Assignment {
                 "{column} is the whole value of its record, so NULL would delete the row: write DELETE"
             ));
         }
+        if self.row_time.as_ref().is_some_and(|time| !time.accepts(&value)) {
+            return Err(format!(
+                "invalid time {} for {column}: it is the TIMESTAMP column, and every query would skip the row; set a \
+                 time, or DELETE the row",
+                excerpt(&value.to_json())
+            ));
+        }
         Ok(value)
+    }
+}
+
+impl RowTime {
+    /// None if the rows have their time from elsewhere.
+    pub(super) fn of(column: &Name, row: &ProcessorRow) -> Result<Option<Self>, SqlError> {
+        if column.find(row.timestamp.as_deref())?.is_none() {
+            return Ok(None);
+        }
+        let pattern = row.timestamp_format.as_deref().map(TimePattern::new).transpose();
+        let pattern = pattern.map_err(|detail| SqlError::invalid(column.span, detail))?;
+        Ok(Some(Self { pattern: pattern.map(Arc::new) }))
+    }
+
+    fn accepts(&self, value: &Value<'_>) -> bool {
+        matches!(to_time(value.borrowed(), self.pattern.as_deref(), &mut Doubts::Settled), Ok(Value::Timestamp(..)))
     }
 }
 
