@@ -32,7 +32,7 @@ pub use expressions::meanings::ColumnMeanings;
 pub use reads::bounds::EarliestTime;
 pub use reads::clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};
 pub use reads::look_ups::{Driver, LookUp};
-pub use reads::orders::ReadOrder;
+pub use reads::orders::{ReadOrder, SortLimit};
 pub use reads::ranges::TimeRange;
 pub use statements::writes::{ChangePlan, RowEdit};
 pub use types::{
@@ -47,7 +47,7 @@ use levada_api::EmitWord;
 
 use self::expressions::names;
 use self::planner::{Mode, Planner, Wish};
-use self::reads::{equalities, look_ups, orders, ranges};
+use self::reads::{equalities, look_ups, orders, ranges, terms};
 use self::statements::views::Expansion;
 use self::statements::{declarations, materialized, queries, views, writes};
 use self::tickets::memberships;
@@ -158,6 +158,8 @@ fn narrow_reads(plan: &mut QueryPlan) {
     ranges::add_ranges(plan);
     orders::add_orders(plan);
     plan.look_ups = look_ups::find_look_ups(plan);
+    terms::add_terms(plan);
+    orders::add_column_ranges(plan);
     plan.memberships.iter_mut().for_each(narrow_reads);
 }
 

@@ -18,6 +18,7 @@ mod rebuilds;
 mod result_warnings;
 mod retention;
 mod schemas;
+mod spellings;
 mod texts;
 mod views;
 mod warnings;
@@ -116,6 +117,7 @@ impl Attempt<'_> {
     async fn run(&self, plan: Plan, options: &SqlWriteOptions) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
         let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
         warnings.extend(self.result_warnings(&plan).await);
+        warnings.extend(self.spelling_warning(&plan).await);
         warnings.extend(self.view_warning(&plan).map(Warning::advice));
         warnings.extend(self.unreadable_warnings(&plan).into_iter().map(Warning::advice));
         let answer = match plan {

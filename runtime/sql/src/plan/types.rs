@@ -13,6 +13,7 @@ use super::reads::ranges::TimeRange;
 use super::statements::writes::ChangePlan;
 use super::warnings::expectations::FieldPath;
 use crate::error::Span;
+use crate::formats::KeyColumns;
 use crate::once::OnceOperation;
 use crate::rows::RoutingTerm;
 use crate::syntax::{ControlAction, IfExists, Name, ObjectKind, RebuildStatement, ShowKind};
@@ -349,8 +350,12 @@ pub struct TopicRead {
     pub range: Option<TimeRange>,
     /// Empty, unless a bounded query needs only the rows that meet one of these terms. Each has another column.
     pub union: Vec<RoutingTerm>,
-    /// Set if a sort with a limit needs only its first rows.
+    /// All its equalities together, if it has several conditions. An index uses this term in place of the first one.
+    pub term: Option<RoutingTerm>,
+    /// Set if a sort with a limit needs only its first rows, or if a table has a range after its equalities.
     pub order: Option<ReadOrder>,
+    /// Set for a table whose keys have several spellings.
+    pub key_columns: Option<KeyColumns>,
 }
 
 /// A stream or table that a query reads.

@@ -305,8 +305,13 @@ impl LiveQuery {
                     }
                 }
                 let reads = query.plan.stages.iter().flat_map(|stage| &stage.reads);
-                for term in reads.filter(|read| read.topic == name.as_str()).flat_map(|read| &read.union) {
-                    watch.add_column(&term.column, &context.who);
+                for read in reads.filter(|read| read.topic == name.as_str()) {
+                    for term in &read.union {
+                        watch.add_column(&term.column, &context.who);
+                    }
+                    if let Some(columns) = &read.key_columns {
+                        watch.add_key_columns(columns);
+                    }
                 }
                 for look_up in query.plan.look_ups.iter().filter(|look_up| look_up.topic == name.as_str()) {
                     watch.add_column(&look_up.table_key, &context.who);

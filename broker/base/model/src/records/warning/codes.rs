@@ -128,7 +128,7 @@ codes! {
     MirrorBehind = "mirror-behind", Missing, Condition, "A mirror has not yet applied the latest commits of its database.";
     MirrorIncomplete = "mirror-incomplete", Missing, Condition,
         "A mirrored table is missing rows or values, or may contain only part of a transaction.";
-    SplitKey = "split-key", Wrong, Condition, "A table has the same key in two partitions.";
+    SplitKey = "split-key", Wrong, Condition, "A table has the same key in two partitions, or in two spellings.";
     CountsUnavailable = "counts-unavailable", Missing, Condition,
         "The node that tracks the result's warnings is not responding.";
     ProcessorWaiting = "processor-waiting", Advice, Condition,
