@@ -94,6 +94,9 @@ type LockedIndex = OwnedMutexGuard<KeyIndex>;
 pub(crate) enum WantedRows<'a> {
     All,
     Keys(&'a [KeyHash]),
+    /// Those with these keys, and with the other spellings of the ones that SQL writes in this way. The index must have
+    /// no column.
+    Spellings(&'a [KeyHash]),
     /// Those with one of these values in the column of the index.
     Values(&'a [RouteValue]),
     /// Those within a range of its time column. If it has a column too, those of them with one of these values.
@@ -110,6 +113,8 @@ pub(crate) struct Snapshot {
     /// If it has only the [first](WantedRows::First) rows: all others have a greater rank.
     pub(crate) bound: Option<Rank>,
     pub(crate) partitions: Vec<IndexedPartition>,
+    /// If [spellings](WantedRows::Spellings) were wanted: whether any row has a key that SQL writes in another way.
+    pub(crate) has_other_spellings: bool,
     /// The records that the index has read from the log for it.
     pub(crate) read: u64,
 }
@@ -265,6 +270,8 @@ impl KeyIndexes {
         wanted: WantedRows<'_>,
         cut: Option<Cut>,
     ) -> Result<Snapshot, QueryCause> {
+        let shared = self.form_with_spellings(topic, form);
+        let form = shared.as_ref().unwrap_or(form);
         let mut index = self.index_of(topic, form, KeyIndex::new).lock_owned().await;
         let is_new = index.partitions.is_empty();
         let is_mirrored =
@@ -291,6 +298,13 @@ impl KeyIndexes {
                 let (places, index) =
                     self.read(who, topic, index, keys.len(), move |index| index.places_of(&keys)).await?;
                 Snapshot::new(places, index.partitions.clone())
+            }
+            WantedRows::Spellings(keys) => {
+                let keys = keys.to_vec();
+                let (places, index) =
+                    self.read(who, topic, index, keys.len(), move |index| index.places_in_any_spelling(&keys)).await?;
+                let has_other_spellings = index.has_other_spellings();
+                Snapshot { has_other_spellings, ..Snapshot::new(places, index.partitions.clone()) }
             }
             WantedRows::Values(values) => self.find_values(who, topic, index, values, None).await?,
             WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
@@ -386,6 +400,12 @@ impl KeyIndexes {
         self.memory.query_bytes_max() / 2 / size_of::<Place>()
     }
 
+    /// A look-up does not know the columns of a key, and uses the index that a query has built with them.
+    fn form_with_spellings(&self, topic: &Arc<Topic>, form: &IndexForm) -> Option<IndexForm> {
+        let indexes = self.indexes.lock();
+        indexes.iter().filter(|known| Arc::ptr_eq(&known.topic, topic)).find_map(|known| form.served_by(&known.form))
+    }
+
     /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
     fn index_of<T: Send + 'static>(
         &self,
@@ -427,7 +447,7 @@ impl KeyIndexes {
 
 impl Snapshot {
     fn new(places: FoundPlaces, partitions: Vec<IndexedPartition>) -> Self {
-        Self { places, pages: None, bound: None, partitions, read: 0 }
+        Self { places, pages: None, bound: None, partitions, has_other_spellings: false, read: 0 }
     }
 }
 
@@ -444,12 +464,7 @@ impl PlacePages {
 
 /// The warning about a [hidden](FoundPlaces::hidden) value.
 pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: Place) -> Warning {
-    // An offset would tell the holder of a ticket how much others write.
-    let example = if who.acts_for_ticket() {
-        String::new()
-    } else {
-        format!(" (an older value is at offset {} of partition {})", place.offset, place.partition)
-    };
+    let example = describe_place(who, "an older value", place);
     let remedy = if image.writers_of(topic).any(|writer| image.query_of(writer).is_some()) {
         "REBUILD the table"
     } else {
@@ -459,6 +474,23 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
     Warning::new(WarningCode::SplitKey, remedy).about(topic, effect)
 }
 
+/// The warning about a row whose key another row has in another spelling.
+pub(crate) fn twin_warning(who: &Principal, topic: &TopicName, place: Place) -> Warning {
+    let example = describe_place(who, "one of them", place);
+    let effect = format!("{topic} has a key in two spellings, so two rows have the same primary key{example}");
+    let remedy = "DELETE the key, and write its row again in one spelling";
+    Warning::new(WarningCode::SplitKey, remedy).about(topic, effect)
+}
+
+/// Empty for the holder of a ticket, to whom an offset would tell how much others write.
+fn describe_place(who: &Principal, what: &str, place: Place) -> String {
+    if who.acts_for_ticket() {
+        String::new()
+    } else {
+        format!(" ({what} is at offset {} of partition {})", place.offset, place.partition)
+    }
+}
+
 /// None if the index cannot tell the rows at the cut. It does not test the column of a replaced row, so it may give
 /// more rows than are wanted.
 fn rewind_to(index: &KeyIndex, cut: Cut, wanted: WantedRows<'_>) -> Option<Rewind> {
@@ -466,6 +498,6 @@ fn rewind_to(index: &KeyIndex, cut: Cut, wanted: WantedRows<'_>) -> Option<Rewin
     if reader.next < cut.end || reader.partition.is_unclean_since(cut.epoch) {
         return None;
     }
-    let keys = if let WantedRows::Keys(keys) = wanted { Some(keys) } else { None };
+    let keys = if let WantedRows::Keys(keys) | WantedRows::Spellings(keys) = wanted { Some(keys) } else { None };
     index.replaced.as_ref()?.rewind(cut.end, keys)
 }

@@ -40,7 +40,7 @@ impl Search {
     pub(crate) fn new(engine: &EngineHandle, topic: &Topic, row: Option<&ProcessorRow>) -> Option<Self> {
         let columns = row.and_then(KeyColumns::of);
         let form = key_form(engine, topic, row).with_spellings_of(columns.as_ref());
-        if topic.state().partitions().count() == 1 && !form.decodes() {
+        if topic.state().partitions().count() == 1 && !form.decodes() && !form.has_spellings() {
             return None;
         }
         Some(Self { form, columns, wanted: Vec::new(), indexes: HashMap::new(), found: BTreeMap::new() })

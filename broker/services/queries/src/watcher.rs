@@ -184,6 +184,7 @@ impl Watcher {
         for column in columns {
             routes.push((column.since, column.reader.read(who, &batch).await?.into_iter()));
         }
+        let key_columns = self.tags.lock().key_columns();
         let mut form = KeyForm::decoded(self.processors.engine(), &self.topic);
         let decodes = form.decodes();
         let indexes = self.indexes.clone();
@@ -196,6 +197,9 @@ impl Watcher {
                 if decodes {
                     tags.extend(form.key_of(&record).map(|key| Tag::of_key(indexes.hasher.hash(&key))));
                 }
+                let respelled = key_columns.iter().filter_map(|columns| columns.respell(record.key?));
+                let respelled = respelled.filter(|key| Some(&key[..]) != record.key);
+                tags.extend(respelled.map(|key| Tag::of_key(indexes.hasher.hash(&key))));
                 tags.extend(routes.iter_mut().filter_map(|(column, all)| Tag::of_route(*column, all.next()?.route)));
                 tags.push(Tag::RECORD);
             }

@@ -1,6 +1,7 @@
-//! The declared key of a table, for `DELETE`, which must find each spelling of a key. Not here: the formats (`keys`).
+//! The declared key of a table, for the statements that must find each spelling of a key. Not here: the formats
+//! (`keys`).
 
-use levada_api::{KeyFormatWord, ProcessorRow};
+use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord};
 
 use super::{KeyLayout, Layout};
 use crate::time_units::Doubts;
@@ -17,11 +18,26 @@ impl KeyColumns {
         layout.is_declared.then_some(Self(layout))
     }
 
-    /// Whether producers write one key in several ways, such as `7` and `{"id": 7}`. One version of a schema has only
-    /// one way.
+    /// None unless the row is that of a table whose keys [have spellings](Self::has_spellings).
+    pub fn with_spellings(row: &ProcessorRow) -> Option<Self> {
+        if row.kind == RowKindWord::Table { Self::of(row).filter(Self::has_spellings) } else { None }
+    }
+
+    /// Whether producers can write one key in several ways, such as `7`, `7.0` and `{"id": 7}`. One version of a schema
+    /// has only one way, and only queries write the keys of windows.
     pub fn has_spellings(&self) -> bool {
-        let is_plain = matches!(self.0.columns[..], [(_, Type::String | Type::Int | Type::BigInt)]);
-        !self.0.has_schema() && (self.0.format == KeyFormatWord::Json || !is_plain)
+        let is_plain = matches!(
+            (self.0.format, &self.0.columns[..]),
+            (KeyFormatWord::Text, [(_, Type::String)])
+                | (KeyFormatWord::Kafka, [(_, Type::String | Type::Int | Type::BigInt)])
+        );
+        !is_plain && !self.0.has_schema() && !self.0.is_windowed
+    }
+
+    /// Whether the type of a key is only a guess, because a text has no quotes. The strings `1.1` and `1.10` are then
+    /// read as one number.
+    pub fn is_guessed(&self) -> bool {
+        matches!((self.0.format, &self.0.columns[..]), (KeyFormatWord::Text, [(_, Type::Json)]))
     }
 
     /// A stored or decoded key as SQL writes it. None if it does not fit the columns.

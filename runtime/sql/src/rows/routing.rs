@@ -5,6 +5,8 @@
 //! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may. The indexes also
 //! route records by the key of a join, by a time, and by their rank in a sort.
 
+mod combinations;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -38,9 +40,9 @@ pub struct RoutingTerm {
 }
 
 /// A column of a source, with the conversion that `=` applies to it. So `user = 7` and `user = 'ann'` have different
-/// ones.
-#[derive(Clone)]
-pub struct RoutingColumn(Arc<CompiledColumn>);
+/// ones. For an index, it may be a [combination](Self::is_combination) of several columns.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct RoutingColumn(Arc<[Arc<CompiledColumn>]>);
 
 struct CompiledColumn {
     row: ProcessorRow,
@@ -118,13 +120,14 @@ impl RoutingTerm {
 
     /// The name of its column, if that is a plain one which `=` does not convert.
     pub fn unconverted_name(&self) -> Option<String> {
-        let Purpose::Equality(None) = self.column.0.purpose else { return None };
-        Some(parse_expression(&self.column.0.text).ok()?.as_column()?.text.clone())
+        let [only] = &self.column.0[..] else { return None };
+        let Purpose::Equality(None) = only.purpose else { return None };
+        Some(parse_expression(&only.text).ok()?.as_column()?.text.clone())
     }
 
     /// The same condition on a column of another source. None if that column has another type.
     pub(crate) fn moved_to(&self, row: &ProcessorRow, name: Name) -> Option<Self> {
-        let own = &self.column.0;
+        let [own] = &self.column.0[..] else { return None };
         let Purpose::Equality(conversion) = &own.purpose else { return None };
         let span = name.span;
         let column = Expr::new(ExprKind::Column { source: None, name }, span);
@@ -229,23 +232,42 @@ impl RoutingColumn {
             program.reader.value = None;
             program.reader.time = None;
         }
-        Self(Arc::new(CompiledColumn { row: row.clone(), text, purpose, program }))
+        Self(Arc::new([Arc::new(CompiledColumn { row: row.clone(), text, purpose, program })]))
     }
 
     /// How the records of its source are read.
     pub fn row(&self) -> &ProcessorRow {
-        &self.0.row
+        &self.first().row
     }
 
     /// Whether the column needs the value of a record. If not, a broken value has the route of its key or its header.
     pub fn reads_value(&self) -> bool {
-        self.0.program.reader.value.is_some()
+        self.0.iter().any(|column| column.reads_value())
     }
 
     /// The routes of decoded records of one partition, in their order. A record that is missing there has
     /// [`Route::All`]. None if the batch is malformed or too large; its parts may succeed.
     pub fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
-        let program = &self.0.program;
+        let mut routes = self.first().routes(batch)?;
+        if self.is_combination() {
+            let later = self.0[1..].iter().map(|column| column.routes(batch));
+            combinations::extend_routes(&mut routes, later.collect::<Option<_>>()?);
+        }
+        Some(routes)
+    }
+
+    fn first(&self) -> &CompiledColumn {
+        &self.0[0]
+    }
+}
+
+impl CompiledColumn {
+    fn reads_value(&self) -> bool {
+        self.program.reader.value.is_some()
+    }
+
+    fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
+        let program = &self.program;
         let routes_tombstones = !self.reads_value() && !program.reader.is_table;
         let outcome = if routes_tombstones && batch.records().flatten().any(|record| record.value.is_none()) {
             program.run(&without_values(batch)?)
@@ -257,7 +279,7 @@ impl RoutingColumn {
             let offset = output.offset;
             let is_doubtful = outcome.faults.iter().any(|fault| fault.offsets.binary_search(&offset).is_ok());
             let route = match &output.group {
-                Some(text) if matches!(self.0.purpose, Purpose::Time(..) | Purpose::Rank { .. }) => {
+                Some(text) if matches!(self.purpose, Purpose::Time(..) | Purpose::Rank { .. }) => {
                     RouteValue::of_number(text).map_or(Route::All, Route::Value)
                 }
                 Some(text) => Route::Value(RouteValue(hash(text))),
@@ -272,29 +294,30 @@ impl RoutingColumn {
     }
 }
 
-impl PartialEq for RoutingColumn {
-    fn eq(&self, Self(other): &Self) -> bool {
-        self.0.text == other.text && self.0.purpose == other.purpose && self.0.row == other.row
+impl PartialEq for CompiledColumn {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.purpose == other.purpose && self.row == other.row
     }
 }
 
-impl Eq for RoutingColumn {}
+impl Eq for CompiledColumn {}
 
-impl Hash for RoutingColumn {
+impl Hash for CompiledColumn {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.0.text.hash(state);
+        self.text.hash(state);
     }
 }
 
 impl fmt::Display for RoutingColumn {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0.text)
+        let texts: Vec<_> = self.0.iter().map(|column| column.text.as_str()).collect();
+        out.write_str(&texts.join(" and "))
     }
 }
 
 impl fmt::Debug for RoutingColumn {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0.text)
+        fmt::Display::fmt(self, out)
     }
 }
 

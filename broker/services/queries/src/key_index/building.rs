@@ -19,10 +19,13 @@ use super::index::KeyIndex;
 use super::replaced::ReplacedPlaces;
 use super::{IN_PLACE_MAX, IndexForm, KeyIndexes, LockedIndex, Origin, READ_SIZE};
 use crate::error::QueryCause;
+use crate::reader::batch_bytes;
 
 /// The cache of a file is this part of an index's memory, and at most so large.
 const CACHE_PART: usize = 16;
 const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The keys in so many bytes of records are too little work for a slice, although each is parsed.
+const RESPELLED_BYTES_MAX: usize = 16 << 10;
 /// How long the file of a deleted topic may stay.
 const DELETION_CHECK: Duration = Duration::from_secs(10);
 
@@ -59,7 +62,9 @@ impl KeyIndexes {
                 let this = self.clone();
                 let has_copies = form.has_column();
                 let mut form = form.keys.clone();
-                let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.adds_slowly() && !form.decodes();
+                let has_slow_keys =
+                    form.decodes() || (form.has_spellings() && batch_bytes(&records.batch) > RESPELLED_BYTES_MAX);
+                let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.adds_slowly() && !has_slow_keys;
                 let add = move || {
                     let added = index.add(at, &records, &routes, &mut form, &this.hasher, &|key, record| {
                         if has_copies {

@@ -64,6 +64,10 @@ impl Candidates {
         self.keys.insert(candidate.position(), candidate.place.key);
     }
 
+    pub(super) fn remove(&mut self, candidate: Candidate) {
+        self.keys.remove(&candidate.position());
+    }
+
     pub(super) fn retain(&mut self, is_kept: &dyn Fn(&Place) -> bool) {
         self.keys.retain(|position, key| {
             cancellation_point();

@@ -10,6 +10,7 @@ use hashbrown::HashTable;
 use levada_extension::CallRecord;
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_processors::is_local_tombstone;
+use levada_sql::RouteValue;
 
 /// 128 bits of a key. No client knows the seed, so none can make two keys with one hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,6 +59,11 @@ impl KeyHash {
     /// The bytes have the order of the hashes.
     pub(super) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.0) << 64 | u128::from(self.1)).to_be_bytes()
+    }
+
+    /// The value under which an index lists the other spellings of this key.
+    pub(super) fn to_value(self) -> RouteValue {
+        RouteValue(self.0)
     }
 
     pub(super) fn from_bytes(bytes: [u8; 16]) -> Self {

@@ -91,6 +91,11 @@ impl IndexFile {
         self.file.memory_bytes()
     }
 
+    /// Some of them may have lost their place.
+    pub(super) fn has_candidates(&self) -> bool {
+        self.counts.candidates > 0
+    }
+
     /// Checks that the disk has room for so many entries. A write that fills the disk would stop the logs too.
     pub(super) fn check_room(&self, engine: &EngineHandle, entries: usize) -> Result<(), FileError> {
         let (storage, folder) = engine.scratch_dir();

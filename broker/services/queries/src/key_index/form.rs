@@ -79,6 +79,16 @@ impl IndexForm {
         self.column.is_some() || self.time.is_some() || self.order.is_some()
     }
 
+    /// The form of another index that has all that this form needs, and also knows the spellings of its keys.
+    pub(super) fn served_by(&self, other: &Self) -> Option<Self> {
+        if self.keys.has_spellings() || !other.keys.has_spellings() {
+            return None;
+        }
+        let mut form = self.clone();
+        form.keys.columns.clone_from(&other.keys.columns);
+        form.is_for(other).then_some(form)
+    }
+
     /// Whether both are for the same index. Its schemas may have changed.
     pub(super) fn is_for(&self, other: &Self) -> bool {
         self.kind == other.kind
@@ -110,7 +120,21 @@ impl KeyForm {
 
     /// Whether a key can cost much work.
     pub(crate) fn decodes(&self) -> bool {
-        self.decoder.is_some() || self.columns.is_some()
+        self.decoder.is_some()
+    }
+
+    pub(crate) fn has_spellings(&self) -> bool {
+        self.columns.is_some()
+    }
+
+    /// Whether two spellings of one key are surely meant as one row.
+    pub(crate) fn can_have_twins(&self) -> bool {
+        self.columns.as_ref().is_some_and(|columns| !columns.is_guessed())
+    }
+
+    /// A result of [`key`](Self::key) as SQL writes it. None unless that differs.
+    pub(crate) fn respelled(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.columns.as_ref()?.respell(key).filter(|respelled| respelled != key)
     }
 
     pub(crate) fn key_of<'a>(&mut self, record: &CallRecord<'a>) -> Option<Cow<'a, [u8]>> {
@@ -129,10 +153,7 @@ impl KeyForm {
             return start
                 .map_or(Spelling::Other, |start| Spelling::Framed { start: *start, is_in_header: header.is_some() });
         }
-        match self.columns.as_ref().and_then(|columns| columns.respell(key)) {
-            Some(respelled) if respelled != key => Spelling::Other,
-            Some(_) | None => Spelling::Plain,
-        }
+        if self.respelled(key).is_some() { Spelling::Other } else { Spelling::Plain }
     }
 
     /// A key that does not decode stays as it is. The query that reads its record reports it.

@@ -31,7 +31,8 @@ type FoundRows = (FoundPlaces, Option<Rank>);
 pub(super) struct KeyIndex {
     /// With a file, only those that are later than the file's.
     pub(super) entries: Entries,
-    /// The same for its column. Without a column, there are none.
+    /// The same for its column. An index without a column lists the keys in other spellings here, each under the key
+    /// as SQL writes it.
     pub(super) candidates: Candidates,
     pub(super) minutes: Minutes,
     /// Only for a table of a mirror.
@@ -153,7 +154,12 @@ impl KeyIndex {
                 let is_same = partition.spelling.is_none_or(|known| known == spelling);
                 partition.spelling = Some(if is_same { spelling } else { Spelling::Other });
             }
+            let lists_spellings = partition.spelling == Some(Spelling::Other) && routes.iter().all(Option::is_none);
+            let respelled = if lists_spellings { form.respelled(&key) } else { None };
             let key = hasher.hash(&key);
+            if let Some(respelled) = respelled {
+                self.list_spelling(hasher.hash(&respelled), key, &record);
+            }
             if self.replaced.as_mut().is_some_and(|replaced| replaced.note(record.offset, record.timestamp)) {
                 self.keep_replaced(key, &record)?;
             }
@@ -234,6 +240,33 @@ impl KeyIndex {
         }
     }
 
+    /// The same with the other spellings of these keys.
+    pub(super) fn places_in_any_spelling(&self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
+        if !self.has_other_spellings() {
+            return self.places_of(keys);
+        }
+        let view = self.view();
+        let ranks = Rank::ALWAYS_READ..=Rank::ALWAYS_READ;
+        let mut spellings = keys.to_vec();
+        for key in keys {
+            spellings.extend(self.candidates.of(key.to_value(), &ranks).map(|candidate| candidate.place.key));
+            if let Some(file) = &self.file {
+                file.read_candidates(key.to_value(), &ranks, &view, &mut |candidate| {
+                    spellings.push(candidate.place.key);
+                    true
+                })?;
+            }
+        }
+        spellings.sort_unstable();
+        spellings.dedup();
+        self.places_of(&spellings)
+    }
+
+    /// For an index without a column. Its file forgets a deleted spelling only at the next sweep.
+    pub(super) fn has_other_spellings(&self) -> bool {
+        self.candidates.iter().len() > 0 || self.file.as_ref().is_some_and(IndexFile::has_candidates)
+    }
+
     /// All rows of an index without a file.
     pub(super) fn all_places(&self) -> FoundPlaces {
         self.entries.places(None, &self.offsets_by(PartitionHandle::log_start))
@@ -265,6 +298,19 @@ impl KeyIndex {
             }
         }
         Ok(WantedRanks::new(&searches))
+    }
+
+    /// Call it before the record has its entry. It removes the replaced record from the list at once, so that a busy
+    /// key does not make its list long.
+    fn list_spelling(&mut self, respelled: KeyHash, key: KeyHash, record: &CallRecord<'_>) {
+        let place = Place { key, partition: record.partition, offset: record.offset };
+        let new = Candidate { value: respelled.to_value(), rank: Rank::ALWAYS_READ, place };
+        if let Some(old) = self.entries.of_key(key).find(|entry| entry.partition == record.partition) {
+            self.candidates.remove(Candidate { place: Place { offset: old.offset, ..place }, ..new });
+        }
+        if record.value.is_some() {
+            self.candidates.insert(new);
+        }
     }
 
     fn keep_replaced(&mut self, key: KeyHash, record: &CallRecord<'_>) -> Result<(), FileError> {

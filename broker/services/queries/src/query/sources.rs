@@ -21,8 +21,8 @@ use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
 use levada_model::{CountUnit, Offset, Principal, Timestamp, TopicName, Warning, WarningCode};
 use levada_processors::{InputRole, ReadSize, WriterLag};
-use levada_sql::RoutingTerm;
 use levada_sql::plan::LookUp;
+use levada_sql::{KeyColumns, RoutingTerm};
 use levada_streams::RoundClock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
-use crate::key_index::{Cut, Place, RecordSelection, TimeSelection, hidden_value_warning};
+use crate::key_index::{Cut, Place, RecordSelection, TimeSelection, hidden_value_warning, twin_warning};
 use crate::lines::Permissions;
 use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
@@ -70,6 +70,8 @@ pub(super) struct Sources {
     lost: u64,
     /// For each table with a key in two partitions, an older value.
     hidden: BTreeMap<TopicName, Place>,
+    /// For each table with a key in two spellings, one of the rows.
+    twins: BTreeMap<TopicName, Place>,
     writer_lag: Option<Box<WriterLag>>,
 }
 
@@ -114,6 +116,8 @@ pub(super) struct Source {
     pub(super) awaits_keys: bool,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
+    /// Set if its keys have several spellings, until its scan is open.
+    pub(super) key_columns: Option<Box<KeyColumns>>,
     /// Only a push query has one.
     pub(super) subscription: Option<FeedSubscription>,
     /// For the records that the query reads itself.
@@ -177,6 +181,7 @@ impl Sources {
             keyless: 0,
             lost: 0,
             hidden: BTreeMap::new(),
+            twins: BTreeMap::new(),
             writer_lag: None,
         }
     }
@@ -253,6 +258,7 @@ impl Sources {
                 let batch = scan.read(&self.service, size).await?;
                 self.passed += std::mem::take(&mut scan.passed);
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
+                self.twins.extend(scan.twin.map(|place| (source.topic.name().clone(), place)));
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
                     *kind = PartKind::Scan(None);
@@ -340,7 +346,8 @@ impl Sources {
             .hidden
             .iter()
             .map(|(topic, place)| hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place));
-        lag.into_iter().chain(counts).chain(hidden)
+        let twins = self.twins.iter().map(|(topic, place)| twin_warning(self.principal(), topic, *place));
+        lag.into_iter().chain(counts).chain(hidden).chain(twins)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reads the current rows of a table, each once: the records that its key index names, in the order of their offsets.
 
+mod twins;
 mod union;
 
 use std::collections::VecDeque;
@@ -18,6 +19,7 @@ use crate::key_index::{
     PlacePages, Snapshot, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
+use twins::TwinSearch;
 
 /// Two records that are further apart get a read each.
 pub(crate) const GAP_OFFSETS_MAX: u64 = 256;
@@ -49,6 +51,10 @@ pub(super) struct TableScan {
     has_missed_rows: bool,
     /// The first [hidden](FoundPlaces::hidden) value of the keys so far.
     pub(super) hidden: Option<Place>,
+    /// The first row whose key an earlier row has in another spelling.
+    pub(super) twin: Option<Place>,
+    /// None if there can be no such row, or if it is found.
+    twin_search: Option<Box<TwinSearch>>,
     /// If it has only the first rows in an order: all others have a greater rank.
     pub(super) bound: Option<Rank>,
     /// The records that were read from the log for the index, or that lie between its rows. The caller takes them.
@@ -112,17 +118,18 @@ impl TableScan {
             RowSelection::All => (IndexForm::of_keys(form), WantedRows::All),
             RowSelection::Keys(keys) => {
                 hashes = keys.iter().map(|key| service.indexes.hasher.hash(key)).collect();
-                (IndexForm::of_keys(form), WantedRows::Keys(&hashes))
+                (IndexForm::of_keys(form), WantedRows::Spellings(&hashes))
             }
             RowSelection::Term(RoutingTerm { column, values }) => {
                 (IndexForm::with_columns(&service.engine, topic, form, Some(column), None), WantedRows::Values(values))
             }
         };
-        let Snapshot { places, pages, bound, partitions, read } =
+        let Snapshot { places, pages, bound, partitions, read, .. } =
             service.indexes.find_at(who, topic, &form, wanted, cut).await?;
         let topic = topic.clone();
         let hidden = places.hidden.first().copied();
         let places = places.rows.into();
+        let twin_search = TwinSearch::new(&form.keys, &partitions);
         Ok((
             Self {
                 who: who.clone(),
@@ -135,6 +142,8 @@ impl TableScan {
                 is_at_commit: cut.is_some(),
                 has_missed_rows: false,
                 hidden,
+                twin: None,
+                twin_search,
                 bound,
                 passed: read,
             },
@@ -149,6 +158,7 @@ impl TableScan {
 
     pub(super) fn memory_bytes(&self) -> usize {
         (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
+            + self.twin_search.as_deref().map_or(0, TwinSearch::memory_bytes)
     }
 
     /// Whether the scan of a push query has left out rows, because their records were removed.
@@ -162,6 +172,17 @@ impl TableScan {
         service: &QueryService,
         size: ReadSize,
     ) -> Result<Option<CallBatch>, QueryCause> {
+        let Some(batch) = self.read_rows(service, size).await? else { return Ok(None) };
+        let Some(mut search) = self.twin_search.take() else { return Ok(Some(batch)) };
+        let indexes = service.indexes.clone();
+        let add = move || (search.add(&batch, &indexes), search, batch);
+        let (twin, search, batch) = service.processors.slices(&self.who).run(add).await;
+        self.twin = twin;
+        self.twin_search = twin.is_none().then_some(search);
+        Ok(Some(batch))
+    }
+
+    async fn read_rows(&mut self, service: &QueryService, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
         if self.places.is_empty() && !self.removed.is_empty() {
             self.find_again(service).await?;
         }

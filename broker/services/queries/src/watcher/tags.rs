@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use levada_engine::Permit;
 use levada_model::Principal;
 use levada_processors::RouteReader;
-use levada_sql::Route;
+use levada_sql::{KeyColumns, Route};
 use tokio::sync::Notify;
 
 use crate::key_index::KeyHash;
@@ -48,6 +48,8 @@ pub(super) struct TagIndex {
     watches: BTreeMap<WatchId, (Principal, Arc<Alarm>)>,
     pub(super) by_tag: BTreeSet<(Tag, WatchId)>,
     columns: Vec<Weak<WatchedColumn>>,
+    /// With each of them, a key in another spelling also has the tag of the key as SQL writes it.
+    key_columns: Vec<Weak<KeyColumns>>,
     /// The last tags. A query knows its own tags only after a computation, and finds here what has changed meanwhile.
     journal: Vec<Tag>,
     journal_start: Position,
@@ -134,6 +136,21 @@ impl TagIndex {
         self.columns.retain(|column| column.strong_count() > 0);
         self.columns.push(Arc::downgrade(&column));
         column
+    }
+
+    pub(super) fn key_columns(&self) -> Vec<Arc<KeyColumns>> {
+        self.key_columns.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// They give tags while a watch keeps the result.
+    pub(super) fn add_key_columns(&mut self, columns: &KeyColumns) -> Arc<KeyColumns> {
+        if let Some(known) = self.key_columns().into_iter().find(|known| **known == *columns) {
+            return known;
+        }
+        let columns = Arc::new(columns.clone());
+        self.key_columns.retain(|known| known.strong_count() > 0);
+        self.key_columns.push(Arc::downgrade(&columns));
+        columns
     }
 
     /// Sets the alarms of the watches with one of these tags.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_model::{Principal, TopicId};
 use levada_processors::RouteReader;
-use levada_sql::{Route, RoutingColumn, RoutingTerm};
+use levada_sql::{KeyColumns, Route, RoutingColumn, RoutingTerm};
 
 use super::Watcher;
 use super::tags::{Alarm, Position, Tag, WatchId, WatchedColumn};
@@ -42,6 +42,7 @@ pub(crate) struct Watch {
     /// Sorted.
     tags: Box<[Tag]>,
     columns: Vec<Arc<WatchedColumn>>,
+    key_columns: Vec<Arc<KeyColumns>>,
     /// Where the last computation began.
     began: Position,
 }
@@ -49,7 +50,14 @@ pub(crate) struct Watch {
 impl Watch {
     pub(super) fn new(watcher: Arc<Watcher>, who: &Principal, alarm: &Arc<Alarm>) -> Self {
         let id = watcher.tags.lock().add_watch(who, alarm);
-        Self { watcher, id, tags: Box::default(), columns: Vec::new(), began: Position::default() }
+        Self {
+            watcher,
+            id,
+            tags: Box::default(),
+            columns: Vec::new(),
+            key_columns: Vec::new(),
+            began: Position::default(),
+        }
     }
 
     /// After this, the alarm is set for all changes that were committed before the call.
@@ -74,6 +82,12 @@ impl Watch {
         } else if let Ok(permit) = column_permits.try_take(who) {
             self.columns.push(tags.add_column(RouteReader::new(processors.engine(), topic.name(), column), permit));
         }
+    }
+
+    /// Lets a key in any spelling count as a change of the key that a query has asked for. Call it before the first
+    /// computation.
+    pub(crate) fn add_key_columns(&mut self, columns: &KeyColumns) {
+        self.key_columns.push(self.watcher.tags.lock().add_key_columns(columns));
     }
 
     /// Call this before a computation reads the topic.

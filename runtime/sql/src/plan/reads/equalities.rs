@@ -72,6 +72,16 @@ pub(in crate::plan) fn conditions(step: &SelectStep) -> Vec<Expr> {
     step.condition.iter().flat_map(|text| conjuncts(parse_expression(text).expect("a printed tree parses"))).collect()
 }
 
+/// The conditions of the first steps that only select, with the names that their columns have in the source.
+pub(in crate::plan) fn source_conditions(steps: &[ProcessorStep]) -> Vec<Expr> {
+    let mut terms = Vec::new();
+    for (index, step) in steps.iter().enumerate() {
+        let ProcessorStep::Select(step) = step else { break };
+        terms.extend(conditions(step).into_iter().filter_map(|term| before_steps(term, &steps[..index])));
+    }
+    terms
+}
+
 fn equalities(step: &SelectStep) -> Vec<Expr> {
     let mut terms = conditions(step);
     terms.retain_mut(|term| column_mut(term).is_some());

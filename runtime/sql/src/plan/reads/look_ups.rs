@@ -5,7 +5,7 @@
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
 use levada_model::Needs;
 
-use super::equalities::{before_steps, conditions};
+use super::equalities::{before_steps, source_conditions};
 use crate::binder::bind;
 use crate::coercion::comparison_type;
 use crate::once::{JoinResult, OnceJoin, OnceOperation, Operation};
@@ -62,12 +62,8 @@ pub(in crate::plan) fn add_unions(Stage { document, reads, .. }: &mut Stage, set
     let steps_max = if settings.page_params.is_some() { 1 } else { usize::MAX };
     for read in reads {
         let [(row, steps)] = source_rows(document, &read.topic)[..] else { continue };
-        let mut choices = Vec::new();
-        for (index, step) in steps.iter().enumerate().take(steps_max) {
-            let ProcessorStep::Select(step) = step else { break };
-            let own = conditions(step).into_iter().filter(|term| matches!(term.kind, ExprKind::Or(_)));
-            choices.extend(own.filter_map(|choice| before_steps(choice, &steps[..index])));
-        }
+        let mut choices = source_conditions(&steps[..steps.len().min(steps_max)]);
+        choices.retain(|term| matches!(term.kind, ExprKind::Or(_)));
         if let Some(union) = choices.iter().find_map(|choice| union_of(choice, row))
             && RoutingTerm::of(document, &read.topic).is_none()
         {
@@ -88,7 +84,7 @@ pub(in crate::plan) fn deciding_equalities(join: &OnceJoin, side: usize) -> Vec<
 }
 
 /// A term for each column of an `OR`. None unless each branch has one.
-fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<RoutingTerm>> {
+pub(super) fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<RoutingTerm>> {
     let ExprKind::Or(branches) = &condition.kind else {
         return Some(vec![RoutingTerm::in_condition(condition, row)?]);
     };

@@ -1,5 +1,6 @@
-//! The source of which a sort with a limit needs only the first rows, so that an index can exclude the others. The plan
-//! stays as it is. Not here: how the index finds a bound, and how a short result widens that bound (`levada_queries`).
+//! The source of which a sort with a limit needs only the first rows, so that an index can exclude the others. The same
+//! index finds a range of a table's column. The plan stays as it is. Not here: how the index finds a bound, and how a
+//! short result widens that bound (`levada_queries`).
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -9,7 +10,7 @@ use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, 
 use levada_model::Timestamp;
 
 use super::bounds::NoColumns;
-use super::equalities::{before_steps, conditions, named_item};
+use super::equalities::{before_steps, named_item, source_conditions};
 use crate::binder::bind;
 use crate::error::Span;
 use crate::expression::{Bound, Node};
@@ -23,19 +24,26 @@ use crate::syntax::{Expr, ExprKind, Operator, parse_select_list};
 use crate::types::Type;
 use crate::value::Value;
 
-/// A column of a source that is the first key of a sort with a limit. Only filters, projections and joins that never
-/// pad the source lie between them, so a row of the source only gives rows with its own value.
+/// A column in whose order an index keeps the rows of a source.
 #[derive(Clone)]
 pub struct ReadOrder {
     /// Its routes are [ranks](Rank::of_record).
     pub column: RoutingColumn,
     /// Whether the greatest value comes first.
     pub is_descending: bool,
+    /// None if the query needs all rows within the [range](Self::ranks_at) of its conditions.
+    pub limit: Option<SortLimit>,
+    allowed: Arc<Allowed>,
+}
+
+/// A sort with a limit, whose first key is the column of a [`ReadOrder`]. Only filters, projections and joins that
+/// never pad the source lie between them, so a row of the source only gives rows with its own value.
+#[derive(Clone, Copy)]
+pub struct SortLimit {
     /// The index of the stage that sorts.
-    pub sort: usize,
+    pub stage: usize,
     /// The sum of `OFFSET` and `LIMIT`.
     pub rows: u64,
-    allowed: Arc<Allowed>,
 }
 
 /// What a condition says about the column, such as the cursor of a page. No value here has a column.
@@ -59,6 +67,22 @@ pub(in crate::plan) fn add_orders(plan: &mut QueryPlan) {
     for sort in 0..plan.stages.len() {
         if let Some((stage, read, order)) = find_order(plan, sort) {
             plan.stages[stage].reads[read].order = Some(order);
+        }
+    }
+}
+
+/// Gives each table with equalities and without an order that of a column with a range, as in `room = 7 AND at > ?`.
+pub(in crate::plan) fn add_column_ranges(plan: &mut QueryPlan) {
+    // A push query has no single `NOW()`.
+    if plan.is_push {
+        return;
+    }
+    for Stage { document, reads, .. } in &mut plan.stages {
+        for read in reads {
+            let [(row, steps)] = source_rows(document, &read.topic)[..] else { continue };
+            if read.is_table && read.term.is_some() && read.order.is_none() && read.range.is_none() {
+                read.order = find_range(row, steps);
+            }
         }
     }
 }
@@ -106,19 +130,16 @@ impl ReadOrder {
 
 impl fmt::Debug for ReadOrder {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "the first {} rows by {}", self.rows, self.column)
+        match self.limit {
+            Some(SortLimit { rows, .. }) => write!(out, "the first {rows} rows by {}", self.column),
+            None => write!(out, "a range of {}", self.column),
+        }
     }
 }
 
 impl SortedColumn<'_> {
     fn allowed_by_steps(&self, steps: &[ProcessorStep]) -> Allowed {
-        let mut parts = Vec::new();
-        for (index, step) in steps.iter().enumerate() {
-            let ProcessorStep::Select(step) = step else { break };
-            let terms = conditions(step).into_iter().filter_map(|term| before_steps(term, &steps[..index]));
-            parts.extend(terms.map(|term| self.allowed_by(&term)));
-        }
-        Allowed::All(parts)
+        Allowed::All(source_conditions(steps).iter().map(|term| self.allowed_by(term)).collect())
     }
 
     fn allowed_by(&self, term: &Expr) -> Allowed {
@@ -172,7 +193,7 @@ fn find_order(plan: &QueryPlan, sort: usize) -> Option<(usize, usize, ReadOrder)
     let rows = sorting.limit.filter(|limit| *limit > 0)?.saturating_add(sorting.offset);
     let key = sorting.keys.first()?;
     let ty = &key.sql_type;
-    if !ty.is_number() && !matches!(ty, Type::Timestamp | Type::Date | Type::Time | Type::String | Type::Json) {
+    if !has_ranks(ty) {
         return None;
     }
     let mut value = Expr::column(&key.column, Span::default());
@@ -194,7 +215,30 @@ fn find_order(plan: &QueryPlan, sort: usize) -> Option<(usize, usize, ReadOrder)
     let is_descending = key.order.is_descending;
     let column = RoutingColumn::of_rank(row, &value, ty, is_descending)?;
     let allowed = Arc::new(SortedColumn { text: value.to_string(), row }.allowed_by_steps(steps));
-    Some((stage, read, ReadOrder { column, is_descending, sort, rows, allowed }))
+    Some((stage, read, ReadOrder { column, is_descending, limit: Some(SortLimit { stage: sort, rows }), allowed }))
+}
+
+/// The order of the first column that a condition limits. A time comes first, because it usually excludes the history.
+fn find_range(row: &ProcessorRow, steps: &[ProcessorStep]) -> Option<ReadOrder> {
+    let terms = source_conditions(steps);
+    let mut limited = Vec::new();
+    for term in &terms {
+        let sides = term.orders().into_iter().flat_map(|(small, large, _)| [small, large]);
+        for value in sides.filter(|value| value.is_plain_read()) {
+            let ty = bind(value, &mut RowChain::of_source(row).ok()?).ok()?.ty().clone();
+            let sorted = SortedColumn { text: value.to_string(), row };
+            if has_ranks(&ty) && matches!(sorted.allowed_by(term), Allowed::All(limits) if !limits.is_empty()) {
+                limited.push((value, ty, sorted));
+            }
+        }
+    }
+    let (value, ty, sorted) = limited.into_iter().min_by_key(|(_, ty, _)| !ty.is_time())?;
+    let column = RoutingColumn::of_rank(row, value, &ty, false)?;
+    Some(ReadOrder { column, is_descending: false, limit: None, allowed: Arc::new(sorted.allowed_by_steps(steps)) })
+}
+
+fn has_ranks(ty: &Type) -> bool {
+    ty.is_number() || matches!(ty, Type::Timestamp | Type::Date | Type::Time | Type::String | Type::Json)
 }
 
 /// The side of a join that has a value, unless the other side's results can depend on its rows in another way than as

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_api::{ProcessorRow, ProcessorStep};
 use levada_model::Timestamp;
 
-use super::equalities::{before_steps, conditions};
+use super::equalities::source_conditions;
 use crate::binder::bind;
 use crate::expression::{Bound, Node};
 use crate::faults::Faults;
@@ -100,13 +100,9 @@ impl fmt::Debug for TimeRange {
 
 fn limits_in(steps: &[ProcessorStep], row: &ProcessorRow) -> Vec<(RoutingColumn, Limit)> {
     let mut limits = Vec::new();
-    for (index, step) in steps.iter().enumerate() {
-        let ProcessorStep::Select(step) = step else { break };
-        let terms = conditions(step).into_iter().filter(|term| !term.orders().is_empty());
-        for term in terms.filter_map(|term| before_steps(term, &steps[..index])) {
-            for (small, large, _) in term.orders() {
-                limits.extend(limit(large, End::Lower, small, row).or_else(|| limit(small, End::Upper, large, row)));
-            }
+    for term in source_conditions(steps) {
+        for (small, large, _) in term.orders() {
+            limits.extend(limit(large, End::Lower, small, row).or_else(|| limit(small, End::Upper, large, row)));
         }
     }
     limits

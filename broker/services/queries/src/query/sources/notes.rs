@@ -157,6 +157,10 @@ impl Source {
         let is_tail = matches!(self.begin, Begin::Stream(StartPosition::Tail(_), ..));
         let (selection, keys) = match &self.selection {
             RowSelection::Keys(wanted) => (Selection::OnlyKeys, wanted.iter().map(|key| hasher.hash(key)).collect()),
+            // A topic has few watched columns, so the queries with one first term share its column.
+            RowSelection::Term(term) if term.column.is_combination() && !is_tail && keys.len() <= KEYS_MAX => {
+                (Selection::Terms(selector.iter().cloned().collect()), keys)
+            }
             RowSelection::Term(_) | RowSelection::Union(_) if !is_tail && keys.len() <= KEYS_MAX => {
                 (Selection::Terms(self.selection.terms().to_vec()), keys)
             }

@@ -17,8 +17,8 @@ const WIDENING_FACTOR: usize = 4;
 
 /// The [`ReadOrder`] of a source in one attempt.
 pub(in crate::query) struct SourceOrder {
-    /// The index of the stage that sorts.
-    sort: usize,
+    /// The index of the stage that sorts. None for a range, which has no bound.
+    sort: Option<usize>,
     pub(super) selection: OrderSelection,
     /// The source leaves out only rows with a greater rank. None if it leaves out none, or is not open yet.
     pub(super) bound: Option<Rank>,
@@ -28,10 +28,10 @@ pub(in crate::query) struct SourceOrder {
 
 impl SourceOrder {
     pub(in crate::query) fn new(order: &ReadOrder, now: Timestamp) -> Box<Self> {
-        let rows = usize::try_from(order.rows).unwrap_or(usize::MAX);
+        let rows = order.limit.and_then(|limit| usize::try_from(limit.rows).ok()).unwrap_or(usize::MAX);
         let count = rows.saturating_add(rows.div_ceil(SPARE_PART));
         let selection = OrderSelection { column: order.column.clone(), ranks: order.ranks_at(now), count };
-        Box::new(Self { sort: order.sort, selection, bound: None, read_before: 0 })
+        Box::new(Self { sort: order.limit.map(|limit| limit.stage), selection, bound: None, read_before: 0 })
     }
 }
 
@@ -39,7 +39,7 @@ impl Sources {
     /// Each bound, after the stage that sorts the rows of its source.
     pub(in crate::query) fn bounds(&self) -> impl Iterator<Item = (usize, Rank)> {
         let orders = self.sources.iter().flat_map(|source| &source.order);
-        orders.filter_map(|order| Some((order.sort, order.bound?)))
+        orders.filter_map(|order| order.sort.zip(order.bound))
     }
 
     /// Takes the place of the sources of the same plan, with which the result of a sort was short. Call it before they
@@ -49,7 +49,7 @@ impl Sources {
         for (order, narrow) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {
             order.read_before = earlier.read;
             order.selection.count = narrow.selection.count;
-            if order.sort == sort {
+            if order.sort == Some(sort) {
                 // Ties, NULLs and other sources can make an attempt much more expensive than its bound says.
                 let read = usize::try_from(earlier.read - narrow.read_before).unwrap_or(usize::MAX);
                 order.selection.count =

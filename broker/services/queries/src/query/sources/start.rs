@@ -111,12 +111,17 @@ impl Sources {
 
     /// The scan of a table. For a push query, also the readers of the changes after it.
     pub(super) async fn open_scan(&mut self, index: usize) -> Result<(PartKind, Vec<Reader>), QueryCause> {
-        let Source { topic, selection, times, order, cut, reads_stored_keys, .. } = &mut self.sources[index];
+        let Source { topic, selection, times, order, cut, reads_stored_keys, key_columns, .. } =
+            &mut self.sources[index];
         let who = &self.permissions.who;
         let is_bounded = self.options.kind == QueryKind::Bounded;
         let form = if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
+        // A mirror has one spelling. Its keys can differ in digits of a time that SQL does not read.
+        let is_mirrored = self.service.engine.image().mirror_of(topic.name()).is_some();
+        let form = if is_mirrored { form } else { form.with_spellings_of(key_columns.as_deref()) };
         let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection), cut: *cut };
         let (scan, partitions) = TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
+        *key_columns = None;
         if let Some(order) = order {
             order.bound = scan.bound;
         }

@@ -101,6 +101,7 @@ impl Stages {
                 let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
                 let has_own_tail = permissions.who.acts_for_ticket() && matches!(source.start, StartPosition::Tail(_));
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
+                let read = planned.reads.iter().find(|read| read.topic == source.topic.as_str());
                 for role in run.roles(&source.topic) {
                     let (begin, selection, times) = match gives_history {
                         true => (Begin::History, RowSelection::All, None),
@@ -108,7 +109,6 @@ impl Stages {
                     };
                     let order = match begin {
                         Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows => {
-                            let read = planned.reads.iter().find(|read| read.topic == source.topic.as_str());
                             read.and_then(|read| read.order.as_ref())
                         }
                         Begin::History => None,
@@ -128,6 +128,7 @@ impl Stages {
                         indexed: Vec::new(),
                         awaits_keys,
                         reads_stored_keys,
+                        key_columns: read.and_then(|read| read.key_columns.clone()).map(Box::new),
                         subscription: plan
                             .is_push
                             .then(|| service.feeds.subscribe_routed(&topic, route, &permissions.who, &woken)),
@@ -206,6 +207,7 @@ fn begin(
             Begin::Stream(source.start, bounds.and_then(|bounds| bounds.time_from.as_ref()?.at(now)))
         }
     };
+    let term = read.and_then(|read| read.term.as_ref()).or(term);
     let selection = match (bounds.and_then(|bounds| bounds.keys.clone()), term) {
         _ if plan.is_push && matches!(begin, Begin::Stream(..)) => RowSelection::All,
         (Some(keys), _) => RowSelection::Keys(keys),

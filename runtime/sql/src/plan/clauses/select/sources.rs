@@ -6,6 +6,7 @@ use levada_api::JoinKindWord;
 use super::Select;
 use super::inner::{Inner, Wanted};
 use crate::error::SqlError;
+use crate::formats::KeyColumns;
 use crate::plan::catalog::Column;
 use crate::plan::clauses::joins::{JoinClause, Reader, SourceSet};
 use crate::plan::clauses::{joins, lateral, temporal};
@@ -221,6 +222,8 @@ impl Select<'_> {
             range: None,
             order: None,
             union: Vec::new(),
+            term: None,
+            key_columns: KeyColumns::with_spellings(&row),
         };
         let is_current = planner.selected_tables.borrow().contains(&stored.index)
             || (planner.mode == Mode::Bounded && temporal::implies_current_rows(written, declaration));
