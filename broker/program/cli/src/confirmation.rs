@@ -7,10 +7,14 @@ use std::os::fd::AsFd as _;
 
 use anyhow::ensure;
 use clap::Args;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 use crate::failure::Usage;
 use crate::output::{note, one_line};
 
+/// The error after the user has declined.
+pub(crate) const CANCELLED: &str = "cancelled; nothing has changed";
 /// Most details that a question prints, so that its first lines stay on the screen.
 const DETAILS_MAX: usize = 20;
 
@@ -36,16 +40,17 @@ impl Confirmation {
         self,
         question: impl Future<Output = anyhow::Result<Option<Question>>>,
     ) -> anyhow::Result<()> {
-        if self.yes || !io::stdin().is_terminal() {
-            return Ok(());
+        if self.asks()
+            && let Some(question) = question.await?
+        {
+            ensure!(question.ask().await?, CANCELLED);
         }
-        let Some(Question { details, text }) = question.await? else { return Ok(()) };
-        details.iter().take(DETAILS_MAX).for_each(|detail| show(&format!("- {detail}")));
-        if details.len() > DETAILS_MAX {
-            show(&format!("- and {} more", details.len() - DETAILS_MAX));
-        }
-        ensure!(confirm(&text)?, "cancelled; nothing has changed");
         Ok(())
+    }
+
+    /// Whether there is a user who wants to be asked.
+    pub(crate) fn asks(self) -> bool {
+        !self.yes && io::stdin().is_terminal()
     }
 
     /// Like [`ask`](Self::ask), for a question that needs no request.
@@ -67,11 +72,30 @@ impl Question {
     pub(crate) fn new(text: impl Into<String>, details: Vec<String>) -> Self {
         Self { details, text: text.into() }
     }
+
+    /// Returns whether the user agrees. Drop the future to cancel the question: it reads only a complete answer.
+    pub(crate) async fn ask(self) -> anyhow::Result<bool> {
+        let Self { details, text } = self;
+        details.iter().take(DETAILS_MAX).for_each(|detail| show(&format!("- {detail}")));
+        if details.len() > DETAILS_MAX {
+            show(&format!("- and {} more", details.len() - DETAILS_MAX));
+        }
+        show(&format!("{text} [y/N]"));
+        // A terminal is readable once it has a whole line. If it cannot be polled, the read blocks instead.
+        if let Ok(terminal) = AsyncFd::with_interest(io::stdin(), Interest::READABLE) {
+            terminal.readable().await?.retain_ready();
+        }
+        read_answer()
+    }
 }
 
 /// Asks a question, and reads the answer from standard input, which must be a terminal. The default is no.
 pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
     show(&format!("{question} [y/N]"));
+    read_answer()
+}
+
+fn read_answer() -> anyhow::Result<bool> {
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))

@@ -42,7 +42,8 @@ Without an argument or a file, the command reads standard input. If that is a te
 
 The command first checks the syntax of all statements. It then runs them in order, and exits with code 1 at the first \
 error. Except with --output table, standard output contains only rows. A push query whose result is a table prints \
-each change with its key. On a terminal, the command asks before a statement that deletes records or a query.")]
+each change with its key. On a terminal, the command asks before a statement that deletes records or a query, \
+and before an UPDATE or a DELETE that has a warning.")]
 pub(crate) struct SqlCommand {
     /// The statements, separated by `;`.
     #[arg(allow_hyphen_values = true)]

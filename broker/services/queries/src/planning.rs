@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
+use levada_metadata::StartPosition;
 use levada_model::{Feature, Principal, Warning};
+use levada_processors::named_start;
 use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
@@ -109,25 +111,21 @@ impl QueryService {
 impl PlanJob {
     fn run(self) -> Result<(Planned, Vec<Warning>), QueryCause> {
         let Self { engine, who, request, statement, set, page_params, members, fields } = self;
+        let start = if set.is_some() && follows_set(&statement) { set } else { request.from.clone() };
         let settings = Settings {
             params: &request.params,
             page_params: page_params.as_deref(),
             member_types: &[],
             lacks_page_values: page_params.is_some() && !who.acts_for_ticket(),
             members: &members,
-            start: request.from.clone(),
+            start,
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,
             is_live: statement.is_live,
             sampled_fields: &fields,
             has_older_node: !engine.image().nodes.has(Feature::RowOptions),
         };
-        let mut planned = catalog::plan(&engine, &who, &statement, &settings)?;
-        // `SET` does not apply to a bounded query, which would have no row after `latest`.
-        let is_bounded = matches!(&planned.plan, Plan::Query(query) if !query.is_push);
-        if set.is_some() && !is_bounded {
-            planned = catalog::plan(&engine, &who, &statement, &Settings { start: set, ..settings })?;
-        }
+        let planned = catalog::plan(&engine, &who, &statement, &settings)?;
         // The holder of a ticket would take a warning about the text for missing records. Its maker has got these
         // warnings.
         if who.acts_for_ticket() {
@@ -136,6 +134,30 @@ impl PlanJob {
         let Planned { plan, image, .. } = &planned;
         let of_mirrors = mirrored_join_warnings(plan, image, &|table| image.mirror_of(table).is_some());
         let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
-        Ok((planned, warnings.into_iter().map(Warning::advice).collect()))
+        let of_start = check_start(plan, request.from.as_deref())?;
+        Ok((planned, warnings.into_iter().chain(of_start).map(Warning::advice).collect()))
+    }
+}
+
+/// `SET` applies only to push queries and to definitions. Any other statement would see no record after `latest`.
+fn follows_set(statement: &Statement) -> bool {
+    let statement = statement.explained().unwrap_or(statement);
+    statement.is_push_query() || statement.outline().is_ok()
+}
+
+/// An `UPDATE` or a `DELETE` takes the records before `from` for missing ones. Returns the warning about that.
+fn check_start(plan: &Plan, from: Option<&str>) -> Result<Option<String>, QueryCause> {
+    let (Plan::Change(change), Some(from)) = (plan, from) else { return Ok(None) };
+    let Some(stream) = change.query.sources.iter().find(|source| !source.is_table) else { return Ok(None) };
+    let name = &stream.name;
+    match named_start(from) {
+        Some(StartPosition::Earliest) => Ok(None),
+        Some(StartPosition::Latest) => {
+            let reason = format!("with latest, the statement would change rows as if {name} were empty: leave it out");
+            Err(QueryCause::Field { field: "from", reason })
+        }
+        _ => {
+            Ok(Some(format!("the statement reads {name} from {from}, and takes its earlier records for missing ones")))
+        }
     }
 }

@@ -5,8 +5,8 @@ use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::anyhow;
-use levada_api::{Problem, SqlLine, SqlRequest};
+use anyhow::{anyhow, ensure};
+use levada_api::{ErrorCode, Problem, SqlLine, SqlRequest};
 use levada_client::{Client, ClientError};
 use levada_sql::Position;
 use levada_sql::syntax::{Name, Statement, StatementText, parse_statements, split_statements};
@@ -18,7 +18,7 @@ use super::results::Results;
 use crate::confirmation::{Confirmation, Question};
 use crate::dependents;
 use crate::failure::Usage;
-use crate::output::{Output, note, one_line};
+use crate::output::{Output, counted, note, one_line};
 use crate::project::losses;
 use crate::rebuild;
 
@@ -54,6 +54,8 @@ struct Piece<'t> {
     whole: &'t str,
     place: StatementText,
     is_set: bool,
+    /// Whether it is `UPDATE` or `DELETE`.
+    changes_rows: bool,
     /// The stream or table whose records or rows the statement deletes.
     deletes_from: Option<Name>,
     /// The stream, table or query that the statement drops or terminates.
@@ -82,7 +84,7 @@ impl Runner {
                 let losses = losses.unwrap_or_else(|error| vec![format!("cannot check what is lost: {error}")]);
                 // An earlier statement can declare the name on a topic that already has records.
                 if !losses.is_empty() || (has_definitions && piece.deletes_from.is_some()) {
-                    details.push(piece.text().split_whitespace().collect::<Vec<_>>().join(" "));
+                    details.push(piece.in_one_line());
                     details.extend(losses);
                 }
                 has_definitions |= piece.is_definition;
@@ -107,13 +109,16 @@ impl Runner {
         let mut params = self.fields.params.clone().into_iter();
         for (index, piece) in pieces.iter().enumerate() {
             let is_last = index + 1 == pieces.len();
-            let request = self.request(piece, params.by_ref().take(piece.place.parameters).collect(), is_last);
-            self.results.begin_statement(piece.is_explain());
-            let result = tokio::select! {
-                biased;
-                () = &mut stop => None,
-                result = self.send(&request) => Some(result),
-            };
+            let mut request = self.request(piece, params.by_ref().take(piece.place.parameters).collect(), is_last);
+            let mut result = self.send_until(piece, &request, stop.as_mut()).await;
+            if let Some(Err(error)) = &result
+                && let Some(problem) = strict_refusal(error)
+            {
+                self.results.finish()?;
+                piece.confirm_warnings(problem, stop.as_mut()).await?;
+                request.strict_changes = false;
+                result = self.send_until(piece, &request, stop.as_mut()).await;
+            }
             let is_push = self.results.is_push();
             let cursor = self.results.take_cursor();
             // The rows before an error or a signal are printed too.
@@ -136,7 +141,23 @@ impl Runner {
     fn request(&self, piece: &Piece<'_>, params: Vec<Box<RawValue>>, is_last: bool) -> SqlRequest {
         let cursor = if is_last { self.fields.cursor.clone() } else { None };
         let from = if cursor.is_none() { self.fields.from.clone() } else { None };
-        SqlRequest { sql: [&self.set, piece.text()].concat(), params, from, cursor, ..self.fields }
+        let strict_changes = piece.changes_rows && self.confirmation.asks();
+        SqlRequest { sql: [&self.set, piece.text()].concat(), params, from, cursor, strict_changes, ..self.fields }
+    }
+
+    /// None if `stop` returns first.
+    async fn send_until(
+        &mut self,
+        piece: &Piece<'_>,
+        request: &SqlRequest,
+        stop: impl Future<Output = ()>,
+    ) -> Option<anyhow::Result<()>> {
+        self.results.begin_statement(piece.is_explain());
+        tokio::select! {
+            biased;
+            () = stop => None,
+            result = self.send(request) => Some(result),
+        }
     }
 
     async fn send(&mut self, request: &SqlRequest) -> anyhow::Result<()> {
@@ -173,10 +194,19 @@ impl Runner {
 
 impl<'t> Piece<'t> {
     fn parse(whole: &'t str, place: StatementText) -> anyhow::Result<Self> {
-        let piece = Self { whole, place, is_set: false, deletes_from: None, removes: None, is_definition: false };
+        let piece = Self {
+            whole,
+            place,
+            is_set: false,
+            changes_rows: false,
+            deletes_from: None,
+            removes: None,
+            is_definition: false,
+        };
         match parse_statements(piece.text()) {
             Ok(statements) => Ok(Self {
                 is_set: statements.iter().any(Statement::is_set),
+                changes_rows: statements.iter().any(|statement| statement.is_update() || statement.is_delete()),
                 deletes_from: statements.iter().find_map(Statement::deletes_from).cloned(),
                 removes: statements.iter().find_map(Statement::removes).cloned(),
                 is_definition: statements.iter().any(|statement| statement.outline().is_ok()),
@@ -210,6 +240,28 @@ impl<'t> Piece<'t> {
         Ok(sentences)
     }
 
+    /// Asks whether to run the statement despite the warnings of a [`strict_refusal`]. Fails if the user declines.
+    async fn confirm_warnings(&self, problem: &Problem, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+        let Some(rows) = problem.members.rows else {
+            note("warning: this broker is too old to report the warnings of a statement before it changes rows");
+            return Ok(());
+        };
+        let warnings = problem.members.warning_details.iter().map(|warning| format!("warning: {}", warning.detail));
+        let details = [self.in_one_line()].into_iter().chain(warnings).collect();
+        let question = Question::new(format!("This changes {}. Continue?", counted(rows, "row")), details);
+        let agrees = tokio::select! {
+            biased;
+            () = stop => false,
+            agrees = question.ask() => agrees?,
+        };
+        ensure!(agrees, "cancelled; the statement in line {} and all later ones have not run", self.start().line);
+        Ok(())
+    }
+
+    fn in_one_line(&self) -> String {
+        self.text().split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
     fn text(&self) -> &'t str {
         &self.whole[self.place.span.start as usize..self.place.span.end as usize]
     }
@@ -240,6 +292,14 @@ impl<'t> Piece<'t> {
         let at = Position { line: start.line.saturating_add(at.line - 1), column, length: at.length };
         anyhow!("line {}, column {column}: {}\n{}", at.line, one_line(detail.as_bytes()), mark(self.whole, at))
     }
+}
+
+/// The problem of a request that has changed nothing because of `strict_changes`: the statement has a warning, or an
+/// older broker does not know the field.
+fn strict_refusal(error: &anyhow::Error) -> Option<&Problem> {
+    let problem = error.downcast_ref::<ClientError>()?.problem()?;
+    let is_unknown = problem.errors.iter().any(|field| field.pointer == "/strict_changes");
+    (problem.code == ErrorCode::SuspiciousChange || is_unknown).then_some(problem)
 }
 
 fn position_of(problem: &Problem, lines_before: usize) -> Option<Position> {

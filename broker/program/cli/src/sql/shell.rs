@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use levada_sql::syntax::is_complete;
 use rustyline::completion::Completer;
 use rustyline::config::{Behavior, Config};
@@ -18,6 +19,7 @@ use rustyline::{Editor, Helper};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::runner::Runner;
+use crate::confirmation::CANCELLED;
 use crate::failure;
 use crate::output::note;
 
@@ -74,7 +76,11 @@ pub(super) async fn run(mut runner: Runner) -> anyhow::Result<ExitCode> {
                 let mut interrupt = signal(SignalKind::interrupt())?;
                 editor.add_history_entry(text.as_str())?;
                 use_history(&mut history, |path| save(&mut editor, path));
-                if let Err(error) = runner.confirm(&text).await {
+                let confirmed = tokio::select! {
+                    confirmed = runner.confirm(&text) => confirmed,
+                    _ = interrupt.recv() => Err(anyhow!(CANCELLED)),
+                };
+                if let Err(error) = confirmed {
                     failure::report(&error);
                     continue;
                 }

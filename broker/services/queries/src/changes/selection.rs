@@ -8,7 +8,7 @@ use levada_engine::FetchError;
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 use levada_model::{Offset, PartitionIndex, Record, RecordPart, Timestamp, Warning, WarningCode};
 use levada_processors::ReadSize;
-use levada_sql::plan::ChangePlan;
+use levada_sql::plan::{ChangePlan, QueryPlan};
 use levada_threads::{CpuWork, run_for};
 
 use super::{APPEND_BYTES, APPEND_ROWS_MAX, Change, READS_MAX, Row};
@@ -34,6 +34,10 @@ impl Change<'_> {
         {
             table.keys = Some(keys.iter().cloned().collect());
         }
+        self.prepare_query(plan).await
+    }
+
+    async fn prepare_query(&self, plan: QueryPlan) -> Result<Arc<PreparedQuery>, QueryCause> {
         let prepared = prepare_plan(self.service, self.context, self.statement, plan, &self.image, &self.used_names);
         Ok(Arc::new(prepared.await?))
     }
@@ -52,7 +56,7 @@ impl Change<'_> {
                 }
             }
             if self.add_keys(&mut rows, &mut memory).await? {
-                if !rows.is_empty() && warnings.iter().any(has_dropped_input) {
+                if warnings.iter().any(has_dropped_input) {
                     self.check_values(&rows).await?;
                 }
                 warnings.into_iter().for_each(|warning| self.warn(warning));
@@ -85,11 +89,16 @@ impl Change<'_> {
     }
 
     /// Fails if a failed value or a skipped record may belong to these rows or to an inner query. It could replace a
-    /// value with NULL, or select a row that the user wants to keep.
-    /// A warning does not name all its records, so the query runs again.
+    /// value with NULL, select a row that the user wants to keep, or miss one.
+    ///
+    /// A warning does not name all its records, so the query runs again without the other rows of the table.
     async fn check_values(&self, rows: &[Row]) -> Result<(), QueryCause> {
-        let keys = rows.iter().map(|row| row.key.clone()).collect();
-        let prepared = self.prepare(Some(&keys)).await?;
+        let keys: BTreeSet<_> = rows.iter().map(|row| row.key.clone()).collect();
+        let mut plan = self.plan.query.clone();
+        // The changed table is the first source. A look-up would read only the partners of the selected rows.
+        plan.sources[0].keys = Some(keys.into_iter().collect());
+        plan.look_ups.clear();
+        let prepared = self.prepare_query(plan).await?;
         let mut memory = self.service.indexes.memory.for_query(self.who);
         let (_, warnings) = self.run_query(&prepared, &mut memory).await?;
         let Some(failure) = warnings.iter().find(|warning| has_dropped_input(warning)) else { return Ok(()) };

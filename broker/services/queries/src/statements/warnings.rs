@@ -116,9 +116,10 @@ impl Attempt<'_> {
         }
         let of_versions = schema_versions::check_declaration(self.service, self.who, declaration).await;
         let sample = self.sample(&declaration.topic).await.unwrap_or_default();
+        let is_replacement = self.declared(&declaration.name).is_some_and(|old| old.topic == declaration.topic);
         let declaration = declaration.clone();
-        let of_records =
-            self.service.processors.slices(self.who).run(move || sample.check_declaration(&declaration)).await;
+        let check = move || sample.check_declaration(&declaration, is_replacement);
+        let of_records = self.service.processors.slices(self.who).run(check).await;
         [of_versions, of_records].concat()
     }
 

@@ -15,7 +15,7 @@ use crate::limits::{SQL_COLUMNS_MAX, SQL_SAMPLE_RECORDS};
 use crate::plan::catalog::Declaration;
 use crate::plan::types::QuerySource;
 use crate::rows::pseudo_column;
-use crate::syntax::{ColumnRole, Name};
+use crate::syntax::{ColumnRole, Name, closest};
 use crate::time_units::Doubts;
 use crate::value::Value;
 
@@ -68,8 +68,8 @@ impl Sample {
         warnings
     }
 
-    /// The warnings for a declaration over these records.
-    pub fn check_declaration(&self, Declaration { topic, row, .. }: &Declaration) -> Vec<String> {
+    /// The warnings for a declaration over these records. One that replaces another usually adds a column.
+    pub fn check_declaration(&self, Declaration { topic, row, .. }: &Declaration, is_replacement: bool) -> Vec<String> {
         let Ok(Layout { columns, .. }) = Layout::new(row) else { return Vec::new() };
         let mut fields = Vec::new();
         let mut paths = Vec::new();
@@ -80,6 +80,13 @@ impl Sample {
             if !row.format.unwrapped {
                 fields.push(name);
             }
+        }
+        if is_replacement {
+            // A new column is a misspelling only if it resembles a field that no column reads.
+            let names = self.names.iter().map(String::as_str);
+            let unread: Vec<_> =
+                names.filter(|name| columns.iter().all(|column| column.name.find([*name]) == Ok(None))).collect();
+            fields.retain(|field| closest(&field.text, &unread).is_some());
         }
         if columns.is_empty() {
             let time = row.timestamp.as_deref().map(|name| Name { is_quoted: false, ..Name::exact(name) });
