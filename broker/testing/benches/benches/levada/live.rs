@@ -2,10 +2,10 @@
 //! `cargo bench -p levada-benches -- live`.
 //!
 //! Further arguments select among these measurements: customers, polling, opening, sliding, history, last, team, large,
-//! columns, inner. All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`), and start a
-//! server of their own. `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS` (default 3) how
-//! often a figure is measured, and `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a quick trial,
-//! `LEVADA_BENCH_PERCENT` (default 100) reduces the customers and the records.
+//! columns, inner, board, update. All but `opening`, `sliding` and `history` need PostgreSQL (in Debian: `postgresql`),
+//! and start a server of their own. `LEVADA_BENCH_POSTGRES` is the folder of its programs, `LEVADA_BENCH_TURNS`
+//! (default 3) how often a figure is measured, and `LEVADA_BENCH_SECONDS` (default 30) how long a load runs. For a
+//! quick trial, `LEVADA_BENCH_PERCENT` (default 100) reduces the customers and the records.
 
 mod applications;
 mod cases;
@@ -29,7 +29,7 @@ pub(crate) struct Size {
 pub(crate) fn run() {
     raise_file_limit();
     let size = Size::from_environment();
-    let all: [(&str, Case); 10] = [
+    let all: [(&str, Case); 12] = [
         ("customers", cases::many_customers),
         ("polling", cases::beside_polling),
         ("opening", cases::opening),
@@ -40,6 +40,8 @@ pub(crate) fn run() {
         ("large", applications::large_table),
         ("columns", applications::many_columns),
         ("inner", applications::inner_query),
+        ("board", applications::open_column),
+        ("update", applications::update_by_columns),
     ];
     table::head();
     for (name, run) in all {

@@ -1,5 +1,5 @@
-//! The loads of a chat, of a store of documents and of a tracker of issues. Each asks whether a version costs only what
-//! it shows.
+//! The loads of a chat, of a store of documents, of a tracker of issues and of a board of cards. Each asks whether a
+//! version costs only what it shows.
 
 use levada_model::Timestamp;
 
@@ -15,6 +15,9 @@ const START_MS: i64 = 1_767_225_600_000;
 const MESSAGES_INDEX: &str = "CREATE INDEX ON messages (room, at DESC, id DESC)";
 /// Each count of documents is over so many rows.
 const DOCUMENTS_OF_VALUE: u64 = 100;
+const BOARDS: u64 = 10;
+/// The other cards of a board are done.
+const OPEN_CARDS: u64 = 20;
 
 pub(super) fn last_messages(size: Size) {
     const LAST: &str = "SELECT m.id, m.body, u.name FROM messages m JOIN users u ON u.id = m.author \
@@ -30,6 +33,7 @@ pub(super) fn last_messages(size: Size) {
         };
         Load {
             tables: vec![users, messages(customers, history, 1)],
+            update: None,
             indexes: MESSAGES_INDEX.to_owned(),
             customers,
             viewers: 1,
@@ -56,6 +60,7 @@ pub(super) fn team(size: Size) {
         };
         Load {
             tables: vec![members, messages(customers, 2_000, ROOMS_OF_TEAM)],
+            update: None,
             indexes: format!("{MESSAGES_INDEX}; CREATE INDEX ON members (member, room)"),
             customers,
             viewers,
@@ -106,6 +111,7 @@ pub(super) fn inner_query(size: Size) {
         };
         Load {
             tables: vec![issues, comments],
+            update: None,
             indexes: "CREATE INDEX ON issues (team, id); CREATE INDEX ON comments (issue, id)".to_owned(),
             customers: size.of(CUSTOMERS),
             viewers: 1,
@@ -114,6 +120,47 @@ pub(super) fn inner_query(size: Size) {
     });
     let what = format!("an inner query counts the comments of {ISSUES_OF_TEAM} issues, for one of {teams} teams");
     compare(&what, "as a join", &loads, size);
+}
+
+pub(super) fn open_column(size: Size) {
+    const OPEN: &str = "SELECT id, slug, votes FROM cards WHERE team = ? AND col = 'todo' ORDER BY pos LIMIT 50";
+    let loads = [20_000, 2_000].map(|history| Load {
+        viewers: 1,
+        queries: vec![OPEN.to_owned()],
+        ..boards(size, history, "UPDATE cards SET votes = votes + 1 WHERE id = ?")
+    });
+    compare(&format!("the {OPEN_CARDS} open cards among a board's 20,000"), "among 2,000", &loads, size);
+}
+
+pub(super) fn update_by_columns(size: Size) {
+    const UPDATE: &str = "UPDATE cards SET votes = votes + 1 WHERE team = ? AND slug = 's9'";
+    let loads = [20_000, 2_000].map(|history| boards(size, history, UPDATE));
+    compare("an UPDATE by team and slug, among a board's 20,000 cards", "among 2,000", &loads, size);
+}
+
+/// Each team has `history` cards, and no viewer. Its open cards have the last positions, and the first of them has the
+/// number of the team as its `id`.
+fn boards(size: Size, history: u64, update: &'static str) -> Load {
+    let customers = size.of(BOARDS);
+    let cards = Table {
+        name: "cards",
+        columns: "team INT, slug STRING, col STRING, pos INT, votes INT".to_owned(),
+        rows: customers * history,
+        customers,
+        row: Box::new(move |id, team| {
+            let number = id / customers;
+            let column = if number < OPEN_CARDS { "todo" } else { "done" };
+            format!(r#""team":{team},"slug":"s{number}","col":"{column}","pos":{},"votes":0"#, history - number)
+        }),
+    };
+    Load {
+        tables: vec![cards],
+        update: Some(update),
+        indexes: "CREATE INDEX ON cards (team, col, pos); CREATE INDEX ON cards (team, slug)".to_owned(),
+        customers,
+        viewers: 0,
+        queries: Vec::new(),
+    }
 }
 
 /// Each customer has `history` messages in so many rooms.
@@ -147,5 +194,5 @@ fn documents(size: Size, rows: u64, columns: u64, text_bytes: usize) -> Load {
             format!(r#"{},"body":"{}""#, values.join(","), "x".repeat(text_bytes))
         }),
     };
-    Load { tables: vec![docs], indexes: indexes.join("; "), customers: size.of(CUSTOMERS), viewers: 1, queries }
+    Load { tables: vec![docs], update: None, indexes: indexes.join("; "), customers: size.of(CUSTOMERS), viewers: 1, queries }
 }

@@ -21,6 +21,8 @@ use crate::viewers::queries::fill;
 pub(super) struct Load {
     /// The last one gets the writes.
     pub(super) tables: Vec<Table>,
+    /// The statement of a write, whose `?` is the number of the customer. Without one, a write adds a row.
+    pub(super) update: Option<&'static str>,
     /// PostgreSQL's.
     pub(super) indexes: String,
     /// Those with an open page. Each write changes all queries of its customer's viewers.
@@ -64,7 +66,14 @@ impl Load {
         let pages = Pages::open_tickets(&broker, &tickets, self.queries.len());
         self.measure(size, &|| broker.server.cpu_seconds(), &mut |table, id, customer| {
             pages.seen.take_versions();
-            fill(&broker, table.name, 1, |_| table.record(id, customer));
+            match self.update {
+                Some(sql) => {
+                    let request = json!({ "sql": sql, "params": [customer] }).to_string().into_bytes();
+                    let done = broker.text(Method::POST, "/v1/sql", "application/json", request);
+                    assert!(done.contains(r#""rows":1"#), "{done}");
+                }
+                None => fill(&broker, table.name, 1, |_| table.record(id, customer)),
+            }
             pages.seen.wait_for_versions(self.viewers * self.queries.len() as u64);
         })
     }
@@ -78,8 +87,15 @@ impl Load {
         }
         connection.run(&format!("{}; VACUUM ANALYZE; CHECKPOINT", self.indexes));
         connection.prepare(&self.queries);
+        if let Some(sql) = self.update {
+            connection.run(&format!("PREPARE change(int) AS {}", sql.replace('?', "$1")));
+        }
         self.measure(size, &|| server.cpu_seconds(), &mut |table, id, customer| {
-            connection.insert(table.name, &table.json(id, customer));
+            if self.update.is_some() {
+                connection.run(&format!("EXECUTE change({customer})"));
+            } else {
+                connection.insert(table.name, &table.json(id, customer));
+            }
             for viewer in 0..self.viewers {
                 connection.execute(self.queries.len(), viewer * self.customers + customer);
             }
