@@ -1,6 +1,9 @@
 //! The index of a stream, the look-ups of joins and ranges of windows: against queries that scan, and by the records
 //! that they read.
 
+mod equalities;
+mod spellings;
+
 use std::time::Duration;
 
 use levada_engine::{Election, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
@@ -27,7 +30,7 @@ const DECLARATIONS: &str = "
     CREATE TABLE minutes WITH (KAFKA_TOPIC='w') AS
         SELECT shop, COUNT(*) AS n FROM visits WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY shop";
 /// An index can use the conditions in brackets. `$S` is a shop, and `$T` a time.
-const QUERIES: [&str; 21] = [
+const QUERIES: [&str; 26] = [
     "SELECT ROWOFFSET AS at, ROWTIME AS time, ROWKEY AS k, ts FROM hits WHERE [shop IN ($S, 1)]",
     "SELECT shop, COUNT(*) AS n FROM hits WHERE [ts BETWEEN $T AND $T + 90000] GROUP BY shop",
     "SELECT product FROM (SELECT product, ts AS at FROM hits WHERE [shop = $S]) h WHERE [$T <= at]",
@@ -49,6 +52,11 @@ const QUERIES: [&str; 21] = [
     "SELECT h.product, p.price FROM hits h LEFT JOIN products FOR CURRENT ROWS p ON h.product = p.id WHERE [h.shop = $S]",
     "SELECT id FROM orders WHERE [shop = $S OR product IN (1, 2) OR (shop = 0 AND product > 9)]",
     "SELECT ROWOFFSET AS at, ROWKEY AS k FROM hits WHERE [shop = $S OR product IN (1, 2)]",
+    "SELECT price FROM products WHERE [id IN ($S, 7, 8, 9)]",
+    "SELECT id FROM orders WHERE [product IN (1, 2, 3, 4, 5, 6)] AND [shop = $S]",
+    "SELECT id FROM orders WHERE [shop IN ($S, 1)] AND [product IS NULL]",
+    "SELECT id FROM orders WHERE [shop = $S] AND [product BETWEEN 4 AND 15]",
+    "SELECT ROWOFFSET AS at FROM hits WHERE [shop IN ($S, 1)] AND [product = 1 OR product = 2]",
 ];
 
 async fn declare(node: &Node, partitions: u32) {
@@ -60,9 +68,10 @@ async fn declare(node: &Node, partitions: u32) {
 }
 
 /// The sorted rows and warnings, and the number of skipped records. The example in a warning depends on the sizes of
-/// the reads.
+/// the reads. Only a query that reads both spellings of a key warns of them.
 fn result_of(lines: &[Value]) -> Vec<String> {
-    let warnings = warnings_of(lines).into_iter().filter_map(|text| text.split(" (").next()).map(str::to_owned);
+    let warnings = lines.iter().filter(|line| line["code"] != "split-key").filter_map(|line| line["detail"].as_str());
+    let warnings = warnings.filter_map(|text| text.split(" (").next()).map(str::to_owned);
     let mut result: Vec<_> = rows_of(lines).iter().map(Value::to_string).chain(warnings).collect();
     result.sort();
     result.push(lines[lines.len() - 1]["skipped"].to_string());

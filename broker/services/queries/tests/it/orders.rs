@@ -15,8 +15,8 @@ use crate::support::{Cluster, Node, on_one_node, record_at, rows_of, warnings_of
 
 const START_MS: i64 = 1_500_000_000_000;
 const COLUMNS: &str = "room INT, author INT, at TIMESTAMP, iso STRING, score DOUBLE, loose JSON";
-/// `$M` is the table or the stream. No index can use an order in braces, once the braces are a call.
-const QUERIES: [&str; 14] = [
+/// `$M` is the table or the stream. No index can use a column in braces, once the braces are a call.
+const QUERIES: [&str; 17] = [
     "SELECT id FROM $M ORDER BY {at} DESC, id DESC LIMIT 3",
     "SELECT id FROM $M WHERE room = $R ORDER BY {at}, id LIMIT 2 OFFSET 2",
     "SELECT id FROM $M WHERE room IN (0, $R) AND author < 2 ORDER BY {score} DESC NULLS FIRST, id LIMIT 9",
@@ -25,6 +25,9 @@ const QUERIES: [&str; 14] = [
     "SELECT id FROM $M WHERE at < $T OR (at = $T AND id < 30) OR 1 IS NULL ORDER BY {at} DESC, id LIMIT 3",
     "SELECT id FROM $M WHERE at < $T OR author = 1 ORDER BY {at} DESC, id LIMIT 3",
     "SELECT id FROM $M WHERE iso < '$I' ORDER BY {iso} DESC, id LIMIT 3",
+    "SELECT id FROM $M WHERE author IN (0, 1, 2) AND room = $R ORDER BY {score}, id LIMIT 2",
+    "SELECT id FROM $M WHERE {room} = $R AND {loose} > 3 ORDER BY id",
+    "SELECT id FROM $M WHERE {author} = 1 AND {iso} <= '$I' AND {room} IN (0, $R) ORDER BY id",
     "SELECT id FROM $M ORDER BY {loose} DESC, id LIMIT 3",
     "SELECT id FROM $M WHERE loose > 3 ORDER BY {loose}, id LIMIT 3",
     "SELECT id FROM $M WHERE loose < CAST($T AS TIMESTAMP) ORDER BY {loose} DESC, id LIMIT 3",

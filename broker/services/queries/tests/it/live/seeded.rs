@@ -25,7 +25,7 @@ const SQL_MEMORY_BYTES: u64 = 4 << 20;
 
 /// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the
 /// oracle's indexes, and so is an order between `{` and `}`.
-const TILES: [&str; 20] = [
+const TILES: [&str; 22] = [
     "SELECT s.id, t.m FROM s JOIN t ON s.g = t.g",
     "SELECT b.n, a.k FROM GENERATE_SERIES(0, 7) b (n) LEFT JOIN (SELECT n, COUNT(*) AS k FROM s GROUP BY n) a ON b.n = a.n",
     "SELECT COUNT(*) AS k, SUM(n) AS total FROM hits WHERE [ts >= NOW() - INTERVAL '6' SECOND]",
@@ -36,6 +36,8 @@ const TILES: [&str; 20] = [
     "SELECT g, m FROM t ORDER BY {m}, g LIMIT 3 OFFSET 1",
     "SELECT g, SUM(m) OVER (ORDER BY g) AS running FROM t ORDER BY g",
     "SELECT g, m FROM items WHERE [g IN ('g1', 'g2')]",
+    "SELECT g FROM items WHERE [shop IN (0, 1) AND m IN (1, 2, 3, 4)] ORDER BY {m}, g LIMIT 2",
+    "SELECT COUNT(*) AS k FROM items WHERE [shop = 1 AND ts > NOW() - INTERVAL '8' SECOND]",
     "SELECT COUNT(*) FILTER (WHERE ts >= NOW() - INTERVAL '7' SECOND) AS k FROM hits WHERE [shop = 0]",
     "SELECT g, ts < NOW() AS is_due FROM items WHERE [shop = 1] ORDER BY g",
     "SELECT g FROM hits WHERE [shop = 1] GROUP BY g HAVING MAX(ts) > NOW() - INTERVAL '9' SECOND",

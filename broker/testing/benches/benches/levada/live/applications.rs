@@ -194,5 +194,12 @@ fn documents(size: Size, rows: u64, columns: u64, text_bytes: usize) -> Load {
             format!(r#"{},"body":"{}""#, values.join(","), "x".repeat(text_bytes))
         }),
     };
-    Load { tables: vec![docs], update: None, indexes: indexes.join("; "), customers: size.of(CUSTOMERS), viewers: 1, queries }
+    Load {
+        tables: vec![docs],
+        update: None,
+        indexes: indexes.join("; "),
+        customers: size.of(CUSTOMERS),
+        viewers: 1,
+        queries,
+    }
 }
