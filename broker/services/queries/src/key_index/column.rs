@@ -1,8 +1,8 @@
 //! The part of an index that finds rows by the value of a column, in memory. It has the rows of each value in the order
 //! of their ranks. Not here: its table in the file (`file`).
 //!
-//! It only lists *candidates*. A replaced record stays until a sweep, so each use asks the key index whether a
-//! candidate is still the last record of its key.
+//! It only lists *candidates*. A replaced record stays until a sweep or a use, so each use asks the key index whether
+//! a candidate is still the last record of its key.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,7 +11,6 @@ use levada_model::{Offset, PartitionIndex, cancellation_point};
 use levada_sql::{Rank, RouteValue};
 
 use super::entries::{KeyHash, Place};
-use super::order::BoundSearch;
 
 /// The value of the records whose column cannot be computed. Each query gets them, and warns as it does after a scan.
 /// In an index that has only an order, all records have it.
@@ -76,21 +75,26 @@ impl Candidates {
         self.kept = self.keys.len();
     }
 
-    /// Gives a search the first rows of a value. It removes the other candidates among them, which the next search
-    /// would meet again.
-    pub(super) fn offer(&mut self, value: RouteValue, search: &mut BoundSearch, is_row: &dyn Fn(&Place) -> bool) {
-        let Some(missing) = search.missing() else { return };
+    /// Visits the rows of a value while `visit` returns true. It removes the other candidates among them, so that the
+    /// rows which have left a value cost only one query.
+    pub(super) fn visit_rows(
+        &mut self,
+        value: RouteValue,
+        ranks: &RangeInclusive<Rank>,
+        is_row: &dyn Fn(&Place) -> bool,
+        visit: &mut dyn FnMut(Candidate) -> bool,
+    ) {
         let mut gone = Vec::new();
-        for candidate in self.of(value, &missing) {
+        for candidate in self.of(value, ranks) {
             cancellation_point();
             if !is_row(&candidate.place) {
-                gone.push(candidate.position());
-            } else if !search.add(candidate.rank) {
+                gone.push(candidate);
+            } else if !visit(candidate) {
                 break;
             }
         }
-        for position in gone {
-            self.keys.remove(&position);
+        for candidate in gone {
+            self.remove(candidate);
         }
     }
 }

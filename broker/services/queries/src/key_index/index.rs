@@ -1,6 +1,7 @@
 //! The key index of one topic: its entries in memory, those in its file, and how far it has read. Not here: the reading
 //! (`key_index`).
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic};
@@ -211,14 +212,10 @@ impl KeyIndex {
         let view = self.view();
         let mut candidates = Vec::new();
         for (value, ranks) in values.iter().flat_map(|value| wanted.iter().map(|ranks| (*value, ranks))) {
-            let room = (count_max + 1).saturating_sub(candidates.len());
-            candidates.extend(self.candidates.of(value, &ranks).map(|candidate| candidate.place).take(room));
-            if let Some(file) = &self.file {
-                file.read_candidates(value, &ranks, &view, &mut |candidate| {
-                    candidates.push(candidate.place);
-                    candidates.len() <= count_max
-                })?;
-            }
+            self.visit_candidates(value, &ranks, &view, &mut |candidate| {
+                candidates.push(candidate.place);
+                candidates.len() <= count_max
+            })?;
         }
         if candidates.len() > count_max {
             return Ok(None);
@@ -241,7 +238,7 @@ impl KeyIndex {
     }
 
     /// The same with the other spellings of these keys.
-    pub(super) fn places_in_any_spelling(&self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
+    pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
         if !self.has_other_spellings() {
             return self.places_of(keys);
         }
@@ -249,13 +246,10 @@ impl KeyIndex {
         let ranks = Rank::ALWAYS_READ..=Rank::ALWAYS_READ;
         let mut spellings = keys.to_vec();
         for key in keys {
-            spellings.extend(self.candidates.of(key.to_value(), &ranks).map(|candidate| candidate.place.key));
-            if let Some(file) = &self.file {
-                file.read_candidates(key.to_value(), &ranks, &view, &mut |candidate| {
-                    spellings.push(candidate.place.key);
-                    true
-                })?;
-            }
+            self.visit_candidates(key.to_value(), &ranks, &view, &mut |candidate| {
+                spellings.push(candidate.place.key);
+                true
+            })?;
         }
         spellings.sort_unstable();
         spellings.dedup();
@@ -282,26 +276,36 @@ impl KeyIndex {
         View(spans)
     }
 
+    /// First those in memory, and then those in the file. `visit` ends each of the two by returning false.
+    fn visit_candidates(
+        &mut self,
+        value: RouteValue,
+        ranks: &RangeInclusive<Rank>,
+        view: &View,
+        visit: &mut dyn FnMut(Candidate) -> bool,
+    ) -> Result<(), FileError> {
+        let is_row =
+            |place: &Place| view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place);
+        self.candidates.visit_rows(value, ranks, &is_row, visit);
+        self.file.as_ref().map_or(Ok(()), |file| file.read_candidates(value, ranks, view, visit))
+    }
+
     /// A candidate in the file counts without a check. If it is no row, the query widens the bound.
     fn first_ranks(&mut self, values: &[RouteValue], order: &OrderSelection) -> Result<WantedRanks, FileError> {
         let view = self.view();
-        let log_starts = self.offsets_by(PartitionHandle::log_start);
         let mut searches = order.searches();
         for search in &mut searches {
             for value in values {
-                self.candidates.offer(*value, search, &|place| {
-                    place.offset >= log_starts[place.partition.0 as usize] && self.entries.has(place)
-                });
-                if let Some((file, missing)) = self.file.as_ref().zip(search.missing()) {
-                    file.read_candidates(*value, &missing, &view, &mut |candidate| search.add(candidate.rank))?;
+                if let Some(missing) = search.missing() {
+                    self.visit_candidates(*value, &missing, &view, &mut |candidate| search.add(candidate.rank))?;
                 }
             }
         }
         Ok(WantedRanks::new(&searches))
     }
 
-    /// Call it before the record has its entry. It removes the replaced record from the list at once, so that a busy
-    /// key does not make its list long.
+    /// Call it before the record has its entry. It removes the replaced record from the list at once, so that the list
+    /// is empty when the last such key is deleted.
     fn list_spelling(&mut self, respelled: KeyHash, key: KeyHash, record: &CallRecord<'_>) {
         let place = Place { key, partition: record.partition, offset: record.offset };
         let new = Candidate { value: respelled.to_value(), rank: Rank::ALWAYS_READ, place };
