@@ -1,0 +1,113 @@
+"""A generated query over mirrored tables gives PostgreSQL's rows, or is refused, or warns.
+
+The short form always runs the same queries. With LEVADA_SOAK, the test runs 20,000 from LEVADA_FIRST_SEED, or else from a
+random seed. It prints the seed, and LEVADA_FIRST_SEED replays it.
+"""
+
+import itertools
+import os
+import re
+import secrets
+from collections import Counter
+from decimal import Decimal
+
+import pytest
+import test_types
+from brokers import Mirror, Problem
+from conftest import SOAK
+from expression_grammar import AGGREGATE_FORMS, CLAUSE_FORMS, SCALAR_FORMS, WINDOW_FORMS, WORDS, Generator, Node
+from expression_judge import Answer, Judge, Outcome, Verdict, find_difference
+from expression_types import TABLES, TYPES, schema
+
+QUERIES = 20_000 if SOAK else 300
+EQUAL_SHARE_MIN = 0.8
+FORMS = SCALAR_FORMS + AGGREGATE_FORMS + WINDOW_FORMS + CLAUSE_FORMS
+
+
+@pytest.fixture
+def judge(mirror: Mirror) -> Judge:
+    mirror.start(schema())
+    for table in TABLES:
+        mirror.broker.rows(f"SELECT COUNT(*) FROM {table}")
+    return Judge(mirror)
+
+
+def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(judge: Judge) -> None:
+    seed = os.environ.get("LEVADA_FIRST_SEED") or (secrets.randbelow(10**9) if SOAK else 0)
+    print(f"LEVADA_FIRST_SEED={seed}")
+    verdicts = (judge.judge_seed(f"{seed}/{number}") for number in itertools.count())
+    outcomes: Counter[Outcome] = Counter()
+    differences: dict[str, Verdict] = {}
+    for verdict in itertools.islice(filter(None, verdicts), QUERIES):
+        outcomes[verdict.outcome] += 1
+        if verdict.outcome == Outcome.DIFFERENT:
+            smallest = judge.reduce(verdict)
+            differences.setdefault(smallest.node.shape, smallest)
+    for outcome in Outcome:
+        print(f"{outcome.value}: {outcomes[outcome]} ({outcomes[outcome] / QUERIES:.1%})")
+    assert not differences, "\n".join(f"{verdict.sql}\n    {verdict.detail}" for verdict in differences.values())
+    # A few hundred queries are too few to measure the share.
+    if SOAK:
+        assert outcomes[Outcome.EQUAL] >= EQUAL_SHARE_MIN * QUERIES
+
+
+def test_the_grammar_has_each_type_and_all_that_both_systems_share(judge: Judge, mirror: Mirror) -> None:
+    grammar = " ".join([*(form.template for form in FORMS), *itertools.chain(*WORDS.values())])
+
+    mirrored = {re.sub(r"\(.*|\[\]", "", value[0]) for value in test_types.VALUES}
+    assert mirrored - {re.sub(r"\(.*", "", kind.sql) for kind in TYPES} == set()
+
+    in_levada = {str(row[0]).lower() for row in mirror.broker.sql("SHOW FUNCTIONS").rows}
+    in_postgres = {name for (name,) in mirror.database.run("SELECT proname FROM pg_proc")}
+    assert {"round", "sum", "rank", "ceiling"} <= in_levada & in_postgres
+    assert (in_levada & in_postgres) - set(re.findall(r"\w+", grammar)) == set()
+
+    operators = {name for (name,) in mirror.database.run("SELECT oprname FROM pg_operator") if is_accepted(mirror, name)}
+    assert {"+", "@>", "->>", "#>>"} <= operators
+    templates = re.sub(r"<([^<>]*¦[^<>]*)>", lambda choice: choice[1].replace("¦", " "), grammar)
+    assert operators - set(templates.split()) == set()
+
+    # No form is there only in name.
+    generator = Generator("forms")
+    for generator.form in FORMS:
+        assert any(judge.run_on_valid_rows(generator.draw().query(), "usual") for _ in range(500)), generator.form
+
+
+def test_a_difference_is_found_and_reduced_to_its_smallest_subexpression(judge: Judge) -> None:
+    # Only the judge's session sees this table, which hides the mirrored one.
+    judge.connection.execute("CREATE TEMPORARY TABLE usual AS TABLE public.usual; UPDATE usual SET whole_b = 9 WHERE id = 3")
+    changed = Node("t.whole_b", "")
+    total = Node("t.whole_a + t.whole_b", "", operands=(Node("t.whole_a", ""), changed))
+    verdict = judge.judge(total, "usual")
+    assert verdict and verdict.outcome == Outcome.DIFFERENT
+    assert judge.reduce(verdict).node == changed
+
+
+@pytest.mark.parametrize(
+    ("database_type", "text", "sql_type", "value"),
+    [
+        ("int8", "9007199254740993", "DOUBLE", 9007199254740992),
+        ("numeric", "0.33333333333333333333", "DECIMAL(20,6)", "0.333333"),
+        ("numeric", "1234567890123.4", "BIGINT", 1234567890123),
+        ("float8", "0.1", "DOUBLE", "0.10000000001"),
+        ("bool", "t", "INT", 1),
+        ("jsonb", "[true]", "JSON", [1]),
+        ("timestamptz", "1970-01-01 00:00:00.001+00", "TIMESTAMP", 0),
+        ("interval", "1 mon", "BIGINT", 30 * 86_400_000),
+        ("text", None, "STRING", 0),
+    ],
+)
+def test_values_that_are_only_similar_differ(database_type: str, text: str | None, sql_type: str, value: object) -> None:
+    actual = Decimal(value) if isinstance(value, str) else value
+    assert find_difference(Answer([database_type], [(text,)]), Answer([sql_type], [(actual,)]), is_ordered=False)
+
+
+def is_accepted(mirror: Mirror, operator: str) -> bool:
+    """Whether Levada runs the operator without a warning, on some operands."""
+    for left, right in [("whole_a", "1"), ("note_a", "'a'"), ("doc_a", "'{}'"), ("sizes_a", "sizes_b")]:
+        try:
+            if not mirror.broker.sql(f"SELECT {left} {operator} {right}\nFROM usual").warnings:
+                return True
+        except Problem:
+            continue
+    return False
