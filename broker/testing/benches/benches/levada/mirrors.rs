@@ -1,7 +1,7 @@
 //! Mirrors, beside PostgreSQL's own work in the same run: `cargo bench -p levada-benches -- mirrors`.
 //!
-//! Further arguments select among these measurements: changes, copy, latency, memory, join. Each starts a server of
-//! PostgreSQL. The variables are those of the subject `live`.
+//! Further arguments select among these measurements: changes, large, copy, latency, memory, join. Each starts a server
+//! of PostgreSQL. The variables are those of the subject `live`.
 
 mod cases;
 mod set_up;
@@ -12,8 +12,9 @@ use crate::measuring::{is_wanted, table};
 type Case = fn(Size);
 
 pub(crate) fn run() {
-    let all: [(&str, Case); 5] = [
+    let all: [(&str, Case); 6] = [
         ("changes", cases::changes),
+        ("large", cases::large_values),
         ("copy", cases::copies),
         ("latency", cases::latency),
         ("memory", cases::memory),

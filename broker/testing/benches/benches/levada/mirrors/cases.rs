@@ -20,6 +20,9 @@ const PGBENCH_TABLES: &str = "pgbench_accounts, pgbench_tellers, pgbench_branche
 /// A transaction of `pgbench` updates one row in each of these tables.
 const CHANGES_OF_TRANSACTION: f64 = 3.0;
 const ACCOUNTS: &str = "CREATE TABLE accounts (id int PRIMARY KEY, branch int, balance int, filler char(84))";
+/// PostgreSQL stores each `body` outside of its row, and omits it from the stream while it stays the same.
+const NOTES: &str = "CREATE TABLE notes (id int PRIMARY KEY, n int, body text); \
+    ALTER TABLE notes ALTER body SET STORAGE EXTERNAL";
 /// Slow enough that the mirror commits each of them at once.
 const QUIET_COMMITS_A_SECOND: u64 = 8;
 const SHOPS: u64 = 50;
@@ -51,6 +54,34 @@ pub(super) fn changes(size: Size) {
         [ours, cpu_seconds_of(sender) - before].map(|seconds| seconds * 1e6 / changes)
     });
     print("a mirror of pgbench: CPU time for a change", &ours[0], "PostgreSQL's sender", &theirs[0], "µs");
+}
+
+/// The first update includes the build of the key index.
+pub(super) fn large_values(size: Size) {
+    let rows = size.of(30_000);
+    let [in_order, shuffled, changed] = in_turns(&[()], size.turns, |()| {
+        let mut set_up = SetUp::start();
+        let body = "repeat(md5(id::text), 96)";
+        set_up.application.run(&format!("{NOTES}; INSERT INTO notes SELECT id, 0, {body} FROM generate_series(1, {rows}) id"));
+        set_up.mirror("notes");
+        let updates = [
+            "UPDATE notes SET n = 1",
+            "DO $$ DECLARE wanted int; BEGIN FOR wanted IN SELECT id FROM notes ORDER BY md5(id::text) LOOP \
+             UPDATE notes SET n = 2 WHERE id = wanted; END LOOP; END $$",
+            "UPDATE notes SET body = reverse(body)",
+        ];
+        updates.map(|update| {
+            let seconds = set_up.cpu_seconds_of(|set_up| {
+                set_up.application.run(update);
+                set_up.catch_up();
+            });
+            seconds * 1e3
+        })
+    });
+    for (order, kept) in [("the topic's", in_order), ("random", shuffled)] {
+        let what = format!("a mirror's update of {rows} rows that keeps values of 3 kB, in {order} order: CPU time");
+        print(&what, &kept[0], "an update that changes them", &changed[0], "ms");
+    }
 }
 
 pub(super) fn copies(size: Size) {
