@@ -88,8 +88,12 @@ pub fn missing_publication(name: &str) -> Finding {
     ))
 }
 
+/// The text of a file with SQL, without its comments.
+pub(crate) fn one_line(sql: &str) -> String {
+    sql.lines().map(str::trim).filter(|line| !line.starts_with("--")).collect::<Vec<_>>().join(" ")
+}
+
 /// A replication connection has only simple queries, and so no parameters.
 fn query_of(select: &str, publication: &str) -> String {
-    let lines = MEMBERS.lines().chain(select.lines()).map(str::trim).filter(|line| !line.starts_with("--"));
-    lines.collect::<Vec<_>>().join(" ").replace("$1", &escape_literal(publication))
+    format!("{} {}", one_line(MEMBERS), one_line(select)).replace("$1", &escape_literal(publication))
 }

@@ -101,7 +101,7 @@ impl Converter {
     }
 
     /// Converts the new row of an insert or an update. `previous` is the value of the row's last record. It is only
-    /// read if [`Tuple::needs_previous`].
+    /// read if [`Tuple::needs_previous`]. A tuple from before the last columns were added has NULL in them.
     ///
     /// # Errors
     /// If the tuple does not fit the table's columns, or `previous` is needed and missing.
@@ -118,6 +118,7 @@ impl Converter {
                 _ => self.add(cell)?,
             }
         }
+        self.add_later_columns();
         self.finish()
     }
 
@@ -130,6 +131,7 @@ impl Converter {
         for cell in tuple.cells_with(None) {
             self.add(if self.next_field()?.is_key { cell } else { Cell::Null })?;
         }
+        self.add_later_columns();
         Ok(self.finish()?.key)
     }
 
@@ -164,6 +166,10 @@ impl Converter {
         }
         self.members.push(0..0);
         Ok(())
+    }
+
+    fn add_later_columns(&mut self) {
+        self.members.resize(self.members.len().max(self.fields.len()), 0..0);
     }
 
     fn add_text(&mut self, text: &str) -> Result<(), PostgresError> {

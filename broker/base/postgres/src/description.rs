@@ -5,14 +5,16 @@ use std::fmt;
 use postgres_protocol::escape::escape_identifier;
 use serde::{Deserialize, Serialize};
 
-use crate::{Finding, Relation};
+use crate::{Finding, Relation, Storage};
 
 /// The most digits of a `DECIMAL` in Levada's SQL.
 const DECIMAL_DIGITS_MAX: i32 = 28;
 const DECIMAL_DEFAULT: ColumnKind = ColumnKind::Decimal { precision: 28, scale: 10 };
+/// The ids of `text` and `varchar`, which store their values in the same way.
+const PLAIN_TEXT_TYPES: [u32; 2] = [25, 1043];
 
-/// A published table. If two descriptions of a table differ, the stream alone does not lead from one's rows to the
-/// other's.
+/// A published table. If two descriptions of a table differ, the stream alone leads from one's rows to the other's only
+/// [with a proof](crate::Connection::prove_continuation).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// Its `oid`.
@@ -33,6 +35,8 @@ pub struct Description {
     pub partitions: Vec<u32>,
     /// A hash of its files, its key's constraint, its columns' own types, and its rows in the publication's catalogs.
     pub version: String,
+    /// None in a description that an earlier release has stored.
+    pub storage: Option<Storage>,
     /// The row of `pg_publication_rel` with its row filter.
     pub filter_id: Option<u32>,
     /// Why it cannot be mirrored.
@@ -112,16 +116,24 @@ impl Description {
         format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
     }
 
-    /// Whether the changes after this message have the columns and the key of this description.
+    /// Whether the changes after this message have the columns and the key of this description. They may lack its last
+    /// columns, because the stream repeats each change in the shape that the table had at the time.
     pub fn matches(&self, relation: &Relation) -> bool {
         self.id == relation.id
-            && self.columns.len() == relation.columns.len()
+            && self.columns.len() >= relation.columns.len()
             && self.columns.iter().zip(&relation.columns).enumerate().all(|(place, (own, sent))| {
                 own.name == sent.name
-                    && own.type_id == sent.type_id
-                    && own.type_modifier == sent.type_modifier
+                    && own.has_text_of(sent.type_id, sent.type_modifier)
                     && (relation.has_full_identity || sent.is_key == self.key.contains(&place))
             })
+    }
+}
+
+impl Column {
+    /// Whether a value that was stored with this type has the same text in this column.
+    pub(crate) fn has_text_of(&self, type_id: u32, modifier: i32) -> bool {
+        (self.type_id, self.type_modifier) == (type_id, modifier)
+            || (PLAIN_TEXT_TYPES.contains(&self.type_id) && PLAIN_TEXT_TYPES.contains(&type_id))
     }
 }
 

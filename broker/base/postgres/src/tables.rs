@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
 
-use crate::{Column, ColumnKind, Description, Finding, PostgresError};
+use crate::{Column, ColumnKind, Description, Finding, PostgresError, Storage};
 
 /// PostgreSQL's limit. A column can declare more, without an effect.
 const DIMENSIONS_MAX: usize = 6;
@@ -32,6 +32,7 @@ pub(crate) struct CatalogTable {
     indexes: Vec<Index>,
     partitions: Vec<Partition>,
     version: String,
+    storage: Storage,
 }
 
 /// `REPLICA IDENTITY`: what the WAL has of the old row.
@@ -132,6 +133,7 @@ impl CatalogTable {
             is_partitioned: self.is_partitioned,
             partitions: self.partitions.iter().map(|partition| partition.id).collect(),
             version: self.version.clone(),
+            storage: Some(self.storage.clone()),
             filter_id: self.filter.as_ref().map(|filter| filter.id),
             fault: None,
             warnings: Vec::new(),

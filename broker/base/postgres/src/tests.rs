@@ -1,6 +1,7 @@
 //! Tests without PostgreSQL: the parsers, and sessions with a scripted server. `.ci/postgres` runs the SQL on real
 //! servers.
 
+mod continuations;
 mod findings;
 mod mutations;
 mod rows;
@@ -58,7 +59,23 @@ fn catalog_table(types: &[i64]) -> Value {
         "has_policies": false, "is_partitioned": false, "is_via_root": false, "columns": columns.collect::<Vec<_>>(),
         "indexes": [{"name": "pk", "is_primary": true, "is_identity": false, "is_immediate": true, "columns": [1]}],
         "partitions": [], "version": "1",
+        "storage": {
+            "history": "1", "column_count": types.len(), "files": ["7 7"], "key_constraint": 9, "key_file": 8,
+            "filled_columns": [],
+        },
     })
+}
+
+/// Replaces the fields at these paths, such as `columns/0/name`.
+fn with_changes(mut table: Value, changes: &Value) -> Value {
+    for (path, value) in changes.as_object().unwrap() {
+        let place = path.split('/').fold(&mut table, |value, step| match step.parse::<usize>() {
+            Ok(index) => &mut value[index],
+            Err(_) => &mut value[step],
+        });
+        *place = value.clone();
+    }
+    table
 }
 
 fn describe(table: Value) -> Description {

@@ -20,6 +20,10 @@ pub struct Migrations {
     pub committed: Vec<Migration>,
     /// The migration whose copy may commit at any moment.
     pub announced: Option<Migration>,
+    /// The end of the last copy that has replaced the values of a column. Each replica compacts its log up to here as
+    /// soon as it may, because the database may have withdrawn the column for its secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure_end: Option<Offset>,
 }
 
 /// The records of a table from one migration to the next.
@@ -42,6 +46,8 @@ pub enum MigrationStep {
     Withdraw,
     /// Comes after the commit of the copy, together with the new declaration.
     Commit(Migration),
+    /// Sets [`Migrations::erasure_end`], after the commit of the copy.
+    Erase(Offset),
 }
 
 impl Migrations {
@@ -57,6 +63,7 @@ impl Migrations {
         match step {
             MigrationStep::Announce(migration) => self.announced = Some(migration.clone()),
             MigrationStep::Withdraw => self.announced = None,
+            MigrationStep::Erase(end) => self.erasure_end = Some(*end),
             MigrationStep::Commit(migration) => {
                 self.announced = None;
                 // After a restore or an unclean election, the log can end before earlier migrations.

@@ -10,6 +10,7 @@ mod copy;
 mod decisions;
 mod follow;
 mod halt;
+mod large_rows;
 mod migration;
 mod open_keys;
 mod progress;
@@ -25,17 +26,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::Backoff;
+use levada_postgres::Publication;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use self::catalog::Catalog;
 use self::changes::ChangeWriter;
+use self::copy::{Copier, CopySession};
 use self::decisions::{Lessons, Source};
 use self::follow::Follower;
 use self::halt::Halt;
 use self::stored::LastCommit;
 use self::stream::Stream;
-use self::tables::Tables;
+use self::tables::{Placement, Tables};
 use self::writer::Writer;
 use crate::context::MirrorContext;
 
@@ -175,16 +178,22 @@ async fn copy_and_follow(
     let is_requested = last.source.is_some_and(|last| last.copies < copies);
     let cause_for_all = new_slot.clone().or_else(|| is_requested.then(|| "a user has requested it".to_owned()));
 
-    let mut tables = Tables::place(context, publication, last.tables, lessons, cause_for_all.as_deref()).await?;
-    writer.open_tables(tables.live.iter().map(|table| table.topic.clone()).collect()).await?;
-    progress.set_tables(tables.statuses());
-    let stored: Vec<_> = tables.live.iter().map(|table| (table.topic.name(), &table.stored)).collect();
-    migration::announce(context, &stored).await?;
-
+    let placement =
+        Placement { context, catalog, last: &last.tables, lessons, cause_for_all: cause_for_all.as_deref() };
+    let mut tables = open_tables(&placement, publication.clone(), progress, writer).await?;
     let mut snapshot = None;
-    if let Some(cause) = cause_for_all.or_else(|| tables.first_cause()) {
-        let copy = copy::Copier { context, progress, catalog, tables: &mut tables, writer };
-        let copied = copy.run(cause, new_slot.is_some()).await?;
+    if let Some(cause) = cause_for_all.clone().or_else(|| tables.first_cause()) {
+        progress.begin_copy(cause, tables.marked().len());
+        let mut session = CopySession::begin(context, catalog, new_slot.is_some()).await?;
+        progress.set_reason(None);
+        // A snapshot waits for open transactions. The tables that have changed meanwhile join the copy, because a
+        // copy that began again for each of them might never end.
+        let described = session.describe(context, publication.id).await?;
+        if described.tables != publication.tables {
+            tables = open_tables(&placement, Arc::new(described), progress, writer).await?;
+            tables.hurry_changed(&publication);
+        }
+        let copied = Copier { context, progress, catalog, tables: &mut tables, writer }.run(session).await?;
         // No table needs the changes before the snapshot.
         if tables.live.iter().all(|table| table.copy_cause.is_some()) {
             source.position = copied.position;
@@ -204,6 +213,10 @@ async fn copy_and_follow(
             context.note_copied(history).await?;
         }
         progress.note_following(copies);
+        // The next check of the catalog may already find the cause of another copy.
+        if let Some(question) = snapshot.and_then(|snapshot| progress.questions.newest_within(snapshot.position)) {
+            progress.note_reached(question);
+        }
         follower.run().await
     };
     tokio::select! {
@@ -211,4 +224,19 @@ async fn copy_and_follow(
         ended = stream.send_heartbeats() => ended,
         ended = work => ended,
     }
+}
+
+/// Makes the tables of a publication ready for the first record of an attempt.
+async fn open_tables(
+    placement: &Placement<'_>,
+    publication: Arc<Publication>,
+    progress: &Progress,
+    writer: &mut Writer,
+) -> Result<Tables, Halt> {
+    let tables = Tables::place(placement, publication).await?;
+    writer.open_tables(tables.live.iter().map(|table| table.topic.clone()).collect()).await?;
+    progress.set_tables(tables.statuses());
+    let stored: Vec<_> = tables.live.iter().map(|table| (table.topic.name(), &table.stored)).collect();
+    migration::announce(placement.context, &stored).await?;
+    Ok(tables)
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_model::{Principal, RecordPart, Warning, json};
+use levada_model::{Offset, Principal, RecordPart, Warning, json};
 use levada_processors::{is_table_topic, lost_rows};
-use levada_threads::run_schema_work;
+use levada_threads::{boxed, run_schema_work};
 
-use crate::error::QueryCause;
-use crate::key_index::{FoundPlaces, IndexForm, KeyForm, Place, WantedRows, hidden_value_warning};
+use crate::error::{QueryCause, QueryError};
+use crate::key_index::{Cut, FoundPlaces, IndexForm, KeyForm, Place, WantedRows, hidden_value_warning};
+use crate::mirrors::{only_partition, until_stable};
 use crate::service::QueryService;
 
 /// The result of a look-up.
@@ -21,6 +22,33 @@ pub struct LookedUp {
     pub record: Option<Fetched>,
     /// About the key, the retention of its table, and its mirror. What processors have left out is not among them.
     pub warnings: Vec<Warning>,
+}
+
+impl QueryService {
+    /// For the task of a mirror: the offset of a key's last committed row in one of its tables, which ends at `end` by
+    /// the last commit. It checks no permission, and waits for the build of the key index.
+    ///
+    /// # Errors
+    /// See [`QueryCause`].
+    #[boxed]
+    pub async fn stored_offset(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        end: Offset,
+        key: &[u8],
+    ) -> Result<Option<Offset>, QueryError> {
+        let partition = only_partition(topic).map_err(QueryCause::from)?;
+        if partition.last_stable_offset() < end {
+            until_stable(topic, end).await?;
+        }
+        // With a cut, the index does not ask the partition's leader for its end.
+        let cut = Cut { end, epoch: partition.leader_epoch() };
+        let keys = [self.indexes.hasher.hash(key)];
+        let form = IndexForm::of_keys(KeyForm::default());
+        let found = self.indexes.find_at(who, topic, &form, WantedRows::Keys(&keys), Some(cut)).await?;
+        Ok(found.places.rows.last().map(|place| place.offset))
+    }
 }
 
 /// A key with a schema may be given as its text, or as its stored bytes.

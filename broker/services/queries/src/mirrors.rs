@@ -21,8 +21,8 @@ use parking_lot::Mutex;
 
 use crate::error::QueryCause;
 pub(crate) use commits::Commits;
-pub(crate) use log::until_stable;
-use log::{CommitLog, last_value, only_partition};
+use log::{CommitLog, last_value};
+pub(crate) use log::{only_partition, until_stable};
 pub use record::{CommitRecord, DeclarationHash, TableCommit};
 pub(crate) use waits::MirrorLag;
 pub use waits::{MirrorFuture, MirrorProgress};

@@ -101,6 +101,7 @@ fn table_with(kind: ColumnKind) -> Description {
         is_partitioned: false,
         partitions: Vec::new(),
         version: String::new(),
+        storage: None,
         filter_id: None,
         fault: None,
         warnings: Vec::new(),

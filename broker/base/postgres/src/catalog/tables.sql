@@ -83,7 +83,41 @@ FROM publication p LEFT JOIN LATERAL (
                     WHERE attrelid = (SELECT typrelid FROM pg_type WHERE oid = id) AND attnum > 0 ORDER BY attnum
                 )) FROM own_types WHERE root = c.oid ORDER BY id
             )
-        ), 0))
+        ), 0)),
+        'storage', json_build_object(
+            'history', to_hex(hashtextextended(concat_ws(' ', p.oid, p.version, e.oid, s.oid,
+                (SELECT xmin FROM pg_depend WHERE s.oid IS NOT NULL AND classid = 'pg_class'::regclass AND objid = c.oid
+                    AND refclassid = 'pg_namespace'::regclass LIMIT 1),
+                (SELECT count(*) FROM pg_attribute WHERE attrelid = c.oid AND attisdropped),
+                ARRAY(
+                    SELECT concat_ws(' ', id, labels, fields) FROM own_types, LATERAL (
+                        -- A label that still has the row of CREATE TYPE has never had another name.
+                        SELECT ARRAY(
+                            SELECT l.xmin FROM pg_enum l
+                            WHERE enumtypid = id AND NOT (l.xmin = t.xmin AND l.cmin = t.cmin) ORDER BY l.oid
+                        ), ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0 ORDER BY attnum)
+                        FROM pg_type t WHERE t.oid = id OFFSET 0
+                    ) parts (labels, fields)
+                    WHERE root = c.oid AND cardinality(labels) + cardinality(fields) > 0 ORDER BY id
+                )
+            ), 0)),
+            'column_count', c.relnatts,
+            'files', ARRAY(
+                SELECT concat_ws(' ', id, link, (SELECT relfilenode FROM pg_class WHERE oid = id))
+                FROM tree WHERE root = c.oid
+            ),
+            'key_constraint', (SELECT oid::int8 FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'),
+            'key_file', (
+                SELECT (SELECT nullif(relfilenode::int8, 0) FROM pg_class WHERE oid = indexrelid)
+                FROM pg_index WHERE indrelid = c.oid AND indisprimary
+            ),
+            -- In a partitioned table, only the partitions have such a value.
+            'filled_columns', ARRAY(
+                SELECT DISTINCT attname FROM tree, LATERAL (
+                    SELECT attname FROM pg_attribute WHERE attrelid = tree.id AND atthasmissing OFFSET 0
+                ) filled WHERE root = c.oid
+            )
+        )
     )
     FROM listed
     JOIN pg_class c ON c.oid = listed.id

@@ -2,20 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::{catalog_table, describe};
+use super::{catalog_table, describe, with_changes};
 use crate::{ColumnKind, Description, Severity};
 
 /// A table with three integers, and with these fields replaced.
 fn table_with(changes: &Value) -> Description {
-    let mut table = catalog_table(&[23, 23, 23]);
-    for (path, value) in changes.as_object().unwrap() {
-        let place = path.split('/').fold(&mut table, |value, step| match step.parse::<usize>() {
-            Ok(index) => &mut value[index],
-            Err(_) => &mut value[step],
-        });
-        *place = value.clone();
-    }
-    describe(table)
+    describe(with_changes(catalog_table(&[23, 23, 23]), changes))
 }
 
 #[test]

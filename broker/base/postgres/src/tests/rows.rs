@@ -206,7 +206,8 @@ fn transactions_and_relations_are_read_whole_or_not_at_all() {
     let mut table = describe(catalog_table(&[INT]));
     assert!(table.matches(&relation));
     assert!(!describe(catalog_table(&[TEXT])).matches(&relation));
-    assert!(!describe(catalog_table(&[INT, INT])).matches(&relation));
+    assert!(describe(catalog_table(&[INT, INT])).matches(&relation));
+    assert!(!describe(catalog_table(&[])).matches(&relation));
     table.key.clear();
     assert!(!table.matches(&relation));
 }

@@ -37,6 +37,7 @@ impl Draw<'_> {
         self.pick(&[
             MigrationStep::Announce(migration.clone()),
             MigrationStep::Withdraw,
+            MigrationStep::Erase(migration.start),
             MigrationStep::Commit(migration),
         ])
     }

@@ -216,15 +216,15 @@ impl Cleaner {
         self.work.lock().stopping
     }
 
-    /// One pass over each of these logs. Requested passes come first at any time.
-    fn compact(&self, logs: Vec<Arc<Partition>>) {
-        for partition in logs {
+    /// One pass over each of these logs, forced or not. Requested passes come first at any time.
+    fn compact(&self, logs: Vec<(Arc<Partition>, bool)>) {
+        for (partition, forced) in logs {
             self.compact_requested();
             if self.is_stopping() {
                 return;
             }
             // The partition keeps a failure, and is retried after a wait.
-            let _ = self.run_pass(&partition, false);
+            let _ = self.run_pass(&partition, forced);
         }
     }
 
@@ -318,7 +318,8 @@ fn roll_coordinator_logs(context: &Context) {
 }
 
 /// Partitions to compact now: first those with records that have waited for the configured time, then the dirtiest.
-fn logs_to_compact(context: &Context) -> Vec<Arc<Partition>> {
+/// Each comes with whether its pass is forced.
+fn logs_to_compact(context: &Context) -> Vec<(Arc<Partition>, bool)> {
     let mut found = Vec::new();
     for partition in compacted_partitions(context) {
         if partition.compaction_backoff_ms().is_some_and(|ms| ms > 0) {
@@ -326,12 +327,28 @@ fn logs_to_compact(context: &Context) -> Vec<Arc<Partition>> {
         }
         match compaction_state(context, &partition) {
             Ok(None) => (),
-            Ok(Some(state)) => found.push((rank(&state), partition)),
+            Ok(Some(state)) => {
+                let forced = is_erasure_due(context, &partition, &state);
+                found.push((rank(&state), (partition, forced)));
+            }
             Err(reason) => partition.note_failure(&reason),
         }
     }
     found.sort_by(|(a, _), (b, _)| b.partial_cmp(a).expect("a ratio is a number"));
-    found.into_iter().map(|(_, partition)| partition).collect()
+    found.into_iter().map(|(_, log)| log).collect()
+}
+
+/// Whether a forced pass helps to remove a column that has left a mirrored table. That takes two passes: the first one
+/// seals the segment with the end of the mirror's copy, and the second one cleans that segment when it is old enough.
+fn is_erasure_due(context: &Context, partition: &Partition, state: &CompactionState) -> bool {
+    let image = context.metadata.image();
+    let migrations = image.topics.by_id(partition.key().0).and_then(|(name, _)| image.migrations_of(name));
+    let Some(end) = migrations.and_then(|migrations| migrations.erasure_end) else { return false };
+    let last = state.uncompacted.iter().find(|stretch| stretch.from < end && end <= stretch.to);
+    last.is_some_and(|stretch| match stretch.reason {
+        UncompactedReason::Active | UncompactedReason::Ratio | UncompactedReason::Due => true,
+        UncompactedReason::Lag | UncompactedReason::Bound => false,
+    })
 }
 
 /// Logs that need a pass come before those that may only have an old active segment, then the dirtier.

@@ -1,12 +1,13 @@
 //! The connection on which a mirror's task asks about the catalogs, the slot and the other sessions. It is never in a
-//! transaction, and locks no table. Not here: the questions that repeat (`watch`).
+//! transaction, and its only lock is a brief one on a newly attached partition. Not here: the questions that repeat
+//! (`watch`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use levada_model::Backoff;
-use levada_postgres::{Connection, PostgresError, Publication, Slot, missing_publication};
+use levada_postgres::{Connection, Description, NewPartitions, PostgresError, Publication, Slot, missing_publication};
 use levada_threads::WatchedValue;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
@@ -78,6 +79,18 @@ impl Catalog {
             known.filter(|known| known.id == found.id && known.tables == found.tables).unwrap_or(Arc::new(found));
         *described = Some(Described { sum, at: Instant::now(), publication: publication.clone() });
         Ok(publication)
+    }
+
+    /// The partitions that a table has gained, or none if its change needs a copy.
+    pub(super) async fn prove_continuation(
+        &self,
+        old: &Description,
+        new: &Description,
+    ) -> Result<Option<NewPartitions>, Halt> {
+        if old == new {
+            return Ok(Some(NewPartitions::new()));
+        }
+        Ok(self.connection().await.prove_continuation(old, new).await?)
     }
 
     /// The slot, once no process uses it. The sender of a predecessor on a lost node would keep it until its time-out.

@@ -18,6 +18,8 @@ pub(super) struct ChangeWriter<'a> {
     pub(super) writer: &'a mut Writer,
     pub(super) tables: Tables,
     pub(super) open_keys: OpenKeys,
+    /// The id of the database's transaction with the present change.
+    pub(super) xid: u32,
     /// Of the live tables, by id.
     indexes: BTreeMap<u32, usize>,
     /// The tables that the stream describes with other columns.
@@ -37,9 +39,18 @@ impl<'a> ChangeWriter<'a> {
             indexes: ids.zip(0..).collect(),
             tables,
             open_keys: OpenKeys::default(),
+            xid: 0,
             misfits: BTreeSet::new(),
             described: None,
             old_key: Vec::new(),
+        }
+    }
+
+    /// Whether the descriptions have this table with these columns, or this partition.
+    pub(super) fn expects(&self, relation: &Relation) -> bool {
+        match self.indexes.get(&relation.id) {
+            Some(index) => self.tables.live[*index].stored.description.matches(relation),
+            None => self.tables.live.iter().any(|table| table.stored.description.partitions.contains(&relation.id)),
         }
     }
 
@@ -95,16 +106,24 @@ impl<'a> ChangeWriter<'a> {
     fn followed(&mut self, id: u32) -> Result<Option<usize>, Halt> {
         let described = self.described.take();
         let Some(&index) = self.indexes.get(&id) else { return Ok(None) };
-        let table = &self.tables.live[index];
+        let table = &mut self.tables.live[index];
         if table.copy_cause.is_some() {
             return Ok(None);
         }
         if self.misfits.contains(&id) {
             return Err(table.halt("its columns have changed"));
         }
+        let Some(partition) = described.filter(|other| *other != id) else { return Ok(Some(index)) };
         // No description shows a partition that was attached and detached again between two checks.
-        if described.is_some_and(|other| other != id && !table.stored.description.partitions.contains(&other)) {
+        if !table.stored.description.partitions.contains(&partition) {
             return Err(table.halt("its partitions have changed"));
+        }
+        if let Some(creator) = table.stored.new_partitions.remove(&partition) {
+            self.tables.is_changed = true;
+            // The creator may be a subtransaction, whose id is higher than that of its transaction.
+            if creator.wrapping_sub(self.xid).cast_signed() >= 0 {
+                return Err(table.halt("it has a new partition with rows"));
+            }
         }
         Ok(Some(index))
     }
@@ -121,16 +140,20 @@ impl<'a> ChangeWriter<'a> {
     /// The value of the last record of the old key.
     async fn previous_value(&mut self, index: usize) -> Result<Bytes, Halt> {
         let table = &self.tables.live[index];
-        let value = match self.open_keys.find(index, &self.old_key) {
-            LastRecord::Value(value) => Some(value),
-            LastRecord::Open(offset) => self.writer.read_back(index, offset, &self.old_key).await?,
+        let offset = match self.open_keys.find(index, &self.old_key) {
+            LastRecord::Value(value) => return Ok(value),
+            LastRecord::Open(offset) => Some(offset),
             LastRecord::Committed => {
                 let MirrorContext { queries, owner, .. } = self.context;
                 let end = self.writer.committed_end(index);
-                let found = queries.stored_value(owner.principal(), &table.topic, end, &self.old_key).await;
-                found.map_err(|error| table.halt(format!("the previous record of a row cannot be read: {error}")))?
+                let found = queries.stored_offset(owner.principal(), &table.topic, end, &self.old_key).await;
+                found.map_err(|error| table.halt(format!("the previous record of a row cannot be found: {error}")))?
             }
             LastRecord::Unknown => None,
+        };
+        let value = match offset {
+            Some(offset) => self.writer.read_back(index, offset, &self.old_key).await?,
+            None => None,
         };
         value.ok_or_else(|| table.halt("an update omits a large value, and the row's previous record is not known"))
     }

@@ -8,9 +8,8 @@ use std::cmp::Reverse;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use levada_api::MirrorCopy;
 use levada_model::{Offset, Timestamp};
-use levada_postgres::{Connection, Lsn, PostgresError};
+use levada_postgres::{Connection, Lsn, PostgresError, Publication};
 use levada_processors::{Comparison, DifferencePage, Side};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
@@ -42,6 +41,12 @@ pub(super) struct Copier<'a> {
     pub(super) writer: &'a mut Writer,
 }
 
+/// The connection of a copy, in the transaction of its snapshot.
+pub(super) struct CopySession {
+    connection: Connection,
+    snapshot: Snapshot,
+}
+
 /// What a copy has seen of the database.
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
@@ -59,53 +64,48 @@ enum Pass {
     AllRows,
 }
 
+impl CopySession {
+    /// Waits for the database's open transactions. With `replaces_slot`, it first makes a new slot.
+    pub(super) async fn begin(context: &MirrorContext, catalog: &Catalog, replaces_slot: bool) -> Result<Self, Halt> {
+        let mut connection = context.connect().await?;
+        catalog.set_copy_session(Some(connection.process_id()));
+        let slot = &context.slot;
+        if replaces_slot {
+            connection.drop_slot(slot).await?;
+            connection.create_slot(slot).await?;
+        }
+        let as_of = context.engine.now();
+        // With the process, so that the name differs from that of a session which has not ended yet.
+        let position = connection.begin_snapshot(&format!("{slot}_{}", connection.process_id())).await?;
+        Ok(Self { connection, snapshot: Snapshot { position, as_of } })
+    }
+
+    /// The publication with this id, as the snapshot has it.
+    pub(super) async fn describe(&mut self, context: &MirrorContext, id: u32) -> Result<Publication, Halt> {
+        let described = self.connection.describe(&context.publication).await?;
+        let usable = described.filter(|publication| publication.id == id && publication.refusal.is_none());
+        usable.ok_or_else(|| Halt::Again("the publication has changed".to_owned()))
+    }
+}
+
 impl Copier<'_> {
-    /// With `replaces_slot`, it first makes a new slot.
-    pub(super) async fn run(mut self, cause: String, replaces_slot: bool) -> Result<Snapshot, Halt> {
-        let mut marked: Vec<_> = (0..self.tables.live.len()).collect();
-        marked.retain(|index| self.tables.live[*index].copy_cause.is_some());
-        marked.sort_by_key(|index| Reverse(self.tables.live[*index].urgency));
-        let mut connection = self.context.connect().await?;
-        self.progress.begin_copy(MirrorCopy {
-            cause,
-            started_at: self.context.engine.now().0,
-            tables: marked.len() as u32,
-            estimated_rows: self.estimate_rows(&mut connection, &marked).await?,
-            ..MirrorCopy::default()
-        });
-        self.catalog.set_copy_session(Some(connection.process_id()));
-        let snapshot = self.take_snapshot(&mut connection, replaces_slot).await?;
-        for index in marked {
+    /// The tables must have the descriptions of the snapshot.
+    pub(super) async fn run(mut self, session: CopySession) -> Result<Snapshot, Halt> {
+        let CopySession { mut connection, snapshot } = session;
+        let mut marked = Vec::new();
+        for index in self.tables.marked() {
+            marked.push((index, connection.estimate_rows(&self.tables.live[index].stored.description).await?));
+        }
+        let estimated_rows = marked.iter().filter_map(|(_, rows)| *rows).reduce(u64::saturating_add);
+        self.progress.set_copy_size(marked.len(), estimated_rows);
+        // A table that is truncated before its turn ends the copy. Tables that are truncated often are small.
+        marked.sort_by_key(|(index, rows)| (Reverse(self.tables.live[*index].urgency), *rows));
+        for (index, _) in marked {
             self.copy_table(&mut connection, index).await?;
         }
         self.catalog.set_copy_session(None);
         connection.close().await;
         Ok(snapshot)
-    }
-
-    async fn estimate_rows(&self, connection: &mut Connection, marked: &[usize]) -> Result<Option<u64>, Halt> {
-        let mut sum = None;
-        for index in marked {
-            if let Some(rows) = connection.estimate_rows(&self.tables.live[*index].stored.description).await? {
-                *sum.get_or_insert(0) += rows;
-            }
-        }
-        Ok(sum)
-    }
-
-    async fn take_snapshot(&mut self, connection: &mut Connection, replaces_slot: bool) -> Result<Snapshot, Halt> {
-        let slot = &self.context.slot;
-        if replaces_slot {
-            connection.drop_slot(slot).await?;
-            connection.create_slot(slot).await?;
-        }
-        let as_of = self.context.engine.now();
-        // With the process, so that the name differs from that of a session which has not ended yet.
-        let position = connection.begin_snapshot(&format!("{slot}_{}", connection.process_id())).await?;
-        self.progress.set_reason(None);
-        // Descriptions that are equal before and after the snapshot are also the snapshot's.
-        self.tables.verify(self.context, &self.catalog.publication(&[]).await?).await?;
-        Ok(Snapshot { position, as_of })
     }
 
     async fn copy_table(&mut self, connection: &mut Connection, index: usize) -> Result<(), Halt> {
@@ -122,6 +122,9 @@ impl Copier<'_> {
                 ended = keep_alive(connection) => match ended? {},
                 written = self.write_differences(index, comparison, old_end) => written?,
             }
+        }
+        if let Some(end) = &mut self.tables.live[index].stored.erasure_end {
+            *end = self.writer.end(index);
         }
         self.progress.end_table(topic.name());
         Ok(())
@@ -148,7 +151,7 @@ impl Copier<'_> {
         }
         self.progress.set_reason(None);
         // After a rewrite, the older snapshot would see no rows. From here on, the lock prevents one.
-        table.verify(&*self.catalog.publication(&[]).await?)?;
+        table.verify(self.catalog, &*self.catalog.publication(&[]).await?).await?;
         if let Err(error) = connection.start_copy(&table.stored.description).await {
             return Ok(Err(error));
         }
@@ -205,7 +208,7 @@ impl Copier<'_> {
             return Ok(error.into());
         }
         let table = &self.tables.live[index];
-        table.verify(&*self.catalog.publication(&[]).await?)?;
+        table.verify(self.catalog, &*self.catalog.publication(&[]).await?).await?;
         Ok(Halt::Uncopyable(Box::new(table.stored.description.clone()), format!("its copy has failed: {error}")))
     }
 

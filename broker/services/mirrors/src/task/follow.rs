@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use levada_model::Timestamp;
-use levada_postgres::{Change, Lsn, StreamMessage};
+use levada_postgres::{Change, Lsn, Relation, StreamMessage};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
@@ -95,7 +95,8 @@ impl<'a> Follower<'a> {
             }
         }
         self.changes.tables.live.iter_mut().for_each(|table| table.copy_cause = None);
-        self.as_of = snapshot.as_of;
+        let question = self.progress.questions.newest_within(snapshot.position);
+        self.as_of = question.map_or(snapshot.as_of, |question| question.asked_at.max(snapshot.as_of));
         self.commit(Instant::now()).await?;
         self.progress.end_copy();
         Ok(())
@@ -103,13 +104,7 @@ impl<'a> Follower<'a> {
 
     /// Makes the first commit of the attempt, unless a copy has made it, and then gives the tables their declarations.
     pub(super) async fn declare(&mut self) -> Result<(), Halt> {
-        if self.changes.tables.is_changed {
-            self.settle().await?;
-        }
-        for table in &self.changes.tables.live {
-            migration::declare(self.context, table.topic.name(), &table.stored).await?;
-        }
-        Ok(())
+        if self.changes.tables.is_changed { self.settle().await } else { self.store_declarations().await }
     }
 
     pub(super) async fn run(&mut self) -> Result<Infallible, Halt> {
@@ -188,6 +183,7 @@ impl<'a> Follower<'a> {
                     self.unchecked.drain(..UNCHECKED_TRANSACTIONS_MAX / 2);
                 }
                 self.unchecked.push(xid);
+                self.changes.xid = xid;
                 self.transaction = Some(0);
             }
             (Change::Begin { .. }, Some(_)) | (_, None) => {
@@ -200,7 +196,7 @@ impl<'a> Follower<'a> {
                     Change::Update { table, old, new } => self.changes.put(table, old, new).await?,
                     Change::Delete { table, old } => self.changes.delete(table, old)?,
                     Change::Truncate { tables } => self.changes.truncate(&tables)?,
-                    Change::Relation(relation) => self.changes.describe(&relation),
+                    Change::Relation(relation) => Box::pin(self.describe(&relation)).await?,
                     Change::Commit { end, .. } => {
                         self.source.position = self.source.position.max(end);
                         self.transaction = None;
@@ -216,23 +212,47 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
+    /// The stream may show a harmless change before a check of the catalog has found it.
+    async fn describe(&mut self, relation: &Relation) -> Result<(), Halt> {
+        // Up to the snapshot of a copy, the tables already have the descriptions of that snapshot.
+        if !self.unchecked.is_empty() && !self.changes.expects(relation) && self.changes.tables.marked().is_empty() {
+            self.check_catalog().await?;
+        }
+        self.changes.describe(relation);
+        Ok(())
+    }
+
+    async fn check_catalog(&mut self) -> Result<(), Halt> {
+        let publication = self.catalog.publication(&self.unchecked).await?;
+        self.unchecked.clear();
+        self.changes.tables.verify(self.context, self.catalog, publication).await
+    }
+
+    async fn store_declarations(&mut self) -> Result<(), Halt> {
+        for table in &self.changes.tables.live {
+            migration::declare(self.context, table.topic.name(), &table.stored).await?;
+        }
+        Ok(())
+    }
+
     /// Between two transactions: checks the catalog, commits if that is due, and answers the questions that are
     /// reached.
     async fn settle(&mut self) -> Result<(), Halt> {
         let began = Instant::now();
         // Before the check, because a query must also see the changes of the catalog before its question.
         let question = self.reached_question();
-        let publication = self.catalog.publication(&self.unchecked).await?;
-        self.unchecked.clear();
-        self.changes.tables.verify(self.context, &publication).await?;
+        self.check_catalog().await?;
         self.as_of = question.map_or(self.as_of, |question| question.asked_at);
         let is_stale = self.as_of.0 - self.committed_as_of.0 > STALE_COMMIT_MS;
-        if self.is_commit_due(Backlog::None) || self.changes.tables.is_changed || is_stale {
+        let has_changed_tables = self.changes.tables.is_changed;
+        if self.is_commit_due(Backlog::None) || has_changed_tables || is_stale {
             self.commit(began).await?;
         }
+        if has_changed_tables {
+            self.store_declarations().await?;
+        }
         if let Some(question) = question {
-            self.progress.note_current(question.asked_at);
-            self.progress.questions.reach(question);
+            self.progress.note_reached(question);
         }
         Ok(())
     }

@@ -113,6 +113,12 @@ fn declaration_commands(context: &MirrorContext, image: &Image, name: &TopicName
             commands.push(Command::MarkResult { topic: name.clone(), update });
         }
     }
+    if let Some(end) = table.erasure_end
+        && image.nodes.has(Feature::MirrorMigrations)
+        && image.migrations_of(name).is_none_or(|migrations| migrations.erasure_end != Some(end))
+    {
+        commands.push(context.command(MirrorChange::Migrate { table: name.clone(), step: MigrationStep::Erase(end) }));
+    }
     if image.declarations.get(name).is_some_and(|declared| **declared == table.declaration) {
         return commands;
     }

@@ -9,6 +9,8 @@ use levada_model::Offset;
 
 /// Most keys of a transaction that are noted.
 const KEYS_MAX: usize = 100_000;
+/// Each update that keeps a large value allows one more key, up to this number. The map then has about 18 MB.
+const EXTRA_KEYS_MAX: usize = 800_000;
 /// Most bytes of the kept values.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
@@ -18,6 +20,8 @@ pub(super) struct OpenKeys {
     hasher: RandomState,
     /// By the hash of a table and a key.
     offsets: HashMap<u64, Offset>,
+    /// How many keys the map may have beyond [`KEYS_MAX`].
+    extra_keys: usize,
     /// The tables with a key that `offsets` lacks.
     overflowed: BTreeSet<usize>,
     /// The tables, keys and values of rows that have needed their previous record. A row that is updated again and
@@ -44,7 +48,7 @@ impl OpenKeys {
         {
             self.value_bytes -= key.len() + value.len();
         }
-        if self.offsets.len() < KEYS_MAX || self.offsets.contains_key(&hash) {
+        if self.offsets.len() < KEYS_MAX + self.extra_keys || self.offsets.contains_key(&hash) {
             self.offsets.insert(hash, offset);
         } else {
             self.overflowed.insert(table);
@@ -53,6 +57,7 @@ impl OpenKeys {
 
     /// Keeps the value of the record that was just noted.
     pub(super) fn keep_value(&mut self, table: usize, key: &[u8], value: &[u8]) {
+        self.extra_keys = EXTRA_KEYS_MAX.min(self.extra_keys + 1);
         if self.value_bytes + value.len() > VALUE_BYTES_MAX || self.values.len() >= KEYS_MAX {
             self.values.clear();
             self.value_bytes = 0;
@@ -75,6 +80,7 @@ impl OpenKeys {
         self.offsets.clear();
         // Clearing takes a time in proportion to the capacity.
         self.offsets.shrink_to(KEYS_MAX / 16);
+        self.extra_keys = 0;
         self.overflowed.clear();
     }
 }
@@ -108,5 +114,15 @@ mod tests {
         assert_eq!(keys.find(0, &0_u64.to_be_bytes()), LastRecord::Open(Offset(1 << 20)));
         assert_eq!(keys.find(0, &(KEYS_MAX as u64).to_be_bytes()), LastRecord::Unknown);
         assert_eq!(keys.find(1, b"7"), LastRecord::Committed);
+    }
+
+    #[test]
+    fn a_huge_update_that_keeps_large_values_still_finds_committed_records() {
+        let mut keys = OpenKeys::default();
+        for number in 0..=KEYS_MAX as u64 {
+            keys.note(0, &number.to_be_bytes(), Offset(number));
+            keys.keep_value(0, &number.to_be_bytes(), b"row");
+        }
+        assert_eq!(keys.find(0, b"7"), LastRecord::Committed);
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::halt::Halt;
-use super::questions::Questions;
+use super::questions::{Question, Questions};
 use crate::context::MirrorContext;
 use crate::error::to_finding;
 
@@ -118,10 +118,13 @@ impl Progress {
         state.as_of = Some(as_of);
     }
 
-    pub(super) fn note_current(&self, as_of: Timestamp) {
+    /// The tables have all commits before the question.
+    pub(super) fn note_reached(&self, question: Question) {
         let mut state = self.state.lock();
-        state.as_of = Some(as_of);
+        state.as_of = Some(question.asked_at);
         state.has_failed = false;
+        drop(state);
+        self.questions.reach(question);
     }
 
     pub(super) fn note_slot(&self, slot: Option<&Slot>) {
@@ -156,14 +159,22 @@ impl Progress {
         !self.state.lock().status.tables.is_empty()
     }
 
-    pub(super) fn begin_copy(&self, copy: MirrorCopy) {
-        let MirrorCopy { cause, tables, .. } = &copy;
+    pub(super) fn begin_copy(&self, cause: String, tables: usize) {
         tracing::info!(mirror = %self.context.name, ?cause, tables, "a mirror begins a copy");
         self.questions.accept();
         let status = &mut self.state.lock().status;
         status.state = MirrorState::Copying;
         status.reason = None;
-        status.copy = Some(copy);
+        let started_at = self.context.engine.now().0;
+        status.copy = Some(MirrorCopy { cause, started_at, tables: tables as u32, ..MirrorCopy::default() });
+    }
+
+    /// The copy has its snapshot, and so its final list of tables.
+    pub(super) fn set_copy_size(&self, tables: usize, estimated_rows: Option<u64>) {
+        if let Some(copy) = &mut self.state.lock().status.copy {
+            copy.tables = tables as u32;
+            copy.estimated_rows = estimated_rows;
+        }
     }
 
     /// The copy has read more rows of a table, and has found more differences.

@@ -8,7 +8,7 @@ use levada_api::{MirrorTable, MirrorTableState as ShownState};
 use levada_metadata::{MirrorDoubt, MirrorHistory, MirrorTableState};
 use levada_model::limits::MIRROR_ROW_BYTES_MAX;
 use levada_model::{Offset, Timestamp, TopicName};
-use levada_postgres::{Column, Description};
+use levada_postgres::{Column, Description, NewPartitions};
 use levada_queries::CommitRecord;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,12 @@ pub(super) struct StoredTable {
     /// If the attempt of the commit has written all its rows again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rewrite: Option<Rewrite>,
+    /// The end of the attempt's copy, if the records that this copy has replaced must leave the topic soon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) erasure_end: Option<Offset>,
+    /// The partitions that it has gained without a copy, until the stream has their first change.
+    #[serde(default, skip_serializing_if = "NewPartitions::is_empty")]
+    pub(super) new_partitions: NewPartitions,
 }
 
 /// The rows of a table that lack their largest values. Readers are warned while there is one.

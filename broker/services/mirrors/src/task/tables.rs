@@ -1,5 +1,6 @@
 //! The tables of one attempt of a mirror's task: their topics, the causes of their copies and their failures, and the
-//! records with which a commit describes them. Their descriptions never change within an attempt.
+//! records with which a commit describes them. Within an attempt, their descriptions change only in ways that
+//! leave all rows as they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,12 +10,13 @@ use bytes::Bytes;
 use levada_api::{MirrorTable, MirrorTableState as ShownState};
 use levada_engine::{PartitionHandle, Topic};
 use levada_model::{Offset, Record, Timestamp, TopicName};
-use levada_postgres::{Converter, Description, Publication};
+use levada_postgres::{Converter, Description, NewPartitions, Publication};
 use levada_queries::{CommitRecord, DeclarationHash, TableCommit};
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
 use levada_sql::syntax::parse_type;
 use tokio::time::Instant;
 
+use super::catalog::Catalog;
 use super::decisions::{Lessons, Source};
 use super::halt::Halt;
 use super::migration::Rewrite;
@@ -25,6 +27,18 @@ use crate::context::{MirrorContext, source_of, source_of_name, table_name};
 /// How often a table asks again for a name that it could not have.
 const NAME_RETRY: Duration = Duration::from_secs(2);
 const LOST_RECORDS: &str = "its topic has lost records";
+const NEW_DECLARATION: &str = "its declaration has changed";
+
+/// What an attempt knows before it has its tables.
+pub(super) struct Placement<'a> {
+    pub(super) context: &'a MirrorContext,
+    pub(super) catalog: &'a Catalog,
+    /// The tables of the last commit, each with its end.
+    pub(super) last: &'a BTreeMap<TopicName, (StoredTable, Offset)>,
+    pub(super) lessons: &'a Lessons,
+    /// Why all tables need a copy.
+    pub(super) cause_for_all: Option<&'a str>,
+}
 
 pub(super) struct Tables {
     publication: Arc<Publication>,
@@ -54,14 +68,9 @@ pub(super) struct LiveTable {
 }
 
 impl Tables {
-    /// Gives each table of the publication its topic, and marks those that cannot continue after the `last` commit.
-    pub(super) async fn place(
-        context: &MirrorContext,
-        publication: Arc<Publication>,
-        mut last: BTreeMap<TopicName, (StoredTable, Offset)>,
-        lessons: &Lessons,
-        cause_for_all: Option<&str>,
-    ) -> Result<Self, Halt> {
+    /// Gives each table of the publication its topic, and marks those that cannot continue after the last commit.
+    pub(super) async fn place(placement: &Placement<'_>, publication: Arc<Publication>) -> Result<Self, Halt> {
+        let Placement { context, lessons, .. } = *placement;
         let mut tables = Self {
             publication: publication.clone(),
             live: Vec::new(),
@@ -90,12 +99,12 @@ impl Tables {
             partition.refresh().await?;
             match declaration {
                 Ok(declaration) => {
-                    let last = last.remove(&name);
+                    let last = placement.last.get(&name);
                     let end = partition.high_watermark();
-                    let is_intact = last.as_ref().is_some_and(|(_, committed_end)| *committed_end <= end);
+                    let is_intact = last.is_some_and(|(_, committed_end)| *committed_end <= end);
                     let rewrite = Rewrite::plan(&context.engine.image(), &name, &declaration, end, is_intact);
                     let mut table = LiveTable::new(topic, partition, description, declaration, rewrite);
-                    table.mark_or_continue(last, lessons, cause_for_all);
+                    table.mark_or_continue(placement, last).await?;
                     tables.live.push(table);
                 }
                 Err(cause) => {
@@ -113,13 +122,34 @@ impl Tables {
         self.live.iter().find_map(|table| Some(format!("{}: {}", table.topic.name(), table.copy_cause.as_ref()?)))
     }
 
-    /// Checks that the attempt may commit, if `latest` was read after the last change that it has written.
-    pub(super) async fn verify(&mut self, context: &MirrorContext, latest: &Arc<Publication>) -> Result<(), Halt> {
-        if !Arc::ptr_eq(latest, &self.publication) {
-            self.live.iter().try_for_each(|table| table.verify(latest))?;
-            if latest.id != self.publication.id || latest.tables != self.publication.tables {
+    /// The indexes of the tables that need a copy.
+    pub(super) fn marked(&self) -> Vec<usize> {
+        (0..self.live.len()).filter(|index| self.live[*index].copy_cause.is_some()).collect()
+    }
+
+    /// Gives the highest urgency to the tables that have changed since the `earlier` publication.
+    pub(super) fn hurry_changed(&mut self, earlier: &Publication) {
+        for table in self.live.iter_mut().filter(|table| !earlier.tables.contains(&table.stored.description)) {
+            table.urgency = Some(usize::MAX);
+        }
+    }
+
+    /// Checks that the attempt may commit, if `latest` was read after the last change that it has written. The tables
+    /// adopt its harmless changes.
+    pub(super) async fn verify(
+        &mut self,
+        context: &MirrorContext,
+        catalog: &Catalog,
+        latest: Arc<Publication>,
+    ) -> Result<(), Halt> {
+        if !Arc::ptr_eq(&latest, &self.publication) {
+            for table in &mut self.live {
+                self.is_changed |= table.adopt(context, catalog, &latest).await?;
+            }
+            if latest.id != self.publication.id || self.others_in(&latest).ne(self.others_in(&self.publication)) {
                 return Err(Halt::Again("the tables of the publication have changed".to_owned()));
             }
+            self.publication = latest;
         }
         if let Some(table) = self.live.iter().find(|table| table.partition.log_start() > table.stored.start) {
             return Err(table.halt(LOST_RECORDS));
@@ -176,6 +206,11 @@ impl Tables {
         });
         let failed = self.failed.iter().map(|(_, _, status)| status);
         live.chain(failed.chain(self.nameless.iter().map(|(_, status)| status)).cloned()).collect()
+    }
+
+    /// The tables of a publication that are not live.
+    fn others_in<'a>(&'a self, publication: &'a Publication) -> impl Iterator<Item = &'a Description> {
+        publication.tables.iter().filter(|other| self.live.iter().all(|table| table.stored.description.id != other.id))
     }
 
     fn take_name(
@@ -241,6 +276,8 @@ impl LiveTable {
                 start: partition.log_start(),
                 cut_rows: CutRows::default(),
                 rewrite,
+                erasure_end: None,
+                new_partitions: NewPartitions::new(),
             },
             topic,
             partition,
@@ -255,35 +292,71 @@ impl LiveTable {
         Halt::NeedsCopy(self.topic.name().clone(), cause.to_string())
     }
 
-    /// Checks that the database still describes it in the same way.
-    pub(super) fn verify(&self, latest: &Publication) -> Result<(), Halt> {
+    /// Checks that the table has had only harmless changes. Returns its latest description, and its new partitions.
+    pub(super) async fn verify<'a>(
+        &self,
+        catalog: &Catalog,
+        latest: &'a Publication,
+    ) -> Result<(&'a Description, NewPartitions), Halt> {
         let own = &self.stored.description;
-        match latest.tables.iter().find(|table| table.id == own.id) {
-            Some(table) if table == own => Ok(()),
-            Some(table) => Err(self.halt(change_between(own, table))),
-            None => Err(Halt::Again(format!("{} has left the publication", self.topic.name()))),
-        }
+        let Some(new) = latest.tables.iter().find(|table| table.id == own.id) else {
+            return Err(Halt::Again(format!("{} has left the publication", self.topic.name())));
+        };
+        let proven = catalog.prove_continuation(own, new).await?;
+        proven.map(|partitions| (new, partitions)).ok_or_else(|| self.halt(change_between(own, new)))
     }
 
-    fn mark_or_continue(&mut self, last: Option<(StoredTable, Offset)>, lessons: &Lessons, cause: Option<&str>) {
-        let learned = lessons.copy_cause_of(self.topic.name());
+    /// Continues with the latest description. Returns whether that is another one.
+    async fn adopt(&mut self, context: &MirrorContext, catalog: &Catalog, latest: &Publication) -> Result<bool, Halt> {
+        let (description, new_partitions) = self.verify(catalog, latest).await?;
+        if *description == self.stored.description {
+            return Ok(false);
+        }
+        let name = self.topic.name();
+        let declaration = declaration_of(name, description).map_err(|cause| self.halt(cause))?;
+        if Rewrite::plan(&context.engine.image(), name, &declaration, self.partition.high_watermark(), true).is_some() {
+            return Err(self.halt(NEW_DECLARATION));
+        }
+        self.converter = Converter::new(description);
+        self.declaration = DeclarationHash::of(&declaration);
+        self.stored.description = description.clone();
+        self.stored.declaration = declaration;
+        self.stored.new_partitions.extend(new_partitions);
+        // The attempt has declared its own migration already.
+        self.stored.rewrite = None;
+        Ok(true)
+    }
+
+    async fn mark_or_continue(
+        &mut self,
+        placement: &Placement<'_>,
+        last: Option<&(StoredTable, Offset)>,
+    ) -> Result<(), Halt> {
+        let description = &self.stored.description;
+        if self.stored.rewrite.is_some() || last.is_some_and(|(last, _)| loses_column(&last.description, description)) {
+            self.stored.erasure_end = Some(self.partition.high_watermark());
+        }
+        let learned = placement.lessons.copy_cause_of(self.topic.name());
         self.urgency = learned.map(|(urgency, _)| urgency);
-        let cause = match (cause.or(learned.map(|(_, cause)| cause)), last) {
+        let cause = match (placement.cause_for_all.or(learned.map(|(_, cause)| cause)), last) {
             (Some(cause), _) => cause,
             (None, None) => "it has not been copied",
-            (None, Some((last, _))) if last.description != self.stored.description => {
-                change_between(&last.description, &self.stored.description)
-            }
-            (None, Some((last, end))) if last.start < self.stored.start || self.partition.high_watermark() < end => {
-                LOST_RECORDS
-            }
-            (None, Some(_)) if self.stored.rewrite.is_some() => "its declaration has changed",
-            (None, Some((last, _))) => {
-                self.stored.cut_rows = last.cut_rows;
-                return;
+            (None, Some((last, end))) => {
+                match placement.catalog.prove_continuation(&last.description, description).await? {
+                    None => change_between(&last.description, description),
+                    Some(_) if last.start < self.stored.start || self.partition.high_watermark() < *end => LOST_RECORDS,
+                    Some(_) if self.stored.rewrite.is_some() => NEW_DECLARATION,
+                    Some(mut new_partitions) => {
+                        new_partitions.extend(&last.new_partitions);
+                        self.stored.new_partitions = new_partitions;
+                        self.stored.cut_rows = last.cut_rows.clone();
+                        return Ok(());
+                    }
+                }
             }
         };
         self.copy_cause = Some(cause.to_owned());
+        Ok(())
     }
 }
 
@@ -304,6 +377,11 @@ pub(crate) fn declaration_of(name: &TopicName, description: &Description) -> Res
     }
     let declaration = Declaration::of_mirror(name.as_str(), &columns).map_err(|error| error.detail)?;
     Ok(serde_json::to_string(&declaration).expect("plain data has a JSON form"))
+}
+
+/// Whether a column is gone, even if a new one has its name.
+fn loses_column(old: &Description, new: &Description) -> bool {
+    old.id != new.id || old.columns.iter().any(|column| new.columns.iter().all(|other| other.number != column.number))
 }
 
 fn change_between(old: &Description, new: &Description) -> &'static str {

@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    AcceptedAppend, FetchRequest, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic, TopicPartition,
-    TransactionHandle, TransactionOutcome,
+    AcceptedAppend, PartitionHandle, Producer, Topic, TopicPartition, TransactionHandle, TransactionOutcome,
 };
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
-use levada_model::limits::{MIRROR_TRANSACTION_TIMEOUT_MS, READ_BYTES_FREE};
+use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
 use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Sequence, Timestamp, TransactionalId};
 use levada_partition::NewAppend;
 use tokio::time::{sleep, timeout};
 
 use super::halt::Halt;
+use super::large_rows::{LARGE_ROW_BYTES, LargeRows};
 use super::progress::Progress;
 use crate::context::MirrorContext;
 
-/// So many bytes of records are appended together. A reader of one row reads its whole batch.
+/// So many bytes of records are appended together.
 const SEND_BYTES: usize = 256 << 10;
+/// A batch ends after so many bytes of large rows. An update that keeps a large value reads its row's whole batch.
+const LARGE_BATCH_BYTES: usize = 16 << 10;
 /// About what a record takes in a batch besides its key and value.
 const RECORD_BYTES: usize = 10;
 /// With more bytes on their way to the disk, the task waits.
@@ -45,6 +47,7 @@ pub(super) struct Writer {
     pending_bytes: usize,
     /// The timestamp of the unsent records.
     now: Timestamp,
+    large_rows: LargeRows,
 }
 
 struct Output {
@@ -60,7 +63,9 @@ struct Output {
 }
 
 struct Unsent {
-    builder: BatchBuilder,
+    builders: Vec<BatchBuilder>,
+    /// Of the large rows in the last builder.
+    large_bytes: usize,
     first: Offset,
     bytes: usize,
 }
@@ -93,11 +98,14 @@ impl Writer {
             pending: VecDeque::new(),
             pending_bytes: 0,
             now: engine.now(),
+            large_rows: LargeRows::default(),
         })
     }
 
-    /// Fails if a table cannot get records, so that the database makes no copy in vain.
+    /// Replaces the tables, before the first record. Fails if a table cannot get records, so that the database makes no
+    /// copy in vain.
     pub(super) async fn open_tables(&mut self, topics: Vec<Arc<Topic>>) -> Result<(), Halt> {
+        self.outputs.drain(..self.outputs.len() - 1);
         for (index, topic) in topics.into_iter().enumerate() {
             self.check(&topic)?;
             self.outputs.insert(index, Output::open(topic).await?);
@@ -113,13 +121,23 @@ impl Writer {
         }
         let output = &mut self.outputs[table];
         let offset = output.next;
-        let unsent = output.unsent.get_or_insert_with(|| {
+        let unsent = output.unsent.get_or_insert_with(|| Unsent {
+            builders: Vec::new(),
+            large_bytes: 0,
+            first: offset,
+            bytes: 0,
+        });
+        if unsent.builders.is_empty() || unsent.large_bytes >= LARGE_BATCH_BYTES {
             let producer = Some((self.producer.id, self.producer.epoch, Sequence(0)));
             let new = NewBatch { producer, transactional: true, ..NewBatch::default() };
-            Unsent { builder: BatchBuilder::new(new, 0), first: offset, bytes: 0 }
-        });
-        unsent.builder.push_parts(self.now, Some(key), value, &[]);
+            unsent.builders.push(BatchBuilder::new(new, 0));
+            unsent.large_bytes = 0;
+        }
+        unsent.builders.last_mut().expect("it has one").push_parts(self.now, Some(key), value, &[]);
         let bytes = RECORD_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+        if bytes >= LARGE_ROW_BYTES {
+            unsent.large_bytes += bytes;
+        }
         unsent.bytes += bytes;
         self.unsent_bytes += bytes;
         output.next = offset.advance(1);
@@ -160,26 +178,17 @@ impl Writer {
         Ok(())
     }
 
-    /// The value of a record of the open transaction; none if that has another key, or is a tombstone.
+    /// The value of a record, also of the open transaction; none if the record has another key, or is a tombstone.
     pub(super) async fn read_back(&mut self, table: usize, offset: Offset, key: &[u8]) -> Result<Option<Bytes>, Halt> {
+        if let Some(value) = self.large_rows.value(table, offset, key) {
+            return Ok(Some(value));
+        }
         if offset >= self.outputs[table].partition.high_watermark() {
             self.send().await?;
             self.wait_for_all().await?;
         }
-        let request = FetchRequest {
-            from: StartPosition::Offset(offset),
-            max_records: 1,
-            max_bytes: READ_BYTES_FREE,
-            wait: Duration::from_secs(1),
-            isolation: Isolation::ReadUncommitted,
-            filter: None,
-            form: ReadForm::Records,
-        };
-        let mut fetched =
-            self.context.engine.fetch_from(&self.outputs[table].topic, PartitionIndex(0), request).await?;
-        let first = fetched.take_records().next().and_then(Result::ok);
-        let found = first.filter(|read| read.offset == offset && read.record.key.as_deref() == Some(key));
-        Ok(found.and_then(|read| read.record.value))
+        self.large_rows.read(&self.context.engine, &self.outputs[table].topic, table, offset).await?;
+        Ok(self.large_rows.value(table, offset, key))
     }
 
     /// Commits the written records with these of the internal topic. After an error, the outcome is not known.
@@ -192,6 +201,7 @@ impl Writer {
         self.wait_for_all().await?;
         self.producer = self.context.engine.transactions().end(transaction, TransactionOutcome::Commit).await?;
         self.transaction = None;
+        self.large_rows = LargeRows::default();
         for output in &mut self.outputs {
             output.committed_end = output.end;
             if std::mem::take(&mut output.is_in_transaction) {
@@ -250,10 +260,11 @@ impl Writer {
             engine.transactions().add_partitions(transaction, &added).await?;
         }
         for output in &mut self.outputs {
-            let Some(Unsent { builder, first, bytes }) = output.unsent.take() else { continue };
+            let Some(Unsent { builders, first, bytes, .. }) = output.unsent.take() else { continue };
             output.is_in_transaction = true;
             let is_table = !output.topic.name().is_internal();
-            let new = NewAppend::new(vec![builder.finish().expect("it is not compressed")], SequenceCheck::Assigned);
+            let batches = builders.into_iter().map(|builder| builder.finish().expect("it is not compressed"));
+            let new = NewAppend::new(batches.collect(), SequenceCheck::Assigned);
             let append = output.partition.push(NewAppend { waits_for_next: is_last && is_table, ..new })?;
             self.pending.push_back((append, first, bytes));
             self.pending_bytes += bytes;

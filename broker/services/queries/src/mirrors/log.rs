@@ -111,7 +111,7 @@ impl CommitLog {
 }
 
 /// Each topic of a mirror has one.
-pub(super) fn only_partition(topic: &Topic) -> Result<Arc<PartitionHandle>, FetchError> {
+pub(crate) fn only_partition(topic: &Topic) -> Result<Arc<PartitionHandle>, FetchError> {
     match topic.state().partition(PartitionIndex(0)) {
         Some(partition) if !topic.is_deleted() => Ok(partition.clone()),
         _ => Err(FetchError::NotFound(topic.name().clone())),

@@ -62,7 +62,9 @@ pub(super) fn large_values(size: Size) {
     let [in_order, shuffled, changed] = in_turns(&[()], size.turns, |()| {
         let mut set_up = SetUp::start();
         let body = "repeat(md5(id::text), 96)";
-        set_up.application.run(&format!("{NOTES}; INSERT INTO notes SELECT id, 0, {body} FROM generate_series(1, {rows}) id"));
+        set_up
+            .application
+            .run(&format!("{NOTES}; INSERT INTO notes SELECT id, 0, {body} FROM generate_series(1, {rows}) id"));
         set_up.mirror("notes");
         let updates = [
             "UPDATE notes SET n = 1",
