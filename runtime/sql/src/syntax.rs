@@ -10,6 +10,7 @@ mod expressions;
 mod foreign;
 mod functions;
 mod groups;
+mod hashes;
 mod lexer;
 mod materialized;
 mod name;
@@ -34,6 +35,7 @@ pub(crate) use columns::check_unique;
 pub(crate) use foreign::rejected_join;
 pub(crate) use functions::{CreateFunction, FunctionCode};
 pub(crate) use groups::{UNITS, Window, WindowKind};
+pub use hashes::{check_text_to_store, parse_request};
 pub use name::{Name, closest, differs_only_by_case};
 pub(crate) use outline::string_literal;
 pub use outline::{Outline, terminated, with_partitions, with_property};
@@ -52,7 +54,7 @@ pub(crate) use windows::SourceWindow;
 
 use levada_model::Needs;
 
-use self::lexer::{TokenKind, tokens};
+use self::lexer::{HashRule, TokenKind, tokens, tokens_by};
 use self::parser::Parser;
 use crate::error::{Span, SqlError};
 use crate::types::Type;
@@ -92,7 +94,8 @@ impl PartParser<'_> {
     }
 }
 
-/// Parses statements with `;` between them. A text of only comments has none.
+/// Parses statements with `;` between them. A text of only comments has none. Each `#` starts a comment, as in all stored
+/// texts. A client's text needs [`parse_request`].
 pub fn parse_statements(text: &str) -> Result<Vec<Statement>, SqlError> {
     Parser::new(text)?.statements()
 }
@@ -123,9 +126,9 @@ pub fn parse_type(text: &str) -> Result<Type, SqlError> {
     PartParser(&mut Needs::default()).sql_type(text)
 }
 
-/// Divides a text of any length at each `;` outside quotes and comments. It does not check the statements.
+/// Divides a client's text of any length at each `;` outside quotes and comments. It does not check the statements.
 pub fn split_statements(text: &str) -> Vec<StatementText> {
-    let tokens = tokens(text);
+    let tokens = tokens_by(HashRule::Operator, text);
     let statements = tokens.split(|token| matches!(token.kind, TokenKind::Symbol(";") | TokenKind::End));
     statements
         .filter_map(|tokens| {
@@ -221,5 +224,5 @@ pub(crate) fn names_in(text: &str) -> Vec<String> {
 
 /// Whether a shell has read enough: the text ends with a `;` outside quotes and comments, or has only comments.
 pub fn is_complete(text: &str) -> bool {
-    tokens(text).iter().rev().nth(1).is_none_or(|last| last.kind == TokenKind::Symbol(";"))
+    tokens_by(HashRule::Operator, text).iter().rev().nth(1).is_none_or(|last| last.kind == TokenKind::Symbol(";"))
 }

@@ -21,6 +21,9 @@ use crate::url::{Binding, SslMode};
 use crate::{Certificate, Connection, DatabaseUrl, Finding, PostgresError, ServerError};
 
 const VERSION_MIN: u32 = 150_000;
+/// The library's limit keeps a server from making us compute for hours.
+const SCRAM_REMEDY: &str = "if the server's scram_iterations is above 100000, run SET scram_iterations = 100000, and set \
+                            this user's password again in the same session";
 /// The settings of each session. They win over those of the server, the role and the URL.
 const SETTINGS: [(&str, &str); 20] = [
     // The text of values.
@@ -306,7 +309,7 @@ impl Login<'_> {
         let challenge = self.expect(SASL_CONTINUE).await?;
         let mut scram = run_blocking(move || scram.update(&challenge).map(|()| scram))
             .await
-            .map_err(|cause| PostgresError::Login(format!("cannot log in with SCRAM: {cause}")))?;
+            .map_err(|cause| PostgresError::Login(format!("cannot log in with SCRAM: {cause}; {SCRAM_REMEDY}")))?;
         frontend::sasl_response(scram.message(), &mut self.connection.output)?;
         scram.finish(&self.expect(SASL_FINAL).await?).map_err(|_| {
             PostgresError::Login("the server cannot prove that it knows the password; check the host".to_owned())

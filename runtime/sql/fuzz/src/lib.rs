@@ -7,7 +7,7 @@ use levada_model::{RecordPart, SchemaType};
 use levada_sql::plan::{
     Catalog, Declaration, FunctionDeclaration, NamedSchema, Plan, SchemaFacts, Settings, TopicFacts, plan,
 };
-use levada_sql::syntax::{is_complete, parse_expression, parse_statements, split_statements};
+use levada_sql::syntax::{is_complete, parse_expression, parse_request, parse_statements, split_statements};
 use levada_sql::{SqlError, Type};
 
 const DECLARATIONS: &str = "
@@ -59,7 +59,7 @@ pub fn check(text: &str) -> bool {
             Err(error) => assert!(printed.len() > levada_sql::limits::SQL_TEXT_BYTES_MAX, "{printed}: {error}"),
         }
     }
-    if let Ok(statements) = parse_statements(text) {
+    if let Ok(statements) = parse_request(text) {
         let split = split_statements(text).into_iter().map(|piece| (piece.span, piece.parameters));
         assert!(split.eq(statements.iter().map(|statement| (statement.span, statement.parameters))), "{text}");
         assert!(is_complete(&format!("{text}\n;")), "{text}");

@@ -9,14 +9,26 @@ const SYMBOLS: [&str; 34] = [
     ")", "[", "]", ",", ";", ".", "?", "+", "-", "*", "/", "%", "=", "<", ">",
 ];
 
+/// PostgreSQL's operators that begin with `#`. `#` itself and `##` are missing, because so many comments begin with them.
+pub(super) const HASH_OPERATORS: [&str; 4] = ["#>>", "#>", "#-", "#="];
+
+/// What one of the [`HASH_OPERATORS`] is after a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HashRule {
+    /// In the text of a request.
+    Operator,
+    /// In a stored definition or a ticket. Earlier releases have read it so, and new ones cannot have such an operator.
+    Comment,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'a> {
     pub(super) kind: TokenKind,
     /// As it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
-    /// The rest of its line, if that is a comment with `#` which looks like an operator of PostgreSQL. Otherwise it is
-    /// empty.
+    /// The text up to the end of the next comment, if that begins with `#` and looks like an operator of PostgreSQL.
+    /// Otherwise it is empty.
     pub(super) hash: &'a str,
 }
 
@@ -41,6 +53,15 @@ impl Token<'_> {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(text)
     }
 
+    /// Whether it can be the last token of an operand.
+    fn can_end_value(&self) -> bool {
+        match self.kind {
+            TokenKind::Word => !is_reserved(self.text) || ["NULL", "TRUE", "FALSE"].iter().any(|word| self.is(word)),
+            TokenKind::Number | TokenKind::QuotedName | TokenKind::String | TokenKind::Symbol(")" | "]" | "?") => true,
+            _ => false,
+        }
+    }
+
     /// Its place, with its [`hash`](Self::hash).
     pub(super) fn with_hash(&self) -> Span {
         Span { end: self.span.end + self.hash.len() as u32, ..self.span }
@@ -59,21 +80,35 @@ impl Token<'_> {
     }
 }
 
-/// All tokens. The last one is `End`, and stands right after the one before it.
+/// The tokens of a text that may be stored.
 pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
+    tokens_by(HashRule::Comment, text)
+}
+
+/// All tokens. The last one is `End`, and stands right after the one before it.
+pub(super) fn tokens_by(rule: HashRule, text: &str) -> Vec<Token<'_>> {
     let mut tokens: Vec<Token<'_>> = Vec::new();
     let mut start = 0;
     while let Some(first) = text[start..].chars().next() {
         levada_model::cancellation_point();
-        let (kind, length) = next(&text[start..], first);
+        let rest = &text[start..];
+        let may_be_operator =
+            first == '#' && rule == HashRule::Operator && tokens.last().is_some_and(Token::can_end_value);
+        let (kind, length) = if may_be_operator && let Some(symbol) = hash_operator(rest) {
+            (Some(TokenKind::Symbol(symbol)), symbol.len())
+        } else {
+            next(rest, first)
+        };
         let end = start + length;
         if let Some(kind) = kind {
             let span = Span { start: start as u32, end: end as u32 };
             tokens.push(Token { kind, text: &text[start..end], span, hash: "" });
         } else if first == '#'
             && let Some(last) = tokens.last_mut()
-            && text[last.span.end as usize..start].bytes().all(|byte| byte == b' ' || byte == b'\t')
-            && is_operator(last, &text[start + 1..end])
+            && last.can_end_value()
+            && looks_like_operator(last, &text[start + 1..end])
+            && (has_where(&text[start..end])
+                || text[last.span.end as usize..start].bytes().all(|byte| byte == b' ' || byte == b'\t'))
         {
             last.hash = &text[last.span.end as usize..end];
         }
@@ -89,30 +124,38 @@ pub(super) fn is_word(text: &str) -> bool {
     text.starts_with(begins_word) && word_length(text) == text.len()
 }
 
-/// Whether a `#` between this token and this text looks like `#>`, `#>>`, `#-`, or the exclusive or of two numbers.
-fn is_operator(before: &Token<'_>, comment: &str) -> bool {
+/// Whether a comment has the word `WHERE`.
+pub(super) fn has_where(comment: &str) -> bool {
+    comment.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word.eq_ignore_ascii_case("WHERE"))
+}
+
+/// The one with which a text begins. A line such as `#-----` has none.
+fn hash_operator(rest: &str) -> Option<&'static str> {
+    let length = rest.find(|c| !"#>-=".contains(c)).unwrap_or(rest.len());
+    HASH_OPERATORS.into_iter().find(|symbol| *symbol == &rest[..length])
+}
+
+/// Whether a `#` between this value and this text looks like `#>`, `#>>`, `#-`, or the exclusive or of two numbers.
+fn looks_like_operator(before: &Token<'_>, comment: &str) -> bool {
     let is_path = comment.strip_prefix('-').is_some_and(|path| path.trim_start().starts_with('\''));
     let is_of_json = comment.starts_with('>') || is_path;
-    let follows_number = match before.kind {
-        TokenKind::Word => !is_reserved(before.text),
-        TokenKind::Number | TokenKind::QuotedName | TokenKind::Symbol(")" | "]" | "?") => true,
-        TokenKind::String => return is_of_json,
-        _ => false,
-    };
+    if before.kind == TokenKind::String {
+        return is_of_json;
+    }
     let rest = comment.trim_start();
     let Some(first) = rest.chars().next() else { return false };
     let (kind, length) = next(rest, first);
     let after = rest[length..].trim_start();
     let is_operand = match kind {
-        Some(TokenKind::Symbol("(")) => true,
-        Some(TokenKind::Symbol("-")) => digits(after) > 0,
+        Some(TokenKind::Symbol("(" | "~")) => true,
+        Some(TokenKind::Symbol("-")) => digits(after) > 0 || rest[length..].starts_with(begins_word),
         // In a sentence, another word follows.
-        Some(TokenKind::Number | TokenKind::Word | TokenKind::QuotedName | TokenKind::Symbol("?")) => {
-            !after.starts_with(begins_word) || is_reserved(&after[..word_length(after)])
-        }
+        Some(
+            TokenKind::Number | TokenKind::Word | TokenKind::QuotedName | TokenKind::String | TokenKind::Symbol("?"),
+        ) => !after.starts_with(begins_word) || is_reserved(&after[..word_length(after)]),
         _ => false,
     };
-    follows_number && (is_of_json || is_operand)
+    is_of_json || is_operand
 }
 
 /// The first token and its length. Space and comments have no kind.

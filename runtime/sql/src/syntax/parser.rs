@@ -5,7 +5,7 @@ use std::ops::Range;
 use levada_api::echo;
 use levada_model::Needs;
 
-use super::lexer::{Token, TokenKind, tokens};
+use super::lexer::{HashRule, Token, TokenKind, tokens_by};
 use super::name::{Name, closest, is_reserved};
 use super::queries::NamedQuery;
 use crate::error::{Span, SqlError};
@@ -50,12 +50,17 @@ pub(super) struct Parser<'a> {
 pub(super) type Rule<'a, T> = fn(&mut Parser<'a>) -> Result<T, SqlError>;
 
 impl<'a> Parser<'a> {
+    /// For a text that may be stored.
     pub(super) fn new(text: &'a str) -> Result<Self, SqlError> {
+        Self::with_rule(HashRule::Comment, text)
+    }
+
+    pub(super) fn with_rule(rule: HashRule, text: &'a str) -> Result<Self, SqlError> {
         if text.len() > SQL_TEXT_BYTES_MAX {
             let detail = format!("the text has {} bytes: send at most {SQL_TEXT_BYTES_MAX} at once", text.len());
             return Err(SqlError::too_large(Span::default(), detail));
         }
-        let tokens = tokens(text);
+        let tokens = tokens_by(rule, text);
         // The first word of such a text would get a misleading error.
         if let Some(zero) = tokens.iter().find(|token| token.text == "\0") {
             return Err(SqlError::syntax(zero.span, "the text has a zero byte, as UTF-16 has: save it as UTF-8"));
@@ -120,11 +125,16 @@ impl<'a> Parser<'a> {
                 false => "there is no exclusive or of numbers",
             };
             self.warn(format!(
-                "{} is a comment, because # is no operator: {remedy}, and a comment that begins with -- gives no warning",
+                "{} is a comment, because # is no operator here: {remedy}, and a comment that begins with -- gives no warning",
                 echo(&comment.replace(char::is_control, " "))
             ));
         }
         std::mem::take(&mut self.warnings)
+    }
+
+    /// Those of the whole text.
+    pub(super) fn all_tokens(&self) -> &[Token<'a>] {
+        &self.tokens
     }
 
     pub(super) fn tokens_of_statement(&self) -> &[Token<'a>] {

@@ -6,14 +6,14 @@ use levada_api::echo;
 use levada_model::Feature;
 
 use super::columns::type_names;
-use super::lexer::TokenKind;
+use super::lexer::{HASH_OPERATORS, TokenKind};
 use super::name::{Name, closest};
 use super::parser::Parser;
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::error::{Span, SqlError};
 
 /// They hold their operands as tightly as `||`.
-pub(super) const POSTGRES_OPERATORS: [&str; 7] = ["@>", "<@", "&&", "~", "~*", "!~", "!~*"];
+pub(super) const POSTGRES_OPERATORS: [&str; 11] = ["@>", "<@", "&&", "~", "~*", "!~", "!~*", "#>", "#>>", "#-", "#="];
 /// A mirror names the tables of this schema without it.
 const DEFAULT_SCHEMA: &str = "public";
 
@@ -46,6 +46,9 @@ impl<'a> NamedType<'a> {
 impl Parser<'_> {
     /// One of the [`POSTGRES_OPERATORS`], and its right operand.
     pub(super) fn postgres_operation(&mut self, left: Expr) -> Result<ExprKind, SqlError> {
+        if HASH_OPERATORS.contains(&self.peek().text) {
+            return self.hash_operation(left);
+        }
         self.needs.add(Feature::SqlPostgres);
         let symbol = self.advance();
         let right = self.operators(Precedence::Concat.tighter())?;

@@ -401,7 +401,8 @@ impl Parser<'_> {
         };
         let endings = [";", ")", "UNION", "EXCEPT", "INTERSECT"];
         if self.take("FROM") {
-            (query.from, query.joins) = (Some(self.source()?), self.joins()?);
+            let (first, joins) = self.source_and_joins()?;
+            (query.from, query.joins) = (Some(first), joins);
         } else if !self.is_at_end() && !endings.iter().chain(&CLAUSES[2..]).any(|ending| self.is_at(ending)) {
             return Err(self.unexpected("a comma or FROM"));
         }

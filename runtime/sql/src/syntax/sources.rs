@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use levada_api::{JoinKindWord, echo};
+use levada_model::Feature;
 
 use super::lexer::TokenKind;
 use super::name::Name;
@@ -202,10 +203,11 @@ impl Parser<'_> {
         }
         self.reject_foreign_source()?;
         if self.is_at("(") {
-            if !self.is_at_query() && !self.is_at("( VALUES") {
+            if self.is_at_joins() || (!self.is_at_query() && !self.is_at("( VALUES")) {
                 return Err(SqlError::syntax(
                     start,
-                    "only a query can stand in parentheses here: joins run from left to right",
+                    "only a query can stand in parentheses here: joins run from left to right, so write these sources \
+                     first, or select from them in a subquery",
                 ));
             }
             let input = SourceInput::Query(self.inner_query()?);
@@ -232,7 +234,11 @@ impl Parser<'_> {
         self.close(")").and(Ok(names))
     }
 
-    pub(super) fn joins(&mut self) -> Result<Vec<Join>, SqlError> {
+    /// What follows `FROM`. PostgreSQL prints the joins of a view as `((a JOIN b ON …) JOIN c ON …)`. Joins run from left
+    /// to right, so such parentheses change nothing.
+    pub(super) fn source_and_joins(&mut self) -> Result<(Source, Vec<Join>), SqlError> {
+        let mut open = self.open_joins();
+        let first = self.source()?;
         let mut joins = Vec::new();
         let mut has_comma = false;
         while [",", "CROSS", "JOIN", "INNER", "LEFT", "RIGHT", "FULL"].iter().any(|word| self.is_at(word)) {
@@ -249,15 +255,54 @@ impl Parser<'_> {
                 ));
             }
             self.reject_foreign_join()?;
-            has_comma |= self.is_at(",");
-            joins.push(self.join()?);
+            let start = self.peek().span;
+            let is_comma = self.take(",");
+            if is_comma {
+                has_comma = true;
+                open += self.open_joins();
+            }
+            joins.push(self.join(start, is_comma)?);
+            while open > 0 && self.take(")") {
+                open -= 1;
+            }
         }
-        self.reject_foreign_join().and(Ok(joins))
+        self.reject_foreign_join()?;
+        if open == 0 { Ok((first, joins)) } else { Err(self.unexpected("another join or )")) }
     }
 
-    fn join(&mut self) -> Result<Join, SqlError> {
-        let start = self.peek().span;
-        let is_cross = self.take(",") || self.after("CROSS JOIN", |_| Ok(()))?.is_some();
+    /// Takes the parentheses that begin joins, and counts them.
+    fn open_joins(&mut self) -> usize {
+        let mut count = 0;
+        while count < SQL_JOINS_MAX && self.is_at_joins() {
+            self.needs.add(Feature::SqlJoinParentheses);
+            self.advance();
+            count += 1;
+        }
+        count
+    }
+
+    /// Whether joins in parentheses come next. A query has its `SELECT` before any `JOIN` of its own.
+    fn is_at_joins(&self) -> bool {
+        if !self.is_at("(") {
+            return false;
+        }
+        let mut depth = 0;
+        for token in (1..).map(|count| self.ahead(count)).take_while(|token| token.kind != TokenKind::End) {
+            match token.kind {
+                TokenKind::Symbol("(") => depth += 1,
+                TokenKind::Symbol(")") if depth > 0 => depth -= 1,
+                _ if depth == 0 && [")", "SELECT", "JOIN"].iter().any(|word| token.is(word)) => {
+                    return token.is("JOIN");
+                }
+                _ => (),
+            }
+        }
+        false
+    }
+
+    /// `start` is the place of its first word, or of the comma before it.
+    fn join(&mut self, start: Span, follows_comma: bool) -> Result<Join, SqlError> {
+        let is_cross = follows_comma || self.after("CROSS JOIN", |_| Ok(()))?.is_some();
         let kind = if is_cross { JoinKindWord::Inner } else { self.join_kind()? };
         let source = self.source()?;
         let within_ms = self.after("WITHIN", Self::within)?;

@@ -3,8 +3,8 @@
 use levada_soak::soak;
 use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_JOINS_MAX, SQL_PATTERNS_MAX, SQL_TEXT_BYTES_MAX};
 use levada_sql::syntax::{
-    Expr, ExprKind, Name, Operator, is_complete, parse_columns, parse_expression, parse_statements, parse_type,
-    split_statements,
+    Expr, ExprKind, Name, Operator, check_text_to_store, is_complete, parse_columns, parse_expression, parse_request,
+    parse_statements, parse_type, split_statements,
 };
 use levada_sql::{Position, Span, SqlErrorKind, Type};
 use levada_sql_fuzz::check;
@@ -122,7 +122,8 @@ fn an_error_names_its_place_and_a_remedy() {
         ("DELETE FROM t WHERE b LIMIT 1", "LIMIT", "write WHERE key IN"),
         ("UPDATE t SET a = DEFAULT", "DEFAULT", "write the value"),
         ("DELETE FROM t old", "old", "expected WHERE"),
-        ("SELECT * FROM (a JOIN b ON c)", "(", "only a query can stand in parentheses"),
+        ("SELECT * FROM a LEFT JOIN (b JOIN c ON d) ON e", "(", "only a query can stand in parentheses"),
+        ("SELECT * FROM (a JOIN b ON c WHERE d)", "WHERE", "expected another join or )"),
         ("SELECT f(SELECT 1)", "SELECT", "needs its own parentheses"),
         ("SELECT a FROM t LIMIT 1 UNION SELECT 1", "UNION", "put the first query in parentheses"),
         ("WITH RECURSIVE a AS (SELECT 1) SELECT 1", "RECURSIVE", "a join for each level"),
@@ -183,9 +184,8 @@ fn a_comment_that_looks_like_an_operator_gives_a_warning_and_stays_in_its_statem
         ("SELECT 5 # 3", true),
         ("SELECT a#b AS c FROM t", true),
         ("SELECT (a) # -1\nFROM t", true),
-        ("SELECT j #>> '{a,b}'\nFROM t", true),
-        ("SELECT '{}'#>'{a}'", true),
-        ("SELECT j #- '{a}'", true),
+        ("UPDATE t SET a = a # 4\nWHERE id = 1", true),
+        ("UPDATE t SET a = 1 # reset, where needed\nWHERE id = 1", true),
         ("SELECT a # the first column\nFROM t", false),
         ("SELECT a, # b\nc FROM t", false),
         ("SELECT a\n# 3\nFROM t", false),
@@ -195,10 +195,37 @@ fn a_comment_that_looks_like_an_operator_gives_a_warning_and_stays_in_its_statem
     ] {
         let span = split_statements(text)[0].span;
         for text in [text, &text[span.start as usize..span.end as usize]] {
-            let statement = &parse_statements(text).expect(text)[0];
+            let statement = &parse_request(text).expect(text)[0];
             assert_eq!((statement.warnings.len(), statement.span), (usize::from(warns), span), "{text}");
         }
     }
+}
+
+#[test]
+fn an_operator_with_a_hash_starts_a_comment_only_in_a_stored_text() {
+    let text = "SELECT j #>> '{a,b}' FROM t; SELECT j\n#> ARRAY['a'] FROM t;";
+    assert_eq!((split_statements(text).len(), parse_request(text).expect(text).len()), (2, 2));
+    assert!(is_complete(text));
+
+    let stored = "CREATE VIEW v AS SELECT j #> the document\nFROM t";
+    assert_eq!(parse_statements(stored).expect(stored)[0].warnings.len(), 1);
+    assert!(check_text_to_store(stored).is_err());
+    assert!(check_text_to_store("#> title\nSELECT a, #- first\nb #-----\nFROM t ## all").is_ok());
+
+    for (text, words) in [
+        (stored, "#> needs a literal path"),
+        ("SELECT j #> ? FROM t", "#> needs a literal path"),
+        ("SELECT j #- '{a}'\nFROM t", "no operator #-"),
+        ("SELECT 1;; CREATE VIEW v AS SELECT j #> '{a}'\nFROM t", "a definition or a ticket cannot"),
+        ("INSERT INTO s SELECT j #>> '{a}'\nFROM t", "a definition or a ticket cannot"),
+        ("UPDATE t SET flags = flags # 4 WHERE id = 1", "hides a WHERE"),
+        ("UPDATE t SET flags = flags\n  # -mask where id = 1", "hides a WHERE"),
+        ("UPDATE t SET flags = CASE WHEN a THEN 1 END # '4' WHERE id = 1", "hides a WHERE"),
+    ] {
+        let error = parse_request(text).expect_err(text);
+        assert!(error.detail.contains(words), "{text}: {error}");
+    }
+    assert!(parse_request("UPDATE t SET n = 0 # WHERE id = 1").is_ok());
 }
 
 #[test]

@@ -175,6 +175,7 @@ features! {
     CopyChecks = 18, "the check whether a node runs elsewhere";
     ClassicAssignors = 18, "assignor modules for groups of the classic protocol";
     SqlJsonValues = 18, "PARSE_JSON, JSONB_CONCAT and CONCAT_VALUES";
+    SqlJoinParentheses = 18, "joins in parentheses";
     SinkFormats = 18, "the format of a sink";
     UncommittedLag = 18, "the lag of groups in partitions without a committed offset";
 }
