@@ -118,7 +118,7 @@ fn an_error_names_its_place_and_a_remedy() {
         ("SHOW TOPICS SHOW TABLES", "SHOW", "expected ;"),
         ("EXPLAIN EXPLAIN SELECT", "EXPLAIN", "expected SELECT, CREATE, INSERT, UPDATE or DELETE"),
         ("UPDATE t SET a = 1 FROM u", "FROM", "write EXISTS"),
-        ("UPDATE t SET a = 1 WHERE b RETURNING a", "RETURNING", "add a SELECT"),
+        ("INSERT INTO s SELECT a FROM t WHERE b RETURNING a", "RETURNING", "starts a persistent query"),
         ("DELETE FROM t WHERE b LIMIT 1", "LIMIT", "write WHERE key IN"),
         ("UPDATE t SET a = DEFAULT", "DEFAULT", "write the value"),
         ("DELETE FROM t old", "old", "expected WHERE"),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{StartPosition, Topic};
-use levada_extension::CallBatch;
+use levada_extension::{CallBatch, CallSection};
 use levada_model::{CountUnit, Offset, Principal, Timestamp, TopicName, Warning, WarningCode};
 use levada_processors::{InputRole, ReadSize, WriterLag};
 use levada_sql::plan::LookUp;
@@ -140,6 +140,8 @@ pub(super) enum Begin {
     LookedUpRows,
     /// All records of the table of a stream-table join.
     History,
+    /// The [records](levada_sql::plan::QuerySource::records) that the plan has in place of those of the topic.
+    Given(Arc<[CallSection]>),
 }
 
 /// One input of a stage.
@@ -154,6 +156,7 @@ enum PartKind {
     /// None when it has ended.
     Scan(Option<Box<TableScan>>),
     Partition(PartitionPart),
+    Given(VecDeque<CallSection>),
 }
 
 impl Sources {
@@ -253,6 +256,10 @@ impl Sources {
         let source = &self.sources[*source];
         let mut batch = match kind {
             PartKind::AwaitedScan => unreachable!("a look-up comes before the work of its join"),
+            PartKind::Given(sections) => {
+                let moment = self.service.engine.moment(None);
+                sections.pop_front().map(|section| CallBatch { moment, sections: vec![section] })
+            }
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
@@ -305,7 +312,7 @@ impl Sources {
     pub(super) fn lag(&self) -> u64 {
         let parts = self.parts.iter().filter(|part| self.sources[part.source].role != InputRole::Copy);
         let lags = parts.map(|Part { source, kind }| match kind {
-            PartKind::AwaitedScan => 0,
+            PartKind::AwaitedScan | PartKind::Given(_) => 0,
             PartKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.
             PartKind::Partition(part) if part.fed_end.is_some() && self.is_routed(*source) => {
@@ -362,6 +369,7 @@ impl Part {
     pub(super) fn has_more(&self) -> bool {
         match &self.kind {
             PartKind::AwaitedScan => true,
+            PartKind::Given(sections) => !sections.is_empty(),
             PartKind::Scan(scan) => scan.is_some(),
             PartKind::Partition(part) => part.reader.next < part.end,
         }

@@ -56,6 +56,13 @@ impl Sources {
             }
             // The scan is all that a bounded query reads of a table.
             Begin::CurrentRows | Begin::LookedUpRows if self.options.kind == QueryKind::Bounded => Vec::new(),
+            Begin::Given(sections) => {
+                if !is_open {
+                    let kind = PartKind::Given(sections.iter().cloned().collect());
+                    self.parts.push(Part { source: index, kind });
+                }
+                Vec::new()
+            }
             Begin::History => {
                 let new = self.new_partitions(index);
                 refresh_marks(&new).await?;

@@ -111,7 +111,7 @@ impl Stages {
                         Begin::Stream(..) | Begin::CurrentRows | Begin::LookedUpRows => {
                             read.and_then(|read| read.order.as_ref())
                         }
-                        Begin::History => None,
+                        Begin::History | Begin::Given(_) => None,
                     };
                     let awaits_keys = matches!((role, &begin), (InputRole::All, Begin::Stream(..)))
                         && plan.look_ups.iter().any(|look_up| look_up.stage == stage);
@@ -197,6 +197,9 @@ fn begin(
 ) -> (Begin, RowSelection, Option<TimeSelection>) {
     let read = plan.stages[stage].reads.iter().find(|read| read.topic == source.topic.as_str());
     let bounds = read.and_then(|read| plan.sources.get(read.source?));
+    if let Some(records) = bounds.and_then(|bounds| bounds.records.clone()) {
+        return (Begin::Given(records), RowSelection::All, None);
+    }
     let begin = match role {
         InputRole::Right | InputRole::Copy => return (Begin::History, RowSelection::All, None),
         InputRole::All if read.is_some_and(|read| read.is_table) => {

@@ -5,7 +5,7 @@ use levada_api::ProcessorRow;
 use levada_model::{Offset, PartitionIndex, json};
 
 use super::edit::{Assignment, NewValue, RowEdit, RowTime, Slot};
-use super::{Evaluator, delete_keys, layout_of};
+use super::{Evaluator, ProposedRows, delete_keys, layout_of};
 use crate::error::{Span, SqlError};
 use crate::faults::excerpt;
 use crate::formats::ValueLayout;
@@ -36,6 +36,8 @@ pub struct ChangePlan {
     pub keys: Option<Vec<Vec<u8>>>,
     /// None for `DELETE`.
     pub edit: Option<RowEdit>,
+    /// Set for `INSERT … ON CONFLICT`.
+    pub proposed: Option<ProposedRows>,
 }
 
 impl ChangePlan {
@@ -105,7 +107,9 @@ pub(in crate::plan) fn delete(
     settings: &Settings<'_>,
 ) -> Result<Plan, SqlError> {
     let target = changed_table(name, "deleted", catalog)?;
-    if let Some(plan) = delete_keys(name, query, &target, catalog, settings)? {
+    if !statement.has_returning()
+        && let Some(plan) = delete_keys(name, query, &target, catalog, settings)?
+    {
         return Ok(plan);
     }
     let plan = select(statement, &target, query.clone(), catalog, settings)?;
@@ -116,7 +120,7 @@ fn change(target: Declaration, query: QueryPlan, edit: Option<RowEdit>) -> Plan 
     // The changed table is the only one in `FROM`, and the queries in expressions come after it.
     let keys = query.sources.first().and_then(|source| source.keys.clone());
     let Declaration { name, topic, row, .. } = target;
-    Plan::Change(Box::new(ChangePlan { name, topic, row, query, keys, edit }))
+    Plan::Change(Box::new(ChangePlan { name, topic, row, query, keys, edit, proposed: None }))
 }
 
 fn changed_table(name: &Name, done: &str, catalog: &dyn Catalog) -> Result<Declaration, SqlError> {
@@ -145,8 +149,13 @@ fn select(
         let detail = format!("the column {} hides the place of each record: declare the table without it", own.name);
         return Err(SqlError::invalid(span, detail));
     }
-    let place = PLACE
-        .map(|(column, name)| SelectItem::Value { value: Expr::column(column, span), alias: Some(Name::exact(name)) });
+    // `ON CONFLICT` has a second source with these columns.
+    let table =
+        query.from.as_ref().and_then(|source| source.alias.clone()).unwrap_or_else(|| Name::exact(&target.name));
+    let place = PLACE.map(|(column, name)| {
+        let column = ExprKind::Column { source: Some(table.clone()), name: Name { span, ..Name::exact(column) } };
+        SelectItem::Value { value: Expr::new(column, span), alias: Some(Name::exact(name)) }
+    });
     query.items.splice(..0, place);
     let select = Statement { kind: StatementKind::Select(query.into()), ..statement.clone() };
     let Plan::Query(plan) = plan_expanded(&select, catalog, settings)? else { unreachable!("it is a SELECT") };
