@@ -34,7 +34,7 @@ pub use reads::clock_uses::{ClockUse, ComparedColumn, GroupEffect, LivePlan};
 pub use reads::look_ups::{Driver, LookUp};
 pub use reads::orders::{ReadOrder, SortLimit};
 pub use reads::ranges::TimeRange;
-pub use statements::writes::{ChangePlan, RowEdit};
+pub use statements::writes::{ChangePlan, ProposedRows, RowEdit};
 pub use types::{
     CreatePlan, MaterializedPlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan,
     QuerySource, Settings, Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
@@ -58,6 +58,7 @@ use crate::syntax::{Query, Statement, StatementKind};
 
 /// Plans one statement. It sees the effect of an earlier one only if the catalog has it.
 pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
+    writes::check_returning(statement, catalog)?;
     let mut expansion = Expansion::new(catalog);
     let plan = expansion.statement(statement).and_then(|expanded| plan_expanded(&expanded, catalog, settings));
     plan.map_err(|error| expansion.locate(error))
@@ -71,7 +72,10 @@ pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<Str
 }
 
 fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
-    if let StatementKind::InsertQuery { name, .. } | StatementKind::InsertValues { name, .. } = &statement.kind {
+    if let StatementKind::InsertQuery { name, .. }
+    | StatementKind::InsertValues { name, .. }
+    | StatementKind::Upsert { name, .. } = &statement.kind
+    {
         views::reject_as_target(name, catalog)?;
     }
     Ok(match &statement.kind {
@@ -102,7 +106,10 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             let plan = queries::insert(name, properties, query, catalog, settings);
             plan.map_err(|error| suggest_view(error, Some(&**query), catalog, settings))?
         }
-        StatementKind::InsertValues { name, columns, rows } => writes::insert(name, columns, rows, catalog, settings)?,
+        StatementKind::InsertValues { name, columns, rows, .. } => {
+            writes::insert(name, columns, rows, catalog, settings)?
+        }
+        StatementKind::Upsert { .. } => writes::upsert(statement, catalog, settings)?,
         StatementKind::Update { name, columns, query } => {
             writes::update(statement, (name, columns, query), catalog, settings)?
         }

@@ -14,6 +14,7 @@ use levada_sql::plan::Plan;
 use levada_sql::syntax::{Statement, parse_statements};
 use levada_threads::{CpuWork, boxed, run_for};
 
+use crate::changes::Returning;
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
 use crate::lookup::{LookedUp, look_up, stored_value};
@@ -21,7 +22,7 @@ use crate::mirrors::until_stable;
 use crate::query::Outset;
 use crate::request_context::{RequestContext, check_fields, check_order};
 use crate::service::QueryService;
-use crate::statements::{QueryCosts, SqlWriteOptions, is_change};
+use crate::statements::{Answer, QueryCosts, SqlWriteOptions, is_change};
 use crate::{changes, dry_run, live, query, statements, stored_params};
 
 impl QueryService {
@@ -190,6 +191,7 @@ impl QueryService {
             loop {
                 let (planned, slips) = self.plan(context, &statement).await?;
                 changes::check_named_keys(self, context, &statement, &planned, &slips).await?;
+                let mut returning = Returning::prepare(self, context, &statement).await?;
                 match planned.plan {
                     Plan::Explain(stages) => {
                         let inner = statement.explained().expect("the statement is an EXPLAIN");
@@ -208,15 +210,27 @@ impl QueryService {
                     Plan::Set { start } => context.set(start),
                     Plan::Change(_) => {
                         options.check_selecting(&statement, begun_changes < change_count)?;
-                        match changes::run(self, context, &statement, (planned, slips), &options.once).await? {
+                        let returning = returning.as_deref_mut();
+                        match changes::run(self, context, &statement, (planned, slips), &options.once, returning)
+                            .await?
+                        {
                             Some((answer, warnings)) => context.add(answer, warnings),
                             None => continue,
                         }
                     }
                     _ => match stored_params::run_in_request(self, context, &statement, planned, &options).await? {
-                        Some((answer, warnings)) => context.add(answer, [slips, warnings].concat()),
+                        Some((answer, warnings)) => {
+                            if let (Some(returning), Answer::Inserted(_, rows)) = (&mut returning, &answer) {
+                                returning.add_stored(rows.iter().filter_map(|row| Some((row.partition, row.offset?))));
+                            }
+                            context.add(answer, [slips, warnings].concat());
+                        }
                         None => continue,
                     },
+                }
+                if let Some(returning) = returning {
+                    let (rows, warnings) = returning.run(self, &context.who).await?;
+                    context.add(rows, warnings);
                 }
                 break;
             }

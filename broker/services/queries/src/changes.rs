@@ -1,14 +1,16 @@
 //! `UPDATE`, and `DELETE` with any condition. A bounded query selects all rows first. Then each row gets its new record
 //! by a conditional append, which the leader rejects if the key has a later record than the one that was read. Such a
-//! row is read again.
+//! row is read again. `INSERT … ON CONFLICT` (`upserts`) and `RETURNING` (`returning`) build on these steps.
 //!
 //! Not here: the search of the leader (`levada_partition`), and the new values (`levada_sql`).
 
 mod appends;
 mod records;
+mod returning;
 mod selection;
 mod suspicions;
 mod transactions;
+mod upserts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,10 @@ use levada_sql::syntax::Statement;
 use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until};
 
+use self::returning::ChangedRow;
+pub(crate) use self::returning::Returning;
 pub(crate) use self::suspicions::check_named_keys;
+use self::upserts::{ProposedRow, UpsertTarget};
 use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::key_index::KeyForm;
@@ -64,7 +69,22 @@ struct Change<'a> {
     /// The selected rows that are neither changed nor known to fail the condition by now.
     pending_rows: usize,
     changed_rows: u64,
+    returning: Option<&'a mut Returning>,
+    /// With `RETURNING`: the changed rows, each with its key.
+    returned: Vec<(Vec<u8>, ChangedRow)>,
     warnings: Vec<Warning>,
+}
+
+/// What a statement does with its rows.
+enum Action {
+    Update,
+    Delete,
+    /// `INSERT … ON CONFLICT`.
+    Upsert {
+        rows: Vec<ProposedRow>,
+        /// False for `DO NOTHING`.
+        updates: bool,
+    },
 }
 
 /// Which request has changed the rows.
@@ -95,16 +115,26 @@ pub(crate) async fn run(
     statement: &Statement,
     (planned, slips): (Planned, Vec<Warning>),
     once: &Idempotence,
+    returning: Option<&mut Returning>,
 ) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
     let who = &context.who;
     let warnings = service.target_warnings(who, &planned, context.text_of(statement), statement.span).await;
-    let Planned { plan: Plan::Change(plan), image, used_names, .. } = planned else {
+    let Planned { plan: Plan::Change(mut plan), image, used_names, .. } = planned else {
         unreachable!("the caller has checked the plan")
     };
     let name = TopicName::new(&plan.topic).map_err(|error| SqlError::invalid(statement.span, error.to_string()))?;
     service.engine.access().authorize(who, Operation::Write, Resource::Topic(&name))?;
     let topic = service.engine.readable_topic(who, &name).await?;
     image.nodes.require(Feature::Updates).map_err(ProcessorError::from)?;
+    let action = match plan.proposed.take() {
+        Some(proposed) => {
+            let target = UpsertTarget { service, who, topic: &topic, image: &image, used_names: &used_names };
+            let Some(action) = target.prepare(&mut plan, proposed, statement.span).await? else { return Ok(None) };
+            action
+        }
+        None if statement.is_update() => Action::Update,
+        None => Action::Delete,
+    };
     let mut change = Change {
         service,
         who,
@@ -118,6 +148,8 @@ pub(crate) async fn run(
         used_names,
         topic,
         changed_rows: 0,
+        returning,
+        returned: Vec::new(),
         warnings: slips.into_iter().chain(warnings.into_iter().map(Warning::advice)).collect(),
     };
     let prepared = change.prepare(None).await?;
@@ -125,14 +157,17 @@ pub(crate) async fn run(
         service.wait_for_publishing(&prepared.topics).await?;
         return Ok(None);
     }
-    let rows = match change.run(&prepared).await? {
+    let rows = match change.run(&action, &prepared).await? {
         ChangedBy::This => Some(change.changed_rows),
-        ChangedBy::Earlier if statement.is_update() => Some(1),
+        ChangedBy::Earlier if action.has_one_row_with_key() => Some(1),
         // The number is not stored.
         ChangedBy::Earlier => None,
     };
+    if let Some(returning) = change.returning {
+        returning.add(change.returned.into_iter().map(|(_, row)| row));
+    }
     let done = SqlDone {
-        statement: if statement.is_update() { "UPDATE" } else { "DELETE" }.to_owned(),
+        statement: action.keyword().to_owned(),
         name: Some(change.plan.name.clone()),
         topic: Some(name.into()),
         rows,
@@ -141,19 +176,44 @@ pub(crate) async fn run(
     Ok(Some((Answer::Done(done), change.warnings)))
 }
 
+impl Action {
+    fn keyword(&self) -> &'static str {
+        match self {
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+            Self::Upsert { .. } => "INSERT",
+        }
+    }
+
+    /// Whether an attempt that has stored its `Idempotency-Key` has changed exactly one row.
+    fn has_one_row_with_key(&self) -> bool {
+        match self {
+            Self::Update => true,
+            Self::Delete => false,
+            Self::Upsert { rows, .. } => rows.len() == 1,
+        }
+    }
+}
+
 impl Change<'_> {
-    async fn run(&mut self, prepared: &Arc<PreparedQuery>) -> Result<ChangedBy, QueryCause> {
+    async fn run(&mut self, action: &Action, prepared: &Arc<PreparedQuery>) -> Result<ChangedBy, QueryCause> {
         let engine = &self.service.engine;
         // Two attempts of one request could select different rows.
         let mut _turn_of_request = None;
         if let Idempotence::Key { key, body_digest } = self.once {
             let hash = TURN_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
             _turn_of_request = Some(engine.take_turn(&self.topic, vec![hash]).await);
-            if engine.has_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
+            if let Some(place) = engine.find_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
+                if let Some(returning) = &mut self.returning {
+                    returning.add_stored([place]);
+                }
                 return Ok(ChangedBy::Earlier);
             }
         }
         self.wait_for_earlier_writes().await?;
+        if let Action::Upsert { rows, updates } = action {
+            return self.upsert(rows, *updates).await.map(|()| ChangedBy::This);
+        }
         // With the turn before its query, a statement on a busy key reads the row only once.
         let early_turn = match &self.plan.keys {
             Some(keys) if keys.len() <= APPEND_ROWS_MAX => {
@@ -185,24 +245,38 @@ impl Change<'_> {
             return Err(self.invalid(detail));
         }
         suspicions::check(self.context, self.statement, selected, &self.warnings)?;
+        self.reserve_returned(&rows)?;
         for rows in self.divide(rows) {
             match self.change_rows(rows, has_turn).await {
                 Ok(()) => (),
                 Err(cause) if selected == 1 && self.changed_rows == 0 => return Err(cause),
-                Err(cause) => return Err(QueryCause::EndedEarly { rows: self.changed_rows, cause: cause.into() }),
+                Err(cause) => return Err(self.ended_early(cause)),
             }
         }
         Ok(selected)
     }
 
     fn reads_table_twice(&self) -> bool {
-        self.plan.query.sources.iter().filter(|source| source.topic == self.plan.topic).count() > 1
+        let stored = self.plan.query.sources.iter().filter(|source| source.records.is_none());
+        stored.filter(|source| source.topic == self.plan.topic).count() > 1
+    }
+
+    /// Fails if `RETURNING` could not keep the records of these rows.
+    fn reserve_returned(&mut self, rows: &[Row]) -> Result<(), QueryCause> {
+        let bytes = rows.iter().map(|row| size_of::<ChangedRow>() + row.key.len() + self.new_bytes(row)).sum();
+        match &mut self.returning {
+            Some(returning) => returning.reserve(self.service, bytes),
+            None => Ok(()),
+        }
+    }
+
+    /// About the size of a row's record after the change.
+    fn new_bytes(&self, row: &Row) -> usize {
+        row.record_bytes + row.values.len() + self.plan.edit.as_ref().map_or(0, RowEdit::constant_bytes)
     }
 
     async fn change_rows(&mut self, mut rows: Vec<Row>, has_turn: bool) -> Result<(), QueryCause> {
-        if self.changed_rows > 0 {
-            self.wait_for_quota().await;
-        }
+        self.wait_for_quota().await;
         let _turn =
             if has_turn { None } else { Some(self.take_turn(rows.iter().map(|row| &row.key[..]).collect()).await) };
         for read in 0..READS_MAX {
@@ -213,9 +287,7 @@ impl Change<'_> {
             if outdated.is_empty() {
                 return Ok(());
             }
-            if read >= READS_AT_ONCE {
-                sleep_until(Instant::now() + READ_BACKOFF.wait_after(read - READS_AT_ONCE)).await;
-            }
+            pause_after(read).await;
             let prepared = self.prepare(Some(&outdated)).await?;
             (rows, _) = self.select(&prepared).await?;
             rows.retain(|row| outdated.contains(&row.key));
@@ -229,27 +301,7 @@ impl Change<'_> {
 
     /// Into the rows of each append. They are in the order of partitions.
     fn divide(&self, rows: Vec<Row>) -> Vec<Vec<Row>> {
-        let constant_bytes = self.plan.edit.as_ref().map_or(0, RowEdit::constant_bytes);
-        let mut parts: Vec<Vec<Row>> = Vec::new();
-        let mut part_bytes = 0;
-        for row in rows {
-            let bytes = row.record_bytes + row.values.len() + constant_bytes;
-            part_bytes += bytes;
-            match parts.last_mut() {
-                Some(part)
-                    if part[0].partition == row.partition
-                        && part.len() < APPEND_ROWS_MAX
-                        && part_bytes <= APPEND_BYTES =>
-                {
-                    part.push(row);
-                }
-                Some(_) | None => {
-                    parts.push(vec![row]);
-                    part_bytes = bytes;
-                }
-            }
-        }
-        parts
+        into_appends(rows, |row| (row.partition, self.new_bytes(row)))
     }
 
     async fn take_turn(&self, keys: Vec<&[u8]>) -> Turn {
@@ -257,8 +309,11 @@ impl Change<'_> {
         self.service.engine.take_turn(&self.topic, hashes).await
     }
 
-    /// A short text can write a whole table, so its records count as incoming bytes.
+    /// A short text can write a whole table, so its records count as incoming bytes. The first append does not wait.
     async fn wait_for_quota(&self) {
+        if self.changed_rows == 0 {
+            return;
+        }
         while let Err(exceeded) = self.service.engine.access().meter(self.who).check(Quota::BytesIn) {
             sleep_until(Instant::now() + exceeded.pause()).await;
         }
@@ -274,11 +329,44 @@ impl Change<'_> {
         SqlError::invalid(self.statement.span, detail).into()
     }
 
+    fn ended_early(&self, cause: QueryCause) -> QueryCause {
+        QueryCause::EndedEarly { rows: self.changed_rows, cause: cause.into() }
+    }
+
     fn too_busy(&self) -> QueryCause {
         let name = &self.plan.name;
         QueryCause::Busy(format!(
             "other writers have replaced a row of {name} after each of {READS_MAX} reads: try again, or let a \
              producer that writes this key without a pause use UPDATE or a table of its own"
         ))
+    }
+}
+
+/// Divides rows that are in the order of their partitions. `describe` returns the partition and the size of a row.
+fn into_appends<T>(rows: Vec<T>, describe: impl Fn(&T) -> (PartitionIndex, usize)) -> Vec<Vec<T>> {
+    let mut parts: Vec<Vec<T>> = Vec::new();
+    let mut part_bytes = 0;
+    for row in rows {
+        let (partition, bytes) = describe(&row);
+        part_bytes += bytes;
+        match parts.last_mut() {
+            Some(part)
+                if describe(&part[0]).0 == partition && part.len() < APPEND_ROWS_MAX && part_bytes <= APPEND_BYTES =>
+            {
+                part.push(row);
+            }
+            Some(_) | None => {
+                parts.push(vec![row]);
+                part_bytes = bytes;
+            }
+        }
+    }
+    parts
+}
+
+/// Waits after the read with this number has found a row that another writer has then replaced.
+async fn pause_after(read: u32) {
+    if read >= READS_AT_ONCE {
+        sleep_until(Instant::now() + READ_BACKOFF.wait_after(read - READS_AT_ONCE)).await;
     }
 }

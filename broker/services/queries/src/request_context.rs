@@ -77,7 +77,7 @@ impl RequestContext {
         let further = if let Answer::Warned(_, further) = &answer { further.clone() } else { Vec::new() };
         let warnings = warnings.iter().chain(&further).map(SqlLine::from);
         match answer {
-            Answer::Done(done) | Answer::Warned(done, _) => {
+            Answer::Done(done) | Answer::Warned(done, _) | Answer::Inserted(done, _) => {
                 self.is_partial = true;
                 self.lines.push(&SqlLine::Done(done));
                 warnings.for_each(|warning| self.lines.push(&warning));

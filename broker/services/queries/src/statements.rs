@@ -29,6 +29,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_api::{SqlChange, SqlColumn, SqlDone};
+use levada_engine::Placed;
 use levada_metadata::Image;
 use levada_model::limits::PROCESSORS_MAX;
 use levada_model::{Denied, Operation, Principal, Resource, ShareUse, Warning, check_share};
@@ -46,12 +47,15 @@ pub(crate) use mirrored_joins::mirrored_join_warnings;
 pub(crate) use project::apply_files;
 pub use write_options::SqlWriteOptions;
 pub(crate) use write_options::is_change;
+pub(crate) use writes::produce_record;
 
 /// The result of a statement.
 pub(crate) enum Answer {
     Done(SqlDone),
     /// With warnings about what it has left behind.
     Warned(SqlDone, Vec<Warning>),
+    /// `INSERT … VALUES`, with the place of each row.
+    Inserted(SqlDone, Vec<Placed>),
     /// Each row is a JSON object.
     Rows {
         columns: Vec<SqlColumn>,

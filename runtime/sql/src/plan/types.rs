@@ -1,6 +1,9 @@
 //! What the planner gets, and what it returns.
 
+use std::sync::Arc;
+
 use levada_api::{ProcessorDocument, ProcessorRow, RowKindWord, SinkSchema};
+use levada_extension::CallSection;
 use levada_model::{Needs, SchemaType, Timestamp};
 use serde_json::value::RawValue;
 
@@ -88,7 +91,7 @@ pub enum Plan {
         /// About values that are probably not what was meant.
         warnings: Vec<String>,
     },
-    /// `UPDATE`, or `DELETE` with another condition.
+    /// `UPDATE`, `DELETE` with another condition, or `INSERT … ON CONFLICT`.
     Change(Box<ChangePlan>),
     Drop {
         /// What the name is.
@@ -326,6 +329,16 @@ pub struct QueryPlan {
     pub warnings: Vec<String>,
 }
 
+impl QueryPlan {
+    /// Lets a bounded query read these records for one of its sources. They have the form in which its topic stores
+    /// records.
+    pub fn replace_records(&mut self, source: usize, records: Vec<CallSection>) {
+        let source = &mut self.sources[source];
+        source.records = Some(records.into());
+        self.look_ups.retain(|look_up| look_up.topic != source.topic);
+    }
+}
+
 /// A `*` over undeclared fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenFields {
@@ -374,6 +387,8 @@ pub struct QuerySource {
     pub time_from: Option<EarliestTime>,
     /// No record with another key passes `WHERE`. Only the one table of a bounded or push `SELECT` has them.
     pub keys: Option<Vec<Vec<u8>>>,
+    /// The records that it has in place of those of its topic. See [`QueryPlan::replace_records`].
+    pub records: Option<Arc<[CallSection]>>,
     /// The undeclared fields that the query names.
     pub fields: Vec<Name>,
     /// The same for nested fields.

@@ -49,7 +49,9 @@ impl Statement {
             }
             other => {
                 let remedy = match other {
-                    StatementKind::InsertValues { .. } => "each apply would write these rows again, so use levada sql",
+                    StatementKind::InsertValues { .. } | StatementKind::Upsert { .. } => {
+                        "each apply would write these rows again, so use levada sql"
+                    }
                     StatementKind::Drop { .. } => "remove the CREATE, and apply with --prune",
                     StatementKind::Set { .. } => "give each query its start, as in WITH (START='latest')",
                     _ => "run this statement with levada sql",

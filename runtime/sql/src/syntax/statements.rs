@@ -26,6 +26,8 @@ pub struct Statement {
     /// Whether it is a `SELECT` after `LIVE`. It has the plan of a bounded query.
     pub is_live: bool,
     pub(crate) kind: StatementKind,
+    /// The list after `RETURNING`, as a query on the stream or table that the statement changes.
+    pub(crate) returning: Option<Box<Query>>,
 }
 
 #[derive(Clone, Debug)]
@@ -36,8 +38,21 @@ pub(crate) enum StatementKind {
     CreateView(Box<CreateView>),
     InsertValues {
         name: Name,
+        alias: Option<Name>,
         columns: Vec<Name>,
         rows: Vec<(Vec<Expr>, Span)>,
+    },
+    /// `INSERT … VALUES … ON CONFLICT`.
+    Upsert {
+        name: Name,
+        columns: Vec<Name>,
+        rows: Vec<(Vec<Expr>, Span)>,
+        /// The columns after `ON CONFLICT`, if it names any.
+        key: Vec<Name>,
+        /// The columns after `SET`. `DO NOTHING` has none.
+        assigned: Vec<Name>,
+        /// As for `UPDATE`. The planner adds the source `excluded`.
+        query: Box<Query>,
     },
     InsertQuery {
         name: Name,
@@ -164,9 +179,10 @@ pub enum ControlAction {
 }
 
 impl Statement {
-    /// Whether it is `SELECT`, `SHOW`, `DESCRIBE` or `EXPLAIN`.
+    /// Whether it is `SELECT`, `SHOW`, `DESCRIBE` or `EXPLAIN`, or has `RETURNING`.
     pub fn returns_rows(&self) -> bool {
         self.is_query()
+            || self.has_returning()
             || matches!(
                 self.kind,
                 StatementKind::Show(_)
@@ -213,6 +229,17 @@ impl Statement {
         if let StatementKind::Explain(inner) = &self.kind { Some(inner) } else { None }
     }
 
+    pub fn has_returning(&self) -> bool {
+        self.returning.is_some()
+    }
+
+    /// The `SELECT` that gives the result of `RETURNING` when it reads only the changed rows.
+    pub fn returning_query(&self) -> Option<Self> {
+        let kind = StatementKind::Select(self.returning.clone()?);
+        Some(Self { kind, warnings: Vec::new(), returning: None, ..*self })
+    }
+
+    /// Whether it is `INSERT … VALUES` without `ON CONFLICT`.
     pub fn is_insert_values(&self) -> bool {
         matches!(self.kind, StatementKind::InsertValues { .. })
     }
@@ -234,6 +261,7 @@ impl Statement {
         match &self.kind {
             StatementKind::Select(query)
             | StatementKind::InsertQuery { query, .. }
+            | StatementKind::Upsert { query, .. }
             | StatementKind::Update { query, .. }
             | StatementKind::Delete { query, .. }
             | StatementKind::DescribeView(query) => Some(query),
@@ -248,6 +276,7 @@ impl Statement {
         match &mut self.kind {
             StatementKind::Select(query)
             | StatementKind::InsertQuery { query, .. }
+            | StatementKind::Upsert { query, .. }
             | StatementKind::Update { query, .. }
             | StatementKind::Delete { query, .. }
             | StatementKind::DescribeView(query) => Some(query),
@@ -274,11 +303,12 @@ impl Statement {
 
     /// The [parts](Expr::parts) of all its expressions.
     pub(crate) fn parts(&self) -> Vec<&Expr> {
-        let expressions: Vec<_> = match &self.kind {
-            StatementKind::InsertValues { rows, .. } => rows.iter().flat_map(|row| &row.0).collect(),
-            _ => self.query().into_iter().flat_map(Query::all_queries).flat_map(Query::expressions).collect(),
+        let rows = match &self.kind {
+            StatementKind::InsertValues { rows, .. } | StatementKind::Upsert { rows, .. } => &rows[..],
+            _ => &[],
         };
-        expressions.into_iter().flat_map(Expr::parts).collect()
+        let of_query = self.query().into_iter().flat_map(Query::all_queries).flat_map(Query::expressions);
+        rows.iter().flat_map(|row| &row.0).chain(of_query).flat_map(Expr::parts).collect()
     }
 }
 

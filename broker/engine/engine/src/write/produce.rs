@@ -37,7 +37,7 @@ pub use append::Accepted;
 pub(crate) use append::keyed_producer;
 pub(crate) use checks::check_replicas;
 pub use kafka::{AcceptedBatch, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, StoredBatch};
-pub(crate) use lasting_keys::{has_key, has_lasting_key, is_replay};
+pub(crate) use lasting_keys::{find_replay, has_key, has_lasting_key};
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};

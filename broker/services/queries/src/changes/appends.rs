@@ -3,15 +3,17 @@
 //! The key index shows that a row is unchanged up to some offset, and the leader searches from there. So its search is
 //! short, however long ago the query has read the row.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::mem::take;
 
 use levada_access::Quota;
-use levada_engine::{Conflicts, Idempotence, Isolation, ProduceError, ProduceRecord, ProduceRequest, leader_deadline};
+use levada_engine::{Conflicts, Idempotence, Isolation, Placed, ProduceError, ProduceRequest, leader_deadline};
 use levada_model::{Offset, Warning, WarningCode};
 use tokio::time::Instant;
 
 use super::records::Replacement;
+use super::returning::ChangedRow;
+use super::selection::StoredRow;
 use super::transactions::wait_for_bound;
 use super::{Change, Row};
 use crate::error::QueryCause;
@@ -20,7 +22,7 @@ use crate::tombstones::pass_millisecond;
 
 /// How a conditional append has ended.
 enum Appended {
-    Stored,
+    Stored(Vec<Placed>),
     /// One of its keys has a later record, below this offset.
     Conflict(Offset),
 }
@@ -40,7 +42,15 @@ impl Change<'_> {
                 Some(_) | None => outdated.push(row.key),
             }
         }
-        let mut waiting = vec![self.replacements(present).await?];
+        let replacements = self.replacements(present).await?;
+        outdated.extend(self.store_records(replacements).await?);
+        Ok(outdated)
+    }
+
+    /// The same for rows whose records are known.
+    pub(super) async fn store_records(&mut self, rows: Vec<Replacement>) -> Result<Vec<Vec<u8>>, QueryCause> {
+        let mut outdated = Vec::new();
+        let mut waiting = vec![rows];
         while let Some(mut group) = waiting.pop() {
             let partitions = self.remove_outdated(&mut group, &mut outdated).await?;
             if group.is_empty() || self.try_group(&mut group, &partitions).await? {
@@ -57,20 +67,33 @@ impl Change<'_> {
         Ok(outdated)
     }
 
+    /// The error of a statement that promises more than a conflict check in one partition can give.
+    pub(super) fn split_key(&self) -> QueryCause {
+        self.invalid(format!(
+            "a key of this statement is in two partitions of {}, so ON CONFLICT and RETURNING would not be atomic: \
+             DELETE the key, and write its row again with one partitioner",
+            self.plan.name
+        ))
+    }
+
     /// Moves the keys with a later record to `outdated`. Returns up to where the index has read each partition.
     async fn remove_outdated(
         &mut self,
         group: &mut Vec<Replacement>,
         outdated: &mut Vec<Vec<u8>>,
     ) -> Result<Vec<IndexedPartition>, QueryCause> {
-        let hashes: Vec<_> = group.iter().map(|row| row.old.key).collect();
+        let hashes: Vec<_> = group.iter().map(|row| row.hash).collect();
         let form = IndexForm::of_keys(self.form.clone());
         let found = self.service.indexes.find(self.who, &self.topic, &form, WantedRows::Keys(&hashes));
         let Snapshot { places, partitions, .. } = found.await?;
-        let current: HashSet<_> = places.rows.iter().map(|place| (place.key, place.at())).collect();
-        let changed = group.extract_if(.., |row| !current.contains(&(row.old.key, row.old.at())));
+        let current: HashMap<_, _> = places.rows.iter().map(|place| (place.key, place.at())).collect();
+        let changed =
+            group.extract_if(.., |row| current.get(&row.hash).copied() != row.old.map(|old| (row.partition, old)));
         outdated.extend(changed.map(|row| row.key));
         if !places.hidden.is_empty() {
+            if self.returning.is_some() {
+                return Err(self.split_key());
+            }
             let cause = format!(
                 "{} has a key in two partitions, so the change of that row is not atomic: write each key with one \
                  partitioner",
@@ -87,7 +110,7 @@ impl Change<'_> {
         group: &mut [Replacement],
         partitions: &[IndexedPartition],
     ) -> Result<bool, QueryCause> {
-        let own = partitions.iter().find(|indexed| indexed.reader.partition.index() == group[0].old.partition);
+        let own = partitions.iter().find(|indexed| indexed.reader.partition.index() == group[0].partition);
         let Some(own) = own else { return Ok(false) };
         let partition = &own.reader.partition;
         let mut from = own.reader.next;
@@ -103,9 +126,17 @@ impl Change<'_> {
         let records = group.iter().flat_map(|row| row.records.iter().cloned()).collect();
         // A tombstone in another partition cannot carry the idempotency key, because it is dropped after a conflict.
         let once = if self.pending_rows == group.len() { self.once.clone() } else { Idempotence::No };
-        if let Appended::Conflict(end) = self.append(records, from, once).await? {
-            wait_for_bound(partition, Isolation::ReadUncommitted, end, leader_deadline()).await;
-            return Ok(false);
+        // The topic has accepted the timestamps of the stored rows, but not one that `INSERT` names.
+        let stored_rows = group.iter().filter(|row| row.old.is_some());
+        let accepted_until = stored_rows.flat_map(|row| &row.records).filter_map(|new| new.timestamp).max();
+        let request = ProduceRequest { records, once, accepted_until, ..ProduceRequest::default() };
+        match self.append(request, from).await? {
+            Appended::Stored(places) if self.returning.is_some() => self.keep_returned(group, &places),
+            Appended::Stored(_) => {}
+            Appended::Conflict(end) => {
+                wait_for_bound(partition, Isolation::ReadUncommitted, end, leader_deadline()).await;
+                return Ok(false);
+            }
         }
         self.changed_rows += group.len() as u64;
         self.pending_rows -= group.len();
@@ -113,7 +144,8 @@ impl Change<'_> {
             let indexed = partitions.iter().find(|other| Some(other.reader.partition.index()) == tombstone.partition);
             // After a conflict, that partition has a new row of the key, which stays.
             if let Some(indexed) = indexed {
-                self.append(vec![tombstone], indexed.reader.next, Idempotence::No).await?;
+                let request = ProduceRequest { records: vec![tombstone], ..ProduceRequest::default() };
+                self.append(request, indexed.reader.next).await?;
             }
         }
         if self.plan.edit.is_none() && partitions.len() > 1 {
@@ -122,33 +154,41 @@ impl Change<'_> {
         Ok(true)
     }
 
+    /// A row that is not deleted has one record, so it has the place with its index.
+    fn keep_returned(&mut self, group: &mut [Replacement], places: &[Placed]) {
+        for (row, placed) in group.iter_mut().zip(places) {
+            let (offset, StoredRow { record, timestamp }) = match row.deleted.take() {
+                Some(deleted) => (row.old, deleted),
+                None => {
+                    (placed.offset, StoredRow { record: row.records[0].record.clone(), timestamp: placed.timestamp })
+                }
+            };
+            let offset = offset.expect("a stored record has an offset");
+            self.returned.push((row.key.clone(), ChangedRow { partition: row.partition, offset, timestamp, record }));
+        }
+    }
+
     /// Stores records in one partition, unless one of their keys has a record at `from` or after it.
-    async fn append(
-        &self,
-        records: Vec<ProduceRecord>,
-        from: Offset,
-        once: Idempotence,
-    ) -> Result<Appended, QueryCause> {
+    async fn append(&self, request: ProduceRequest, from: Offset) -> Result<Appended, QueryCause> {
         let engine = &self.service.engine;
         // A produce would create it again, or write to a later topic of its name.
         if self.topic.is_deleted() {
             return Err(ProduceError::NotFound(self.topic.name().clone()).into());
         }
-        let bytes = records.iter().map(|new| new.record.size_bytes()).sum();
+        let bytes = request.records.iter().map(|new| new.record.size_bytes()).sum();
         let request = ProduceRequest {
             expected_offset: Some(from),
             conflicts: if self.form.decodes() { Conflicts::SameFramedKeys } else { Conflicts::SameKeys },
-            once,
             is_erasure: self.plan.edit.is_none(),
-            accepted_until: records.iter().filter_map(|new| new.timestamp).max(),
-            records,
-            ..ProduceRequest::default()
+            ..request
         };
         let produced = engine.produce_for_client(self.who, self.topic.name(), request).await?;
-        let Some(error) = produced.records.into_iter().find_map(Result::err) else {
-            engine.access().meter(self.who).charge(Quota::BytesIn, bytes);
-            return Ok(Appended::Stored);
-        };
-        error.next_offset().map(Appended::Conflict).ok_or(QueryCause::Store(error))
+        match produced.records.into_iter().collect::<Result<Vec<_>, _>>() {
+            Ok(places) => {
+                engine.access().meter(self.who).charge(Quota::BytesIn, bytes);
+                Ok(Appended::Stored(places))
+            }
+            Err(error) => error.next_offset().map(Appended::Conflict).ok_or(QueryCause::Store(error)),
+        }
     }
 }

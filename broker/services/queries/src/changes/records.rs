@@ -4,47 +4,64 @@
 use std::sync::Arc;
 
 use levada_engine::{Decoder, Encoding, Origins, PartEncoding, ProduceError, ProduceRecord, RecordFault};
-use levada_model::{Record, RecordPart, SchemaChoice, Timestamp};
+use levada_model::{Offset, PartitionIndex, Record, RecordPart, SchemaChoice, Timestamp};
 use levada_processors::make_local;
 use levada_sql::plan::RowEdit;
 
 use super::selection::StoredRow;
 use super::{Change, Row};
 use crate::error::QueryCause;
-use crate::key_index::Place;
+use crate::key_index::KeyHash;
 use crate::tombstones::{Search, tombstone_of};
 
 /// What changes one row.
 pub(super) struct Replacement {
     pub(super) key: Vec<u8>,
-    pub(super) old: Place,
+    pub(super) hash: KeyHash,
+    pub(super) partition: PartitionIndex,
+    /// The offset of the record that it replaces. None if the key has no row.
+    pub(super) old: Option<Offset>,
     /// For the row's partition. A row that is deleted has a tombstone for each spelling of its key.
     pub(super) records: Vec<ProduceRecord>,
     /// The tombstones for the older values that other partitions have.
     pub(super) elsewhere: Vec<ProduceRecord>,
+    /// The record of a row that is deleted.
+    pub(super) deleted: Option<StoredRow>,
 }
 
 impl Change<'_> {
     pub(super) async fn replacements(&self, rows: Vec<(Row, StoredRow)>) -> Result<Vec<Replacement>, QueryCause> {
-        let mut all: Vec<_> = rows.iter().map(|(row, _)| self.empty_replacement(row)).collect();
+        let mut all: Vec<_> =
+            rows.iter().map(|(row, _)| self.empty_replacement(&row.key, row.partition, Some(row.offset))).collect();
         if self.plan.edit.is_none() {
             let own = rows.iter().map(|(_, stored)| tombstone_of(&stored.record)).collect();
             self.add_tombstones(&mut all, own).await?;
+            for (replacement, (_, stored)) in all.iter_mut().zip(rows) {
+                replacement.deleted = Some(stored);
+            }
             return Ok(all);
         }
         // Between partitions, the later timestamp decides which record is the row.
         let now = self.service.engine.now();
         let times: Vec<Timestamp> = rows.iter().map(|(_, stored)| stored.timestamp.max(now)).collect();
         for ((replacement, record), time) in all.iter_mut().zip(self.updated_records(rows).await?).zip(times) {
-            let partition = Some(replacement.old.partition);
+            let partition = Some(replacement.partition);
             replacement.records.push(ProduceRecord { record, timestamp: Some(time), partition });
         }
         Ok(all)
     }
 
-    fn empty_replacement(&self, Row { key, partition, offset, .. }: &Row) -> Replacement {
-        let old = Place { key: self.service.indexes.hasher.hash(key), partition: *partition, offset: *offset };
-        Replacement { key: key.clone(), old, records: Vec::new(), elsewhere: Vec::new() }
+    pub(super) fn empty_replacement(&self, key: &[u8], partition: PartitionIndex, old: Option<Offset>) -> Replacement {
+        let hash = self.service.indexes.hasher.hash(key);
+        Replacement {
+            key: key.to_vec(),
+            hash,
+            partition,
+            old,
+            records: Vec::new(),
+            elsewhere: Vec::new(),
+            deleted: None,
+        }
     }
 
     /// `own` has the tombstone for the stored key of each row.
@@ -53,17 +70,17 @@ impl Change<'_> {
         if let Some(search) = Search::new(&self.service.engine, &self.topic, Some(&self.plan.row)) {
             let found = search.run(self.service, self.who, &self.topic, own.clone()).await?.into_found();
             tombstones.extend(found.filter(|(index, partition, tombstone)| {
-                *partition != all[*index].old.partition || tombstone.key != own[*index].key
+                *partition != all[*index].partition || tombstone.key != own[*index].key
             }));
         }
-        tombstones.extend(own.into_iter().enumerate().map(|(index, record)| (index, all[index].old.partition, record)));
+        tombstones.extend(own.into_iter().enumerate().map(|(index, record)| (index, all[index].partition, record)));
         let has_one_partition = self.topic.state().partitions().count() == 1;
         for (index, partition, mut record) in tombstones {
             if !has_one_partition {
                 make_local(&mut record);
             }
-            let Replacement { old, records, elsewhere, .. } = &mut all[index];
-            let list = if partition == old.partition { records } else { elsewhere };
+            let row = &mut all[index];
+            let list = if partition == row.partition { &mut row.records } else { &mut row.elsewhere };
             list.push(ProduceRecord { record, timestamp: None, partition: Some(partition) });
         }
         Ok(())

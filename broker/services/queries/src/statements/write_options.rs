@@ -21,6 +21,13 @@ impl SqlWriteOptions {
         if let Some(other) = changes.iter().find(|change| !change.is_insert_values() && !change.is_delete()) {
             self.reject_append_options(other)?;
         }
+        if self.once.is_key()
+            && let Some(delete) = changes.iter().find(|change| change.is_delete() && change.has_returning())
+        {
+            let detail = "a retry could not return the deleted rows again: send DELETE … RETURNING without an \
+                          Idempotency-Key";
+            return Err(SqlError::invalid(delete.span, detail));
+        }
         let Some(second) = changes.get(1) else { return Ok(()) };
         if self.expected_offset.is_some() {
             let detail = "a statement with Expected-Offset must be the only change of its request";
@@ -39,8 +46,8 @@ impl SqlWriteOptions {
     pub(crate) fn check_selecting(&self, statement: &Statement, has_later_change: bool) -> Result<(), SqlError> {
         // If it selects no row, it leaves no key. Its retry would then delete the rows of a later `INSERT`.
         if self.once.is_key() && has_later_change {
-            let detail = "with an Idempotency-Key, a DELETE that does not name its keys must be the last change of its \
-                          request: send each change with a key of its own";
+            let detail = "with an Idempotency-Key, an INSERT with ON CONFLICT or a DELETE that does not name its keys \
+                          must be the last change of its request: send each change with a key of its own";
             return Err(SqlError::invalid(statement.span, detail));
         }
         self.reject_append_options(statement)
@@ -66,8 +73,8 @@ impl SqlWriteOptions {
             _ => return Ok(()),
         };
         let detail = format!(
-            "the header {header} works only with INSERT … VALUES, and with a DELETE that names its keys: send this \
-             statement without it"
+            "the header {header} works only with INSERT … VALUES without ON CONFLICT, and with a DELETE that names its \
+             keys and has no RETURNING: send this statement without it"
         );
         Err(SqlError::invalid(statement.span, detail))
     }
@@ -75,5 +82,5 @@ impl SqlWriteOptions {
 
 /// Whether a statement changes rows or definitions.
 pub(crate) fn is_change(statement: &Statement) -> bool {
-    !statement.is_set() && !statement.returns_rows()
+    statement.has_returning() || !(statement.is_set() || statement.returns_rows())
 }

@@ -1,8 +1,12 @@
 //! `INSERT` with values, and `DELETE` by key. They store records as a produce does, with its permissions, checks and
 //! quotas. Not here: the statements that read their rows first (`changes`).
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use levada_api::SqlDone;
-use levada_engine::{Encoding, Idempotence, ProduceError, ProduceRecord, ProduceRequest};
+use levada_engine::{Encoding, Idempotence, Placed, ProduceError, ProduceRecord, ProduceRequest};
+use levada_metadata::Image;
 use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
 use levada_processors::{StatementChange, make_local, stored_declaration};
 use levada_sql::plan::{NewRecord, WrittenSchemas};
@@ -28,6 +32,20 @@ impl QueryService {
         let attempt = Attempt { used_names: planned.used_names.clone(), ..Attempt::new(self, who, image, text, span) };
         attempt.warnings(&planned.plan).await
     }
+
+    /// Registers the new schemas of such a statement, and returns how its records are encoded. None if it must be
+    /// planned again.
+    pub(crate) async fn register_schemas(
+        &self,
+        who: &Principal,
+        (image, used_names): (&Arc<Image>, &BTreeSet<String>),
+        span: Span,
+        topic: &TopicName,
+        schemas: WrittenSchemas,
+    ) -> Result<Option<Arc<Encoding>>, QueryCause> {
+        let attempt = Attempt { used_names: used_names.clone(), ..Attempt::new(self, who, image.clone(), "", span) };
+        attempt.register_schemas(topic, schemas).await
+    }
 }
 
 impl Attempt<'_> {
@@ -37,7 +55,7 @@ impl Attempt<'_> {
         name: String,
         topic: &str,
         records: Vec<NewRecord>,
-        mut schemas: WrittenSchemas,
+        schemas: WrittenSchemas,
         options: &SqlWriteOptions,
     ) -> Attempted {
         let topic = checked_name(TopicName::new(topic), self.span)?;
@@ -57,29 +75,34 @@ impl Attempt<'_> {
         if records.is_empty() {
             return Ok(Some(Answer::Done(SqlDone { rows: Some(0), ..done })));
         }
-        let prepared = self.prepare_schemas(&topic, &mut schemas, None).await?;
+        let Some(encoding) = self.register_schemas(&topic, schemas).await? else { return Ok(None) };
+        let encoding = if encoding.all == [None, None] { None } else { Some(encoding) };
+        let done = SqlDone { rows: Some(records.len() as u64), ..done };
+        let records = records.into_iter().map(produce_record).collect();
+        let request = ProduceRequest { records, encoding, once, expected_offset, ..ProduceRequest::default() };
+        if is_delete {
+            self.delete(&name, &topic, request).await?;
+            return Ok(Some(Answer::Done(done)));
+        }
+        Ok(Some(Answer::Inserted(done, self.produce(&topic, request).await?)))
+    }
+
+    /// Registers the schemas that are new, and returns how the records are encoded. None if the statement must be
+    /// planned again.
+    async fn register_schemas(
+        &self,
+        topic: &TopicName,
+        mut schemas: WrittenSchemas,
+    ) -> Result<Option<Arc<Encoding>>, QueryCause> {
+        let prepared = self.prepare_schemas(topic, &mut schemas, None).await?;
         if !prepared.commands().is_empty() {
             let change = StatementChange { schemas: Some(prepared), ..StatementChange::default() };
             if self.apply(change, SqlDone::default()).await?.is_none() {
                 return Ok(None);
             }
         }
-        let encoding = Encoding { all: schemas.map(|schema| Some(schema?.sink.choice())), ..Encoding::default() };
-        let encoding = (encoding.all != [None, None]).then(|| encoding.into());
-        let records = records.into_iter().map(|NewRecord { key, value, timestamp }| ProduceRecord {
-            record: Record { key: key.map(Into::into), value: value.map(Into::into), ..Record::default() },
-            timestamp: timestamp.map(Timestamp),
-            partition: None,
-        });
-        let request =
-            ProduceRequest { records: records.collect(), encoding, once, expected_offset, ..ProduceRequest::default() };
-        let rows = Some(request.records.len() as u64);
-        if is_delete {
-            self.delete(&name, &topic, request).await?;
-        } else {
-            self.produce(&topic, request).await?;
-        }
-        Ok(Some(Answer::Done(SqlDone { rows, ..done })))
+        let all = schemas.map(|schema| Some(schema?.sink.choice()));
+        Ok(Some(Arc::new(Encoding { all, ..Encoding::default() })))
     }
 
     /// `request` has one tombstone for each key, without a partition.
@@ -90,7 +113,7 @@ impl Attempt<'_> {
             engine.open_topic(self.image.topics[topic].id).await.ok_or(ProduceError::NotFound(topic.clone()))?;
         // A retry may find the keys in other partitions than the first attempt did.
         if let Idempotence::Key { key, body_digest } = &request.once
-            && engine.has_idempotency_key(self.who, &topic, key, *body_digest).await?
+            && engine.find_idempotency_key(self.who, &topic, key, *body_digest).await?.is_some()
         {
             return Ok(());
         }
@@ -98,7 +121,7 @@ impl Attempt<'_> {
         let row =
             TopicName::new(name).ok().and_then(|name| stored_declaration(&self.image, &name)).map(|table| table.row);
         let Some(search) = Search::new(engine, &topic, row.as_ref()) else {
-            return self.produce(topic.name(), request).await;
+            return self.produce(topic.name(), request).await.map(drop);
         };
         let wanted = request.records.iter().map(|new| new.record.clone()).collect();
         let encoding = request.encoding.clone().unwrap_or_default();
@@ -106,7 +129,7 @@ impl Attempt<'_> {
             engine.schemas().encode(self.who, topic.name(), &state.config, &encoding, wanted).await?;
         if !faults.is_empty() {
             // It fails, with the error of any produce.
-            return self.produce(topic.name(), request).await;
+            return self.produce(topic.name(), request).await.map(drop);
         }
         let mut records = search.run(self.service, self.who, &topic, wanted).await?.into_tombstones();
         let has_one_partition = state.partitions().count() == 1;
@@ -136,8 +159,17 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    async fn produce(&self, topic: &TopicName, request: ProduceRequest) -> Result<(), QueryCause> {
+    async fn produce(&self, topic: &TopicName, request: ProduceRequest) -> Result<Vec<Placed>, QueryCause> {
         let produced = self.service.engine.produce_for_client(self.who, topic, request).await?;
-        produced.records.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(QueryCause::Store(error)))
+        produced.records.into_iter().collect::<Result<_, _>>().map_err(QueryCause::Store)
+    }
+}
+
+/// The partitioner chooses its partition.
+pub(crate) fn produce_record(NewRecord { key, value, timestamp }: NewRecord) -> ProduceRecord {
+    ProduceRecord {
+        record: Record { key: key.map(Into::into), value: value.map(Into::into), ..Record::default() },
+        timestamp: timestamp.map(Timestamp),
+        partition: None,
     }
 }

@@ -56,7 +56,7 @@ SELECT data @> 'a' FROM x; -- error: the string is not JSON
 SELECT id, n::TEXT AS v FROM x ORDER BY id;
   -- rows: ["123456789012345678.1234567890", "-999999999999999999.0000000000", "999999999999999998.9999999999"]
   -- only: declared
-INSERT INTO x VALUES (1, 2) ON CONFLICT (id) DO NOTHING; -- error: INSERT replaces the row of its key
+INSERT INTO x VALUES (1, 2) ON CONFLICT ON CONSTRAINT x_pkey DO NOTHING; -- error: name the key columns
 
 -- case: A tilde matches a regular expression
 -- stream: x (s STRING)

@@ -1,8 +1,10 @@
 //! `INSERT INTO … VALUES` and `DELETE` by key: the planner computes their records, so that one bad value stops all of
-//! them. Not here: the statements that read their rows first (`changes`).
+//! them. Not here: the statements that read their rows first (`changes`, `upserts`).
 
 mod changes;
 mod edit;
+mod returning;
+mod upserts;
 
 use levada_api::SinkSchema;
 use levada_model::{Timestamp, WarningCode};
@@ -10,6 +12,9 @@ use levada_model::{Timestamp, WarningCode};
 pub use self::changes::ChangePlan;
 pub(in crate::plan) use self::changes::{delete, update};
 pub use self::edit::RowEdit;
+pub(in crate::plan) use self::returning::check_returning;
+pub use self::upserts::ProposedRows;
+pub(in crate::plan) use self::upserts::upsert;
 use super::schemas::{self, Choice};
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
@@ -79,32 +84,8 @@ pub(in crate::plan) fn insert(
     settings: &Settings<'_>,
 ) -> Result<Plan, SqlError> {
     let inserter = Inserter::new(name, names, catalog)?;
-    let planner = Planner::new(catalog, settings, Mode::Bounded);
-    let mut records = Vec::new();
-    let mut evaluator = Evaluator::new(&planner);
-    for (row, span) in rows {
-        if row.len() != inserter.places.len() {
-            let detail =
-                format!("the row has {} values: expected {}, one for each column", row.len(), inserter.places.len());
-            return Err(SqlError::invalid(*span, detail));
-        }
-        let mut values = Vec::new();
-        for (expr, (place, sql_type)) in row.iter().zip(&inserter.places) {
-            reject_calls(expr, "INSERT … VALUES", catalog)?;
-            let mut expr = expr.clone();
-            if let Some(target) = inserter.json_target(place) {
-                assigned_json::mark(&mut expr, target);
-            }
-            values.push(evaluator.evaluate(&expr, sql_type)?);
-        }
-        let record =
-            inserter.record(values, &mut evaluator.faults).map_err(|detail| SqlError::invalid(*span, detail))?;
-        evaluator.take_faults(*span)?;
-        // Each record has the names of all columns.
-        evaluator.count_bytes(record.value.as_ref().map_or(0, Vec::len), *span)?;
-        records.push(record);
-    }
-    evaluator.warnings.extend(inserter.missing_columns_warning()?);
+    let (records, mut warnings) = inserter.records(rows, catalog, settings)?;
+    warnings.extend(inserter.missing_columns_warning()?);
     let Inserter { target, schemas, .. } = inserter;
     Ok(Plan::Write {
         is_delete: false,
@@ -112,7 +93,7 @@ pub(in crate::plan) fn insert(
         topic: target.topic,
         records,
         schemas: schemas.into(),
-        warnings: evaluator.warnings,
+        warnings,
     })
 }
 
@@ -242,6 +223,41 @@ impl Inserter {
             "INSERT replaces the whole row of a key, so a row that exists loses its {listed}{more}: write UPDATE to \
              change some columns, or name all columns"
         )))
+    }
+
+    /// The record of each row, and the warnings about their values.
+    fn records(
+        &self,
+        rows: &[(Vec<Expr>, Span)],
+        catalog: &dyn Catalog,
+        settings: &Settings<'_>,
+    ) -> Result<(Vec<NewRecord>, Vec<String>), SqlError> {
+        let planner = Planner::new(catalog, settings, Mode::Bounded);
+        let mut records = Vec::new();
+        let mut evaluator = Evaluator::new(&planner);
+        for (row, span) in rows {
+            if row.len() != self.places.len() {
+                let detail =
+                    format!("the row has {} values: expected {}, one for each column", row.len(), self.places.len());
+                return Err(SqlError::invalid(*span, detail));
+            }
+            let mut values = Vec::new();
+            for (expr, (place, sql_type)) in row.iter().zip(&self.places) {
+                reject_calls(expr, "INSERT … VALUES", catalog)?;
+                let mut expr = expr.clone();
+                if let Some(target) = self.json_target(place) {
+                    assigned_json::mark(&mut expr, target);
+                }
+                values.push(evaluator.evaluate(&expr, sql_type)?);
+            }
+            let record =
+                self.record(values, &mut evaluator.faults).map_err(|detail| SqlError::invalid(*span, detail))?;
+            evaluator.take_faults(*span)?;
+            // Each record has the names of all columns.
+            evaluator.count_bytes(record.value.as_ref().map_or(0, Vec::len), *span)?;
+            records.push(record);
+        }
+        Ok((records, evaluator.warnings))
     }
 
     fn record(&self, values: Vec<Value<'static>>, faults: &mut Faults) -> Result<NewRecord, String> {

@@ -1,5 +1,5 @@
-//! The grammar of `UPDATE` and `DELETE`. Each becomes the query that selects its rows, so it takes any condition of a
-//! query.
+//! The grammar of `INSERT`, `UPDATE` and `DELETE`. A change of stored rows becomes the query that selects them, so it
+//! takes any condition of a query.
 
 use super::StatementKind;
 use crate::error::{Span, SqlError};
@@ -7,14 +7,19 @@ use crate::syntax::name::Name;
 use crate::syntax::parser::Parser;
 use crate::syntax::queries::Query;
 use crate::syntax::sources::Source;
-use crate::syntax::tree::{Expr, SelectItem};
+use crate::syntax::tree::{Expr, ExprKind, SelectItem};
 
 const JOIN: (&str, &str) =
     ("a join in UPDATE or DELETE is", "write EXISTS (SELECT …) in WHERE, and (SELECT …) as a value of SET");
 const LIMIT: (&str, &str) =
     ("ORDER BY or LIMIT in UPDATE or DELETE is", "write WHERE key IN (SELECT key FROM … ORDER BY … LIMIT …)");
+const CONSTRAINT: (&str, &str) = ("ON CONSTRAINT is", "name the key columns, as in ON CONFLICT (id)");
+const AFTER_QUERY: (&str, &str) = (
+    "ON CONFLICT or RETURNING after INSERT … SELECT is",
+    "that statement starts a persistent query, so run the SELECT first, and pass its rows to INSERT … VALUES",
+);
 /// What other products allow after the table, after the values, or after the condition.
-const UNSUPPORTED: [(&str, (&str, &str)); 9] = [
+const UNSUPPORTED: [(&str, (&str, &str)); 8] = [
     ("FROM", JOIN),
     ("USING", JOIN),
     ("JOIN", JOIN),
@@ -23,16 +28,44 @@ const UNSUPPORTED: [(&str, (&str, &str)); 9] = [
     (",", JOIN),
     ("ORDER BY", LIMIT),
     ("LIMIT", LIMIT),
-    ("RETURNING", ("RETURNING is", "add a SELECT after a semicolon, which sees the change")),
 ];
 
 impl Parser<'_> {
+    pub(super) fn insert(&mut self) -> Result<StatementKind, SqlError> {
+        self.expect("INSERT INTO")?;
+        let name = self.object_name()?;
+        if self.is_at("WITH") || self.is_at_query() {
+            let properties = self.properties()?;
+            let query = self.query()?.into();
+            self.reject(&[("ON CONFLICT", AFTER_QUERY), ("RETURNING", AFTER_QUERY)])?;
+            return Ok(StatementKind::InsertQuery { name, properties, query });
+        }
+        let alias = self.after("AS", Self::name)?;
+        let columns = self.after("(", |parser| parser.in_parentheses(Self::name))?.unwrap_or_default();
+        if self.is_at("SELECT") {
+            let detail = "a query's columns are matched by name: remove the list, and name them with AS";
+            return Err(SqlError::syntax(self.peek().span, detail));
+        }
+        if !self.take("VALUES") {
+            return Err(self.none_of(&["VALUES", "SELECT"]));
+        }
+        let rows = self.list(Self::values)?;
+        let start = self.peek().span;
+        if !self.take("ON CONFLICT") {
+            return Ok(StatementKind::InsertValues { name, alias, columns, rows });
+        }
+        self.reject(&[("ON CONSTRAINT", CONSTRAINT)])?;
+        let key = if self.is_at("(") { self.names_in_parentheses()? } else { Vec::new() };
+        let source = Source { alias, ..Source::stored(name.clone()) };
+        let (assigned, query) = self.conflict_action(start, source)?;
+        Ok(StatementKind::Upsert { name, columns, rows, key, assigned, query })
+    }
+
     pub(super) fn update(&mut self) -> Result<StatementKind, SqlError> {
         let start = self.advance().span;
         let (name, source) = self.changed_table()?;
-        self.expect("SET")?;
-        let (columns, values): (Vec<_>, Vec<_>) = self.short_list(Self::assignment)?.into_iter().unzip();
-        Ok(StatementKind::Update { name, columns, query: self.changed_rows(start, source, values)? })
+        let (columns, query) = self.updated_rows(start, source)?;
+        Ok(StatementKind::Update { name, columns, query })
     }
 
     pub(super) fn delete(&mut self) -> Result<StatementKind, SqlError> {
@@ -42,10 +75,48 @@ impl Parser<'_> {
         // Otherwise `DELETE FROM t old` would delete all rows.
         if let Some(alias) = &source.alias
             && !self.is_at("WHERE")
+            && !self.is_at("RETURNING")
         {
             return Err(SqlError::syntax(alias.span, "expected WHERE, or the end of the statement to delete all rows"));
         }
         Ok(StatementKind::Delete { name, query: self.changed_rows(start, source, Vec::new())? })
+    }
+
+    /// The `RETURNING` that may follow a statement of this kind.
+    pub(super) fn returning(&mut self, kind: &StatementKind) -> Result<Option<Box<Query>>, SqlError> {
+        let start = self.peek().span;
+        let from = match kind {
+            StatementKind::InsertValues { name, alias, .. } => {
+                Some(Source { alias: alias.clone(), ..Source::stored(name.clone()) })
+            }
+            StatementKind::Upsert { query, .. }
+            | StatementKind::Update { query, .. }
+            | StatementKind::Delete { query, .. } => query.from.clone(),
+            _ => return Ok(None),
+        };
+        let Some(items) = self.after("RETURNING", |parser| parser.short_list(Self::select_item))? else {
+            return Ok(None);
+        };
+        let query = Query { span: self.since(start), items, from, ..Query::default() };
+        query.check_limits().and(Ok(Some(query.into())))
+    }
+
+    /// `DO NOTHING` is an update whose condition no row meets.
+    fn conflict_action(&mut self, start: Span, source: Source) -> Result<(Vec<Name>, Box<Query>), SqlError> {
+        self.expect("DO")?;
+        if self.choose(&[("NOTHING", false), ("UPDATE", true)])? {
+            return self.updated_rows(start, source);
+        }
+        let span = self.since(start);
+        let condition = Some(Expr::new(ExprKind::Boolean(false), span));
+        Ok((Vec::new(), Query { span, from: Some(source), condition, ..Query::default() }.into()))
+    }
+
+    /// `SET` and its condition: the columns, and the query that selects their new values.
+    fn updated_rows(&mut self, start: Span, source: Source) -> Result<(Vec<Name>, Box<Query>), SqlError> {
+        self.expect("SET")?;
+        let (columns, values) = self.short_list(Self::assignment)?.into_iter().unzip();
+        Ok((columns, self.changed_rows(start, source, values)?))
     }
 
     fn changed_table(&mut self) -> Result<(Name, Source), SqlError> {

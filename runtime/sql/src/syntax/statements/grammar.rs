@@ -1,4 +1,4 @@
-//! The grammar of statements. Not here: `SELECT` (`queries`), and `UPDATE` and `DELETE` (`changes`).
+//! The grammar of statements. Not here: `SELECT` (`queries`), and those that change rows (`changes`).
 
 use std::sync::Arc;
 
@@ -17,8 +17,6 @@ use crate::syntax::sources::{Source, SourceInput};
 use crate::syntax::tree::Expr;
 
 const CONNECTORS: (&str, &str) = ("connectors are", "run Kafka Connect against the broker");
-const ON_CONFLICT: (&str, &str) =
-    ("ON CONFLICT is", "leave it out, because INSERT replaces the row of its key, or write UPDATE");
 const TYPES: (&str, &str) = ("named types are", "write the STRUCT in each column");
 const ALL: (&str, &str) = ("ALL is", "name each query, as SHOW QUERIES lists them");
 const EXTENDED: (&str, &str) =
@@ -67,7 +65,7 @@ impl<'a> Parser<'a> {
             let span =
                 self.tokens_of_statement().last().map_or(statement.span, |last| statement.span.to(last.with_hash()));
             statements.push(Statement { span, warnings: self.end_statement(), ..statement });
-            self.reject(&[("EXTENDED", EXTENDED), ("ON CONFLICT", ON_CONFLICT)])?;
+            self.reject(&[("EXTENDED", EXTENDED)])?;
             if !self.is_at_end() && !self.is_at(";") {
                 return Err(self.unexpected("; or another clause"));
             }
@@ -107,6 +105,7 @@ impl<'a> Parser<'a> {
             return Err(self.none_of(&rules.map(|(word, _)| word)));
         };
         let kind = rule(self)?;
+        let returning = self.returning(&kind)?;
         if is_live
             && let StatementKind::Select(query) = &kind
             && let Some((_, span)) = query.emit
@@ -120,6 +119,7 @@ impl<'a> Parser<'a> {
             warnings: Vec::new(),
             is_live,
             kind,
+            returning,
         })
     }
 
@@ -221,27 +221,6 @@ impl<'a> Parser<'a> {
             _ => self.string()?,
         };
         Ok(Property { name, value, span: token.span })
-    }
-
-    fn insert(&mut self) -> Result<StatementKind, SqlError> {
-        self.expect("INSERT INTO")?;
-        let name = self.object_name()?;
-        if self.is_at("WITH") || self.is_at_query() {
-            return Ok(StatementKind::InsertQuery {
-                name,
-                properties: self.properties()?,
-                query: self.query()?.into(),
-            });
-        }
-        let columns = self.after("(", |parser| parser.in_parentheses(Self::name))?.unwrap_or_default();
-        if self.is_at("SELECT") {
-            let detail = "a query's columns are matched by name: remove the list, and name them with AS";
-            return Err(SqlError::syntax(self.peek().span, detail));
-        }
-        if !self.take("VALUES") {
-            return Err(self.none_of(&["VALUES", "SELECT"]));
-        }
-        Ok(StatementKind::InsertValues { name, columns, rows: self.list(Self::values)? })
     }
 
     pub(in crate::syntax) fn values(&mut self) -> Result<(Vec<Expr>, Span), SqlError> {

@@ -21,7 +21,7 @@ use levada_topic_catalog::{PartitionHandle, Topic, Turn};
 use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
 use crate::write::execute::{ExecuteRecord, ExecuteRequest};
-use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, has_lasting_key, is_replay};
+use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, find_replay, has_lasting_key};
 
 /// Reading.
 impl EngineHandle {
@@ -206,17 +206,17 @@ impl EngineHandle {
         self.context.catalog.routes().turns.take(topic.id(), keys, keeper).await
     }
 
-    /// Whether a partition of the topic has committed records of this principal with this `Idempotency-Key` and
-    /// digest. It fails as an append does if the key was used with another digest.
+    /// Where the committed records of this principal with this `Idempotency-Key` and digest begin, in one partition
+    /// that has some. It fails as an append does if the key was used with another digest.
     #[boxed]
-    pub async fn has_idempotency_key(
+    pub async fn find_idempotency_key(
         &self,
         who: &Principal,
         topic: &Topic,
         key: &str,
         digest: [u8; 32],
-    ) -> Result<bool, Arc<StoreError>> {
-        is_replay(who, topic, key, digest).await
+    ) -> Result<Option<(PartitionIndex, Offset)>, Arc<StoreError>> {
+        find_replay(who, topic, key, digest).await
     }
 
     /// Whether a partition of the topic has committed records with this [lasting key](crate::Idempotence::lasting_key).

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use levada_engine_errors::StoreError;
 use levada_log::{AppendError, AppendNumbers};
-use levada_model::{ClusterError, Principal};
-use levada_partition::{AppendResult, PartitionError};
+use levada_model::{ClusterError, Offset, PartitionIndex, Principal};
+use levada_partition::PartitionError;
 use levada_topic_catalog::{SearchDepth, Topic};
 
 use super::append::keyed_producer;
@@ -24,20 +24,16 @@ pub(crate) async fn has_key(who: &Principal, topic: &Topic, key: &str, digest: [
     Ok(find_appends(who, topic, key, digest).await?.iter().any(Result::is_ok))
 }
 
-/// As [`has_key`], but a key that was used with another digest is an error.
-pub(crate) async fn is_replay(
+/// Where an append with this key begins. A key that was used with another digest is an error.
+pub(crate) async fn find_replay(
     who: &Principal,
     topic: &Topic,
     key: &str,
     digest: [u8; 32],
-) -> Result<bool, Arc<StoreError>> {
+) -> Result<Option<(PartitionIndex, Offset)>, Arc<StoreError>> {
     let appends = find_appends(who, topic, key, digest).await;
     let appends = appends.map_err(|error| Arc::new(StoreError::from(PartitionError::from(error))))?;
-    match appends.into_iter().min_by_key(Result::is_err) {
-        None => Ok(false),
-        Some(Ok(_)) => Ok(true),
-        Some(Err(reused)) => Err(Arc::new(reused.into())),
-    }
+    appends.into_iter().min_by_key(Result::is_err).transpose().map_err(|reused| Arc::new(reused.into()))
 }
 
 /// The answer of each partition that knows the key.
@@ -46,7 +42,7 @@ async fn find_appends(
     topic: &Topic,
     key: &str,
     digest: [u8; 32],
-) -> Result<Vec<Result<AppendResult, AppendError>>, ClusterError> {
+) -> Result<Vec<Result<(PartitionIndex, Offset), AppendError>>, ClusterError> {
     let (producer_id, producer_epoch, base_sequence) = keyed_producer(who, topic, key.as_bytes(), digest);
     let numbers = AppendNumbers { producer_id, producer_epoch, base_sequence, record_count: 1 };
     let state = topic.state_full();
@@ -55,5 +51,9 @@ async fn find_appends(
         searches.push(partition.find_repeats(vec![numbers], SearchDepth::Committed));
     }
     let repeats = try_join_all(searches).await?;
-    Ok(repeats.into_iter().flatten().filter_map(Result::transpose).collect())
+    let answers = state.partitions().zip(repeats).filter_map(|(partition, answers)| {
+        let answer = answers.into_iter().next()?.transpose()?;
+        Some(answer.map(|append| (partition.index(), append.base_offset)))
+    });
+    Ok(answers.collect())
 }

@@ -51,6 +51,7 @@ impl Names<'_> {
             is_declared,
             time_from: None,
             keys: None,
+            records: None,
             fields: Vec::new(),
             paths: Vec::new(),
             compared_key: None,
