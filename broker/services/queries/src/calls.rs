@@ -11,7 +11,7 @@ use levada_metadata::MirrorImage;
 use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName, Warning};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
-use levada_sql::syntax::{Statement, parse_statements};
+use levada_sql::syntax::{Statement, parse_request, parse_statements};
 use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::changes::Returning;
@@ -171,8 +171,9 @@ impl QueryService {
     ) -> Result<SqlLines, QueryCause> {
         self.admit(&context.who)?;
         let request = context.request.clone();
-        let statements =
-            run_for(&context.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
+        // The query of a ticket is a stored text.
+        let parse = if context.page_params.is_some() { parse_statements } else { parse_request };
+        let statements = run_for(&context.who, CpuWork::Unpack, request.sql.len(), move || parse(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
         context.options.check(&statements)?;
         check_fields(&context.request, &statements)?;

@@ -22,6 +22,8 @@ export const RESERVED = (
 
 const TOKEN =
   /(?<comment>(?:--|#)[^\n]*|\/\*[^]*?(?:\*\/|$))|(?<string>(?:'[^']*'?)+|(?<quote>\$\w*\$)[^]*?(?:\k<quote>|$))|(?<quoted>(?:"[^"]*"?)+|(?:`[^`]*`?)+)|(?<word>[\p{L}\p{N}_]+)|\S/gu;
+/** After a value, these operators of PostgreSQL start no comment. */
+const HASH_OPERATOR = /^#(?:>>?|-|=)(?![#>=-])/;
 const KINDS = ['comment', 'string', 'quoted', 'word'] as const;
 const NO_ALIASES = [
   ...RESERVED,
@@ -29,12 +31,24 @@ const NO_ALIASES = [
 ];
 
 export function scan(text: string): Token[] {
-  return Array.from(text.matchAll(TOKEN), ({ 0: text, index, groups }) => ({
-    kind: KINDS.find((kind) => groups?.[kind]) ?? 'symbol',
-    text,
-    from: index,
-    to: index + text.length,
-  }));
+  const pattern = new RegExp(TOKEN);
+  const tokens: Token[] = [];
+  let followsValue = false;
+  for (let match = pattern.exec(text); match; match = pattern.exec(text)) {
+    const { 0: found, index: from, groups } = match;
+    const operator = followsValue ? HASH_OPERATOR.exec(found)?.[0] : undefined;
+    const kind = operator ? 'symbol' : (KINDS.find((kind) => groups?.[kind]) ?? 'symbol');
+    const token: Token = { kind, text: operator ?? found, from, to: from + (operator ?? found).length };
+    tokens.push(token);
+    pattern.lastIndex = token.to;
+    if (kind !== 'comment') followsValue = canEndValue(token);
+  }
+  return tokens;
+}
+
+function canEndValue({ kind, text }: Token): boolean {
+  if (kind === 'symbol') return [')', ']', '?'].includes(text);
+  return !RESERVED.includes(text.toUpperCase()) || /^(null|true|false)$/i.test(text);
 }
 
 /** The tokens of each statement, without comments and semicolons. */

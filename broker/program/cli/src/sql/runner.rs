@@ -9,7 +9,7 @@ use anyhow::{anyhow, ensure};
 use levada_api::{ErrorCode, Problem, SqlLine, SqlRequest};
 use levada_client::{Client, ClientError};
 use levada_sql::Position;
-use levada_sql::syntax::{Name, Statement, StatementText, parse_statements, split_statements};
+use levada_sql::syntax::{Name, Statement, StatementText, parse_request, split_statements};
 use serde_json::value::RawValue;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -203,7 +203,7 @@ impl<'t> Piece<'t> {
             removes: None,
             is_definition: false,
         };
-        match parse_statements(piece.text()) {
+        match parse_request(piece.text()) {
             Ok(statements) => Ok(Self {
                 is_set: statements.iter().any(Statement::is_set),
                 changes_rows: statements.iter().any(|statement| statement.is_update() || statement.is_delete()),

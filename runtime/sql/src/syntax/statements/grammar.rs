@@ -57,10 +57,10 @@ impl<'a> Parser<'a> {
             self.needs = Needs::default();
             let mut statement = self.statement()?;
             // Views and tickets keep the text. The other spellings are older than both.
-            if self.needs.newest() == Some(Feature::SqlPostgres)
+            if self.needs.newest().is_some_and(|newest| newest.level() >= Feature::SqlPostgres.level())
                 && let Some(query) = statement.query_mut()
             {
-                query.needs.add(Feature::SqlPostgres);
+                query.needs.merge(self.needs);
             }
             let span =
                 self.tokens_of_statement().last().map_or(statement.span, |last| statement.span.to(last.with_hash()));
