@@ -13,7 +13,7 @@ use levada_api::{NamedQuery, SqlRequest};
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery, Warning};
 use levada_sql::SqlError;
 use levada_sql::limits::SQL_INTERVAL_MS_MAX;
-use levada_sql::syntax::parse_statements;
+use levada_sql::syntax::{check_text_to_store, parse_statements};
 use levada_threads::boxed;
 use serde_json::value::RawValue;
 
@@ -69,6 +69,7 @@ impl QueryService {
 
     async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<Vec<Warning>, QueryCause> {
         let context = context_of(who, query, request_of(query, Vec::new()));
+        check_text_to_store(&query.sql)?;
         let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {
             let span = statements

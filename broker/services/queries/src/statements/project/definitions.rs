@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_api::SqlFile;
 use levada_sql::limits::SQL_DECLARATIONS_MAX;
 use levada_sql::plan::{Catalog as _, ObjectKind};
-use levada_sql::syntax::{Outline, Statement, parse_statements};
+use levada_sql::syntax::{Outline, Statement, check_text_to_store, parse_statements};
 use levada_sql::{Span, SqlError};
 use levada_threads::{CpuWork, run_for};
 
@@ -172,6 +172,9 @@ impl Definition {
     }
 
     fn parse(file: Option<usize>, text: &Arc<str>) -> Result<Vec<Self>, SqlError> {
+        if file.is_some() {
+            check_text_to_store(text)?;
+        }
         let statements = parse_statements(text)?.into_iter().map(Statement::replacing).map(Arc::new);
         statements
             .map(|statement| {
