@@ -67,7 +67,8 @@ impl Binder<'_> {
         let mut operands = Vec::new();
         let wants_intervals = wants_intervals(expr, wants_interval);
         for child in expr.children() {
-            operands.push(if is_lambda(child) {
+            let is_packed = matches!(expr.kind, ExprKind::In { .. }) && child.as_packed_list().is_some();
+            operands.push(if is_lambda(child) || is_packed {
                 Operand::null(child.span)
             } else {
                 self.bind(child, wants_intervals)?

@@ -34,8 +34,11 @@ pub const SQL_DECLARATION_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of keys in the condition of a `DELETE`. A query or a join that needs more keys scans the table
 /// instead of looking them up.
 pub const SQL_KEYS_MAX: usize = 10_000;
-/// Maximum number of distinct values from the subquery that selects which customers a ticket's query can see.
-pub const SQL_MEMBERSHIP_VALUES_MAX: usize = 1_000;
+/// Maximum number of distinct values in a subquery or a joined table through which a ticket's query selects the rows of
+/// another source.
+pub const SQL_MEMBERSHIP_VALUES_MAX: usize = 100_000;
+/// Maximum combined size of these values, as JSON.
+pub const SQL_MEMBERSHIP_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of rows from `GENERATE_SERIES` in `FROM`, and of elements from `GENERATE_ARRAY`.
 pub const SQL_SERIES_VALUES_MAX: usize = 100_000;
 /// Maximum combined size of the values in one `INSERT … VALUES` and the records made from them.

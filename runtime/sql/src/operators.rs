@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use levada_model::{Feature, Needs, Timestamp};
+use serde_json::value::RawValue;
 
 use crate::arithmetic;
 use crate::call::Function;
@@ -52,6 +53,10 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
         }
         ExprKind::Between { is_negated, .. } => Ok(condition(between(operands)?, *is_negated, expr)),
         ExprKind::In { list, is_negated: false, .. } if list.iter().all(Expr::is_join_key) => partner_of(operands),
+        ExprKind::In { list, is_negated, .. } if list.iter().any(|key| key.as_packed_list().is_some()) => {
+            needs.add(Feature::PackedLists);
+            Ok(condition(in_packed_list(operands.take(), list)?, *is_negated, expr))
+        }
         ExprKind::In { is_negated, .. } => Ok(condition(member_of(operands, needs)?, *is_negated, expr)),
         ExprKind::Like { escape, is_negated, .. } => Ok(condition(like(operands, *escape, needs)?, *is_negated, expr)),
         ExprKind::Case { operand, branches, .. } => case(operands, operand.is_some(), branches.len()),
@@ -68,6 +73,7 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
             let (keys, values) = entries.iter().map(|_| (operands.take(), operands.take())).unzip();
             map(keys, values)
         }
+        ExprKind::Struct(_) if expr.as_packed_list().is_some() => Err(misplaced_packed_list(expr)),
         ExprKind::Struct(fields) => structure(fields, operands.0.collect()),
         ExprKind::Call { .. } | ExprKind::Lambda { .. } | ExprKind::Over(_) | ExprKind::Query(_) => {
             unreachable!("the binder takes them")
@@ -126,21 +132,40 @@ fn member_of(mut operands: Operands, needs: &mut Needs) -> Result<Node, SqlError
 /// `IN` with [join keys](Expr::into_join_key). Only the types choose the conversion, and a key that does not fit equals
 /// nothing.
 fn partner_of(mut operands: Operands) -> Typed {
-    let mut value = operands.take();
+    let value = operands.take();
     let keys = operands.0.as_slice();
-    let common = keys.first().and_then(|key| comparison_type(value.ty(), key.ty()));
+    let constants =
+        keys.iter().map(|key| key.bound.constant().cloned().ok_or_else(|| key.error("a constant is expected")));
+    let constants = constants.collect::<Result<Vec<_>, _>>()?;
+    Ok((Type::Boolean, in_keys(value, keys[0].ty(), constants)?))
+}
+
+/// The same for a [packed list](Expr::into_packed_list).
+fn in_packed_list(value: Operand, list: &[Expr]) -> Result<Node, SqlError> {
+    let packed = if let [only] = list { only.as_packed_list() } else { None };
+    let Some((array, key_type)) = packed else { return Err(misplaced_packed_list(&list[0])) };
+    let keys: Vec<&RawValue> = serde_json::from_str(array).map_err(|_| misplaced_packed_list(&list[0]))?;
+    in_keys(value, key_type, keys.into_iter().map(|key| Value::Json(key.get().to_owned().into())).collect())
+}
+
+fn in_keys(mut value: Operand, key_type: &Type, keys: Vec<Value<'static>>) -> Result<Node, SqlError> {
+    let common = comparison_type(value.ty(), key_type);
     let conversion = match common.ok_or_else(|| value.error("the keys have another type: write CAST"))? {
         Type::Json => Conversion::Key,
         common => Conversion::Implicit(common),
     };
-    let mut set = Vec::new();
-    for key in keys {
-        let constant = key.bound.constant().ok_or_else(|| key.error("a constant is expected"))?;
-        set.push(conversion.run("", constant, &mut Faults::new(Timestamp(0))));
-    }
+    let mut set: Vec<_> =
+        keys.into_iter().map(|key| conversion.run("", &key, &mut Faults::new(Timestamp(0)))).collect();
     set.sort_by(Value::compare);
-    value.convert(conversion, &Type::Null);
-    Ok((Type::Boolean, Node::InSet(value.bound.into(), set)))
+    // Without a conversion, the column has the same index as for `=`.
+    if conversion != Conversion::Implicit(value.ty().clone()) {
+        value.convert(conversion, &Type::Null);
+    }
+    Ok(Node::InSet(value.bound.into(), set))
+}
+
+fn misplaced_packed_list(list: &Expr) -> SqlError {
+    SqlError::invalid(list.span, "a packed list is a JSON array, and stands alone after IN: rename its field")
 }
 
 fn like(mut operands: Operands, escape: Option<char>, needs: &mut Needs) -> Result<Node, SqlError> {

@@ -15,6 +15,7 @@ mod lexer;
 mod materialized;
 mod name;
 mod outline;
+mod packed_lists;
 mod parser;
 mod postgres;
 mod printer;

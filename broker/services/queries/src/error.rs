@@ -7,7 +7,7 @@ use levada_engine::{
 };
 use levada_model::{Denied, TopicName, Warning};
 use levada_processors::{ProcessorError, RunError};
-use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
+use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX, SQL_MEMBERSHIP_BYTES_MAX, SQL_MEMBERSHIP_VALUES_MAX};
 use levada_sql::{Position, Span, SqlError};
 use levada_streams::FileError;
 use thiserror::Error;
@@ -52,6 +52,13 @@ pub enum QueryCause {
         write EMIT CHANGES in place of LIVE to get each change"
     )]
     LiveResultTooLarge,
+    /// The rows through which the query of a ticket selects another source are beyond their limits.
+    #[error(
+        "the query of a ticket may select a source through {SQL_MEMBERSHIP_VALUES_MAX} values and \
+        {SQL_MEMBERSHIP_BYTES_MAX} bytes of a subquery or a joined table: give that source a column for the customer, \
+        and compare that column with ?"
+    )]
+    MembershipTooLarge,
     /// A push query has another meaning than at its start.
     #[error(
         "a stream, table, view or function of the query was replaced, dropped or rebuilt: run the query again, without a cursor"
@@ -201,6 +208,7 @@ impl QueryCause {
         match self {
             Self::Sql(error) => error.clone().into(),
             Self::LiveResultTooLarge => Self::LiveResultTooLarge,
+            Self::MembershipTooLarge => Self::MembershipTooLarge,
             Self::NamesChanged => Self::NamesChanged,
             Self::Denied(denied) => denied.clone().into(),
             Self::MirrorNotReady(reason) => Self::MirrorNotReady(reason.clone()),

@@ -49,6 +49,8 @@ const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 const RUN_BYTES: usize = 12 << 10;
 const STAGE_BYTES: usize = 6 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
+/// The same for the values of its memberships, which stay one text if they are many.
+const BYTES_PER_MEMBER_BYTE: usize = 6;
 
 /// Who gets the versions of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,6 +76,8 @@ struct LiveQuery {
     topics: Arc<[TopicName]>,
     /// For a plan with memberships, when it has their values.
     outer: Option<Outer>,
+    /// Until then, its plan keeps the joins of its memberships.
+    joins_end: Instant,
     alarm: Arc<Alarm>,
     /// One for each of the topics, from its first computation on.
     watches: Vec<Watch>,
@@ -146,6 +150,7 @@ impl LiveQuery {
             audience,
             statement: statement.clone(),
             outer: None,
+            joins_end: Instant::now(),
             alarm: Arc::default(),
             watches: Vec::new(),
             writers: service.warning_watches.watch(&topics),
@@ -268,9 +273,11 @@ impl LiveQuery {
             self.share.leave_subject();
         }
         let request = &self.context.request;
-        let request_bytes = request.sql.len()
-            + request.params.iter().chain(&self.context.members).map(|value| value.get().len()).sum::<usize>();
-        let of_plan = self.prepared.plan.stages.len() * STAGE_BYTES + request_bytes * BYTES_PER_REQUEST_BYTE;
+        let request_bytes = request.sql.len() + request.params.iter().map(|value| value.get().len()).sum::<usize>();
+        let member_bytes: usize = self.context.members.iter().map(|list| list.get().len()).sum();
+        let of_plan = self.prepared.plan.stages.len() * STAGE_BYTES
+            + request_bytes * BYTES_PER_REQUEST_BYTE
+            + member_bytes * BYTES_PER_MEMBER_BYTE;
         let of_watches: usize = self.watches.iter().map(Watch::memory_bytes).sum();
         let owner = ("the query", "let fewer rows pass WHERE");
         let needed = RUN_BYTES + of_plan + of_watches;

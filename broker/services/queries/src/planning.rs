@@ -34,6 +34,7 @@ struct PlanJob {
     set: Option<String>,
     page_params: Option<Vec<usize>>,
     members: Vec<Box<RawValue>>,
+    keeps_member_joins: bool,
     fields: Vec<(String, Vec<String>)>,
 }
 
@@ -82,6 +83,7 @@ impl QueryService {
             set,
             page_params,
             members: context.members.clone(),
+            keeps_member_joins: context.keeps_member_joins || !statement.is_live,
             fields,
         };
         let slices = self.processors.slices(&context.who);
@@ -110,7 +112,7 @@ impl QueryService {
 
 impl PlanJob {
     fn run(self) -> Result<(Planned, Vec<Warning>), QueryCause> {
-        let Self { engine, who, request, statement, set, page_params, members, fields } = self;
+        let Self { engine, who, request, statement, set, page_params, members, keeps_member_joins, fields } = self;
         let start = if set.is_some() && follows_set(&statement) { set } else { request.from.clone() };
         let settings = Settings {
             params: &request.params,
@@ -118,6 +120,7 @@ impl PlanJob {
             member_types: &[],
             lacks_page_values: page_params.is_some() && !who.acts_for_ticket(),
             members: &members,
+            keeps_member_joins,
             start,
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,

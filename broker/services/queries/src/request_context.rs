@@ -29,6 +29,8 @@ pub(crate) struct RequestContext {
     pub(crate) page_params: Option<Vec<usize>>,
     /// See [`Settings::members`](levada_sql::plan::Settings::members).
     pub(crate) members: Vec<Box<RawValue>>,
+    /// See [`Settings::keeps_member_joins`](levada_sql::plan::Settings::keeps_member_joins).
+    pub(crate) keeps_member_joins: bool,
 }
 
 impl RequestContext {
@@ -41,6 +43,7 @@ impl RequestContext {
             is_partial: false,
             start: None,
             page_params: None,
+            keeps_member_joins: false,
             members: Vec::new(),
         }
     }
@@ -55,6 +58,7 @@ impl RequestContext {
             is_partial: false,
             start: self.start.clone(),
             page_params: self.page_params.clone(),
+            keeps_member_joins: self.keeps_member_joins,
             members: Vec::new(),
         }
     }

@@ -35,6 +35,9 @@ pub struct Settings<'a> {
     /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The
     /// others have none.
     pub members: &'a [Box<RawValue>],
+    /// Whether `IN (SELECT …)` stays a join beside the list of its membership. The list then only saves work, and a
+    /// value in it that is no longer true admits no row. But the plan names its member, so no other one can share it.
+    pub keeps_member_joins: bool,
     /// Only the planner sets it: the last `params` are the lists of memberships, whose columns have these types.
     pub member_types: &'a [Type],
     /// Where streams begin, as `start` in a document.

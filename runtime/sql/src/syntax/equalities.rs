@@ -58,4 +58,5 @@ fn is_equality(term: &Expr) -> bool {
 fn is_value(expr: &Expr) -> bool {
     matches!(expr.kind, ExprKind::Parameter(_) | ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Boolean(_))
         || expr.is_join_key()
+        || expr.as_packed_list().is_some()
 }

@@ -7,6 +7,7 @@ use levada_model::Needs;
 
 use super::lexer::{HashRule, Token, TokenKind, tokens_by};
 use super::name::{Name, closest, is_reserved};
+use super::packed_lists::packed_bytes;
 use super::queries::NamedQuery;
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
@@ -56,11 +57,18 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn with_rule(rule: HashRule, text: &'a str) -> Result<Self, SqlError> {
-        if text.len() > SQL_TEXT_BYTES_MAX {
-            let detail = format!("the text has {} bytes: send at most {SQL_TEXT_BYTES_MAX} at once", text.len());
-            return Err(SqlError::too_large(Span::default(), detail));
-        }
-        let tokens = tokens_by(rule, text);
+        check_length(text.len())?;
+        Self::of_tokens(text, tokens_by(rule, text))
+    }
+
+    /// For a part of a document. Its packed lists have a limit of their own.
+    fn of_part(text: &'a str) -> Result<Self, SqlError> {
+        let tokens = tokens_by(HashRule::Comment, text);
+        check_length(text.len() - packed_bytes(&tokens))?;
+        Self::of_tokens(text, tokens)
+    }
+
+    fn of_tokens(text: &'a str, tokens: Vec<Token<'a>>) -> Result<Self, SqlError> {
         // The first word of such a text would get a misleading error.
         if let Some(zero) = tokens.iter().find(|token| token.text == "\0") {
             return Err(SqlError::syntax(zero.span, "the text has a zero byte, as UTF-16 has: save it as UTF-8"));
@@ -95,7 +103,7 @@ impl<'a> Parser<'a> {
 
     /// Parses a text that has nothing else.
     pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<T, SqlError> {
-        let mut parser = Self::new(text)?;
+        let mut parser = Self::of_part(text)?;
         let parsed = rule(&mut parser)?;
         needs.merge(parser.needs);
         if parser.is_at_end() { Ok(parsed) } else { Err(parser.unexpected("the end")) }
@@ -338,4 +346,12 @@ impl<'a> Parser<'a> {
         };
         SqlError::syntax(token.span, detail)
     }
+}
+
+fn check_length(bytes: usize) -> Result<(), SqlError> {
+    if bytes > SQL_TEXT_BYTES_MAX {
+        let detail = format!("the text has {bytes} bytes: send at most {SQL_TEXT_BYTES_MAX} at once");
+        return Err(SqlError::too_large(Span::default(), detail));
+    }
+    Ok(())
 }

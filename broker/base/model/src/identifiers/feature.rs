@@ -177,6 +177,7 @@ features! {
     SqlJsonValues = 18, "PARSE_JSON, JSONB_CONCAT and CONCAT_VALUES";
     SqlJoinParentheses = 18, "joins in parentheses";
     SinkFormats = 18, "the format of a sink";
+    PackedLists = 18, "packed lists after IN";
     UncommittedLag = 18, "the lag of groups in partitions without a committed offset";
 }
 

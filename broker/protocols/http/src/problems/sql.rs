@@ -29,7 +29,9 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
             })
         }
         QueryCause::Busy(reason) => Problem::new(ErrorCode::Overloaded, reason),
-        cause @ QueryCause::LiveResultTooLarge => Problem::new(ErrorCode::SqlTooLarge, cause.to_string()),
+        cause @ (QueryCause::LiveResultTooLarge | QueryCause::MembershipTooLarge) => {
+            Problem::new(ErrorCode::SqlTooLarge, cause.to_string())
+        }
         cause @ QueryCause::NamesChanged => Problem::new(ErrorCode::QueryChanged, cause.to_string()),
         cause @ (QueryCause::MirrorNotReady(_) | QueryCause::CommitGone(_)) => {
             Problem::new(ErrorCode::MirrorNotReady, cause.to_string())

@@ -1,6 +1,8 @@
 //! Decides which errors the holder of a ticket may read. The text of any other error may quote or count the records of
 //! other users.
 
+use levada_sql::SqlErrorKind;
+
 use crate::error::{QueryCause, QueryError};
 
 /// Why a named query has failed.
@@ -17,11 +19,18 @@ pub enum HolderError {
 impl HolderError {
     /// The error of a query with this text.
     pub(super) fn of_query(error: QueryError, sql: &str) -> Self {
+        // The same query may well succeed with a token, so only the log can tell its maker.
+        if matches!(&error.cause, QueryCause::MembershipTooLarge)
+            || matches!(&error.cause, QueryCause::Sql(fault) if fault.kind == SqlErrorKind::TooLarge)
+        {
+            tracing::warn!(%error, sql, "a query of a ticket exceeds a limit");
+        }
         match &error.cause {
             QueryCause::Field { field: "cursor", .. } => Self::invalid_cursor(),
             QueryCause::Field { .. }
             | QueryCause::Denied(_)
             | QueryCause::LiveResultTooLarge
+            | QueryCause::MembershipTooLarge
             | QueryCause::NamesChanged => Self::Shown(error),
             // The planner has rejected a value of the page.
             QueryCause::Sql(fault) if sql.get(fault.span.start as usize..fault.span.end as usize) == Some("?") => {

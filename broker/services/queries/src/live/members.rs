@@ -1,18 +1,27 @@
 //! The run of a ticket with memberships. It computes only these inner queries. The rest of its plan has their values,
 //! and is the same for all members of a team. So they share an *outer run*, whose versions each of them passes on while
-//! its own values hold.
+//! the rows of its memberships have not changed.
+//!
+//! Equal values would prove nothing, because a member can leave and come back. A run whose memberships change all
+//! the time stops sharing for a while: its plan [keeps their joins](levada_sql::plan::Settings::keeps_member_joins), so
+//! its outer run reads them together with the other rows.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use levada_model::Timestamp;
 use levada_threads::boxed;
 use serde_json::value::RawValue;
+use tokio::time::Instant;
 
-use super::{Audience, LiveQuery};
+use super::{Audience, LiveQuery, definitions};
 use crate::error::QueryCause;
 use crate::live_run::{LiveMember, Present, Version};
-use crate::mirrors::Commits;
-use crate::query::{Computation, Memberships, outer_hash};
+use crate::query::{Memberships, outer_hash};
+use crate::request_context::RequestContext;
+
+/// After so many attempts at one version, a run keeps the joins of its memberships for this time.
+const SHARED_ATTEMPTS_MAX: usize = 3;
+const JOINS_TIME: Duration = Duration::from_secs(30);
 
 /// A member in an outer run.
 pub(super) struct Outer {
@@ -22,19 +31,34 @@ pub(super) struct Outer {
 }
 
 impl LiveQuery {
-    /// The present version of the outer run, if the memberships still have their values after it. None if there is a
-    /// new plan, or if the outer run must compute again.
+    /// The present version of the outer run, if the holder may see it. None if there is a new plan, or if a membership
+    /// has changed meanwhile. `attempt` counts from 0 for each version.
     #[boxed]
-    pub(super) async fn confirm_outer_version(&mut self, has_arrival: bool) -> Result<Option<Present>, QueryCause> {
+    pub(super) async fn confirm_outer_version(
+        &mut self,
+        has_arrival: bool,
+        attempt: usize,
+    ) -> Result<Option<Present>, QueryCause> {
+        if attempt == SHARED_ATTEMPTS_MAX {
+            self.joins_end = Instant::now() + JOINS_TIME;
+        }
+        let keeps_member_joins = Instant::now() < self.joins_end;
+        if keeps_member_joins != self.context.keeps_member_joins {
+            let context = self.context.again_for(self.context.who.clone());
+            self.plan_for(RequestContext { keeps_member_joins, ..context }).await?;
+        }
         // The first plan has no values yet.
-        if self.context.members.len() < self.prepared.memberships.len() {
-            self.compute_memberships().await?;
+        let is_stale = self.alarm.is_set()
+            || self.context.members.len() < self.prepared.memberships.len()
+            || (keeps_member_joins && self.have_memberships_changed().await?);
+        if is_stale && !self.compute_memberships().await? {
             return Ok(None);
         }
-        let present = match self.outer_version(has_arrival).await {
+        // An older version may be from a time when the holder was no member.
+        let present = match self.outer_version(has_arrival || is_stale).await {
             Ok(present) => present,
             Err(QueryCause::NamesChanged) => {
-                self.plan_again(Vec::new()).await?;
+                self.plan_again().await?;
                 return Ok(None);
             }
             Err(cause) => {
@@ -43,13 +67,8 @@ impl LiveQuery {
             }
         };
         // After the outer computation, so that it has read no row that was written after the holder's removal.
-        self.catch_up().await?;
-        self.check_clock(self.now()).await;
-        if self.alarm.is_set() {
-            let Some(commits) = self.compute_memberships().await? else { return Ok(None) };
-            if !commits.is_empty() && !self.confirm_commits(&commits, &present.version).await? {
-                return Ok(None);
-            }
+        if !keeps_member_joins && self.have_memberships_changed().await? {
+            return Ok(None);
         }
         Ok(Some(Present { version: self.pass_on(present.version).await, as_of: present.as_of }))
     }
@@ -80,63 +99,58 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// Runs the inner queries, and returns their commits if the plan has their values. If not, it plans again.
-    async fn compute_memberships(&mut self) -> Result<Option<Commits>, QueryCause> {
-        let permit = self.begin_computation().await?;
-        let commits = self.fix_commits(&Commits::default()).await?;
+    /// Whether a write or the clock may have changed their rows since their last computation began.
+    async fn have_memberships_changed(&mut self) -> Result<bool, QueryCause> {
+        self.catch_up().await?;
+        self.check_clock(self.now()).await;
+        Ok(self.alarm.is_set())
+    }
+
+    /// Runs the inner queries, and gives the plan their values. False if a definition has changed meanwhile.
+    async fn compute_memberships(&mut self) -> Result<bool, QueryCause> {
+        let _permit = self.begin_computation().await?;
+        let commits = self.fix_commits().await?;
         let as_of = self.now();
-        let (lists, mut computations) = self.run_memberships(as_of, &commits).await?;
-        drop(permit);
-        if !self.has_values(&lists) {
-            self.plan_again(lists).await?;
-            return Ok(None);
+        let mut computations = Vec::new();
+        let mut memberships = Memberships::default();
+        while let Some(mut membership) = memberships.next(&self.prepared) {
+            let index = computations.len();
+            let computation = self.run_plan(index, as_of, &commits).await?;
+            computation.rows.iter().try_for_each(|(_, row)| membership.add(&String::from_utf8_lossy(row)))?;
+            if !self.set_values(index, membership.list()).await? {
+                return Ok(false);
+            }
+            computations.push(computation);
+            memberships.push(membership);
         }
         self.end_computation(&mut computations)?;
         self.warn_of_mirrors(&commits).await;
         self.check_clock(as_of).await;
-        Ok(Some(commits))
+        Ok(true)
     }
 
-    /// Whether the memberships, which have their values at these commits, also had them at those of an outer version.
-    /// A member may have left and come back in between.
-    async fn confirm_commits(&mut self, commits: &Commits, of_outer: &Arc<Version>) -> Result<bool, QueryCause> {
-        let outer = self.outer.as_mut().expect("it has joined");
-        // So no later version is from before these commits.
-        outer.member.sync();
-        let is_known = outer.confirmed.as_ref().is_some_and(|confirmed| Arc::ptr_eq(confirmed, of_outer));
-        if is_known || !commits.differ(&of_outer.commits) {
+    /// Plans again if a membership has other values than before. The watches stay, unless a definition has changed too:
+    /// then it returns false.
+    async fn set_values(&mut self, index: usize, list: Box<RawValue>) -> Result<bool, QueryCause> {
+        if self.context.members.get(index).is_some_and(|known| known.get() == list.get()) {
             return Ok(true);
         }
-        let _permit = self.service.live_permits.take(&self.context.who).await;
-        let found = match self.fix_commits(&of_outer.commits).await {
-            Ok(earlier) => self.run_memberships(self.now(), &earlier).await,
-            Err(cause) => Err(cause),
-        };
-        match found {
-            Ok((lists, _)) => Ok(self.has_values(&lists)),
-            Err(cause) if cause.awaits_commit() => Ok(false),
-            Err(cause) => Err(cause),
+        let mut members = self.context.members.clone();
+        match members.get_mut(index) {
+            Some(known) => *known = list,
+            None => members.push(list),
         }
-    }
-
-    async fn run_memberships(
-        &mut self,
-        as_of: Timestamp,
-        commits: &Commits,
-    ) -> Result<(Vec<Box<RawValue>>, Vec<Computation>), QueryCause> {
-        let mut computations = Vec::new();
-        let mut memberships = Memberships::default();
-        while let Some(mut membership) = memberships.next(&self.prepared) {
-            let computation = self.run_plan(computations.len(), as_of, commits).await?;
-            computation.rows.iter().try_for_each(|(_, row)| membership.add(&String::from_utf8_lossy(row)))?;
-            computations.push(computation);
-            memberships.push(membership);
+        let context = RequestContext { members, ..self.context.again_for(self.context.who.clone()) };
+        let prepared = self.plan(&context).await;
+        if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
+            self.plan_again().await?;
+            return Ok(false);
         }
-        Ok((memberships.lists(), computations))
-    }
-
-    fn has_values(&self, lists: &[Box<RawValue>]) -> bool {
-        lists.iter().map(|list| list.get()).eq(self.context.members.iter().map(|list| list.get()))
+        self.prepared = Arc::new(prepared?);
+        self.context = context;
+        self.compiled.truncate(index + 1);
+        self.leave_outer_run();
+        Ok(true)
     }
 
     /// The version of this run with the rows of an outer version. It is the present one if nothing has changed.
@@ -156,7 +170,6 @@ impl LiveQuery {
                 columns: of_outer.columns.clone(),
                 rows: of_outer.rows.clone(),
                 warnings,
-                commits: Commits::default(),
                 changes,
                 share: of_outer.share.clone(),
             }),

@@ -8,7 +8,6 @@ use levada_engine::Permit;
 use levada_model::{Timestamp, Warning, WarningCode};
 use levada_processors::FlawedValues;
 use levada_threads::boxed;
-use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::clock::{now_of, valid_until};
@@ -19,10 +18,10 @@ use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::query::{Computation, Earlier, compute, describe, distinct_warnings, permissions, prepare};
 use crate::request_context::RequestContext;
-use crate::watcher::{SourceRead, Watch};
+use crate::watcher::Watch;
 
-/// The run of a ticket rests after so many computations whose results it could not show.
-const ATTEMPTS_MAX: usize = 4;
+/// A run rests after so many attempts at a version, each of which has ended with a new plan or a lost commit.
+const ATTEMPTS_MAX: usize = 8;
 
 impl LiveQuery {
     /// Computes the query if its result may have changed, and publishes the present version. After an error it may be
@@ -38,7 +37,7 @@ impl LiveQuery {
             self.check_mirrors().await;
         }
         if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
-            self.plan_again(Vec::new()).await?;
+            self.plan_again().await?;
         } else if self.prepared.is_sampled && self.version.is_some() {
             self.follow_sample().await?;
         }
@@ -62,10 +61,13 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// With these values of its memberships. The new plan may read other topics and columns.
+    /// Without the values of its memberships. The new plan may read other topics and columns.
     #[boxed]
-    pub(super) async fn plan_again(&mut self, members: Vec<Box<RawValue>>) -> Result<(), QueryCause> {
-        let context = RequestContext { members, ..self.context.again_for(self.context.who.clone()) };
+    pub(super) async fn plan_again(&mut self) -> Result<(), QueryCause> {
+        self.plan_for(self.context.again_for(self.context.who.clone())).await
+    }
+
+    pub(super) async fn plan_for(&mut self, context: RequestContext) -> Result<(), QueryCause> {
         let prepared = self.plan(&context).await?;
         self.context = context;
         self.replace_plan(prepared);
@@ -84,7 +86,7 @@ impl LiveQuery {
     }
 
     /// While a rebuild publishes, the viewers keep their version.
-    async fn plan(&self, context: &RequestContext) -> Result<PreparedQuery, QueryCause> {
+    pub(super) async fn plan(&self, context: &RequestContext) -> Result<PreparedQuery, QueryCause> {
         // The context has the values of its first member, which a new plan could use. So each member plans for itself.
         if self.audience == Audience::Members {
             return Err(QueryCause::NamesChanged);
@@ -109,12 +111,10 @@ impl LiveQuery {
 
     /// After an arrival, the version has all earlier writes.
     async fn present_version(&mut self, has_arrival: bool) -> Result<Present, QueryCause> {
-        let mut attempts = 0;
         let mut gone = None;
-        while attempts < ATTEMPTS_MAX + self.prepared.memberships.len() {
-            attempts += 1;
+        for attempt in 0..ATTEMPTS_MAX {
             let present = if self.audience.confirms(&self.prepared) {
-                self.confirm_outer_version(has_arrival).await
+                self.confirm_outer_version(has_arrival, attempt).await
             } else {
                 self.own_version(has_arrival).await
             };
@@ -125,13 +125,14 @@ impl LiveQuery {
                     gone = Some(cause);
                     self.alarm.set();
                     if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
-                        self.plan_again(Vec::new()).await?;
+                        self.plan_again().await?;
                     }
                 }
                 Err(cause) => return Err(cause),
             }
         }
-        Err(gone.unwrap_or_else(moving_rows))
+        Err(gone
+            .unwrap_or_else(|| QueryCause::Busy("the definitions of the query keep changing; try again".to_owned())))
     }
 
     /// The watch of the topics would notice a new warning only a second later.
@@ -212,33 +213,23 @@ impl LiveQuery {
     }
 
     async fn compute_version(&mut self) -> Result<Option<Present>, QueryCause> {
-        let mut withheld: Option<Arc<Rows>> = None;
-        for _ in 0..ATTEMPTS_MAX {
-            let permit = self.begin_computation().await?;
-            let commits = self.fix_commits(&Commits::default()).await?;
-            let as_of = self.now();
-            let mut computation = self.run_plan(0, as_of, &commits).await?;
-            if self.prepared.is_rebuilt(&self.service.engine.image()) {
-                drop(permit);
-                self.plan_again(Vec::new()).await?;
-                return Ok(None);
-            }
-            self.kept = computation.kept.take();
-            self.extent = Some(std::mem::take(&mut computation.extent));
-            self.flawed_values = std::mem::take(&mut computation.flawed_values);
-            self.counts.computations += 1;
-            let sources = self.end_computation(std::slice::from_mut(&mut computation))?;
-            self.warn_of_mirrors(&commits).await;
-            self.warn_of_old_rows();
-            // This computation has found the holder's rows after the earlier one had read their partners.
-            let is_confirmed =
-                withheld.is_some() && computation.rows.changes_from(withheld, &self.context.who).await.list.is_empty();
-            if is_confirmed || commits.is_one_snapshot(&self.topics) || !self.may_have_foreign_rows(&sources).await? {
-                return Ok(Some(Present { version: self.version_of(computation.rows, commits).await?, as_of }));
-            }
-            withheld = Some(computation.rows);
+        let permit = self.begin_computation().await?;
+        let commits = self.fix_commits().await?;
+        let as_of = self.now();
+        let mut computation = self.run_plan(0, as_of, &commits).await?;
+        if self.prepared.is_rebuilt(&self.service.engine.image()) {
+            drop(permit);
+            self.plan_again().await?;
+            return Ok(None);
         }
-        Err(moving_rows())
+        self.kept = computation.kept.take();
+        self.extent = Some(std::mem::take(&mut computation.extent));
+        self.flawed_values = std::mem::take(&mut computation.flawed_values);
+        self.counts.computations += 1;
+        self.end_computation(std::slice::from_mut(&mut computation))?;
+        self.warn_of_mirrors(&commits).await;
+        self.warn_of_old_rows();
+        Ok(Some(Present { version: self.version_of(computation.rows).await?, as_of }))
     }
 
     /// Returns when the run may compute. Each change from then on can set the alarm again.
@@ -252,8 +243,8 @@ impl LiveQuery {
     }
 
     /// Call it after [`begin_computation`](Self::begin_computation). Then each later commit can set the alarm.
-    pub(super) async fn fix_commits(&self, pinned: &Commits) -> Result<Commits, QueryCause> {
-        self.service.mirrors.fix(&self.context.who, Some(&self.prepared.image), &self.topics, pinned).await
+    pub(super) async fn fix_commits(&self) -> Result<Commits, QueryCause> {
+        self.service.mirrors.fix(&self.context.who, Some(&self.prepared.image), &self.topics, &Commits::default()).await
     }
 
     /// Adds to the warnings of the last computation. The readers of a materialized view ask the mirrors by themselves.
@@ -277,15 +268,14 @@ impl LiveQuery {
         }
     }
 
-    /// Waits for the changes of what these computations have read, and returns that.
-    pub(super) fn end_computation(&mut self, computations: &mut [Computation]) -> Result<Vec<SourceRead>, QueryCause> {
+    /// Waits for the changes of what these computations have read.
+    pub(super) fn end_computation(&mut self, computations: &mut [Computation]) -> Result<(), QueryCause> {
         let sources: Vec<_> = computations.iter_mut().flat_map(|computation| computation.sources.drain(..)).collect();
         self.watches.iter_mut().for_each(|watch| watch.end_computation(&sources, &self.context.who));
         self.clock = computations.iter_mut().flat_map(|computation| computation.clock.drain(..)).collect();
         self.warnings = computations.iter_mut().flat_map(|computation| computation.warnings.drain(..)).collect();
         self.counts.read += computations.iter().map(|computation| computation.read).sum::<u64>();
-        self.count_memory()?;
-        Ok(sources)
+        self.count_memory()
     }
 
     /// Returns when each topic has a watch and its leaders. So the runs of a topic without a leader do not take all
@@ -336,6 +326,7 @@ impl LiveQuery {
         let prepared = computed_queries(&self.prepared, self.audience)[index].clone();
         let earlier = Earlier { compiled: self.compiled_stages(index), groups: self.kept.take() };
         let rows = RowsWriter::new(&prepared, &self.service.row_secret);
+        let rows = if self.audience.confirms(&self.prepared) { rows.without_size_limits() } else { rows };
         let permissions = permissions(&self.service, &self.context.who, &prepared, false);
         let service = self.service.clone();
         let share = self.new_share();
@@ -344,28 +335,8 @@ impl LiveQuery {
         self.service.processors.slices(&self.context.who).drive(work).await
     }
 
-    /// For sources that share no snapshot. A row that has moved to another customer during a computation may have got
-    /// that customer's new partners, which the holder of a ticket must not see.
-    async fn may_have_foreign_rows(&self, sources: &[SourceRead]) -> Result<bool, QueryCause> {
-        if !self.context.who.acts_for_ticket() || sources.len() < 2 {
-            return Ok(false);
-        }
-        // A selector such as `LIKE` has no term. Then any table may be the one with the holder's rows.
-        let has_terms = sources.iter().any(|source| !source.selector.is_empty());
-        for source in
-            sources.iter().filter(|source| source.is_current_rows && (!source.selector.is_empty() || !has_terms))
-        {
-            for watch in &self.watches {
-                if watch.may_have_lost_row(source, &self.context.who).await? {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
     /// The present version if the computation has given the same, and otherwise the next one.
-    async fn version_of(&self, rows: Arc<Rows>, commits: Commits) -> Result<Arc<Version>, QueryCause> {
+    async fn version_of(&self, rows: Arc<Rows>) -> Result<Arc<Version>, QueryCause> {
         let who = &self.context.who;
         let (columns, warnings) = if self.audience == Audience::Topic {
             (Vec::new(), self.warnings.clone())
@@ -386,16 +357,7 @@ impl LiveQuery {
         let bytes = rows.memory_bytes() + changes.memory_bytes(&rows);
         share.set(bytes, ("the query", "add LIMIT"), &|| self.service.indexes.drop_oldest())?;
         let number = self.counts.versions + 1;
-        let commits = if self.audience == Audience::Members { commits } else { Commits::default() };
-        Ok(Arc::new(Version {
-            number,
-            columns,
-            rows,
-            warnings,
-            commits,
-            changes: Arc::new(changes),
-            share: Arc::new(share),
-        }))
+        Ok(Arc::new(Version { number, columns, rows, warnings, changes: Arc::new(changes), share: Arc::new(share) }))
     }
 
     /// All warnings of a version: about the text, these, about the writers, and those of the last computation.
@@ -423,8 +385,4 @@ impl LiveQuery {
     fn has_warnings(&self) -> bool {
         self.version.as_ref().is_some_and(|version| !version.warnings.is_empty())
     }
-}
-
-fn moving_rows() -> QueryCause {
-    QueryCause::Busy("rows move between customers faster than the query reads them; try again".to_owned())
 }

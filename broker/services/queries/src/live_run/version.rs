@@ -13,7 +13,6 @@ use levada_threads::{CpuWork, run_for};
 
 use crate::error::QueryCause;
 use crate::memory::Share;
-use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 
 /// A key has 12 hexadecimal digits.
@@ -28,8 +27,6 @@ pub(crate) struct Version {
     pub(crate) columns: Vec<SqlColumn>,
     pub(crate) rows: Arc<Rows>,
     pub(crate) warnings: Vec<Warning>,
-    /// Only in an outer run: those at which it was first computed.
-    pub(crate) commits: Commits,
     /// From the version before it, which most viewers have.
     pub(crate) changes: Arc<Changes>,
     /// Its memory counts for as long as a slow viewer keeps it.
@@ -176,6 +173,11 @@ impl RowsWriter {
             limit: plan.limit.unwrap_or(u64::MAX),
             has_size_limits: !prepared.is_materialized,
         }
+    }
+
+    /// For rows that no viewer gets.
+    pub(crate) fn without_size_limits(self) -> Self {
+        Self { has_size_limits: false, ..self }
     }
 
     /// Whether `LIMIT` is reached.

@@ -184,20 +184,6 @@ impl Commits {
         self.0.iter().flat_map(|commit| &commit.tables).filter(|table| table.name == *topic).find_map(|table| table.cut)
     }
 
-    /// Whether all these topics are read at one commit of one database.
-    pub(crate) fn is_one_snapshot(&self, topics: &[TopicName]) -> bool {
-        self.0.len() == 1 && topics.iter().all(|topic| self.cut(topic).is_some())
-    }
-
-    /// Whether both read tables of one mirror, at different commits.
-    pub(crate) fn differ(&self, other: &Self) -> bool {
-        self.0.iter().filter(|own| own.has_cuts()).any(|own| {
-            let other = other.0.iter().find(|other| other.name == own.name && other.has_cuts());
-            let records = own.record.as_ref().zip(other.and_then(|other| other.record.as_ref()));
-            records.is_some_and(|(own, other)| !Arc::ptr_eq(own, other))
-        })
-    }
-
     fn add(&mut self, name: &MirrorName, mirror: &Arc<MirrorImage>, table: UsedTable) {
         match self.0.iter_mut().find(|commit| commit.name == *name) {
             Some(commit) => commit.tables.push(table),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_model::{Warning, json};
-use levada_sql::limits::{SQL_MEMBERSHIP_VALUES_MAX, SQL_TEXT_BYTES_MAX};
+use levada_sql::limits::{SQL_MEMBERSHIP_BYTES_MAX, SQL_MEMBERSHIP_VALUES_MAX};
 use serde_json::value::RawValue;
 
 use crate::error::QueryCause;
@@ -58,16 +58,14 @@ impl Membership {
                 self.bytes += value.len();
             }
         }
-        if self.values.len() > SQL_MEMBERSHIP_VALUES_MAX || self.bytes > SQL_TEXT_BYTES_MAX {
-            return Err(QueryCause::too_large(format!(
-                "the inner query that selects the customers has more than {SQL_MEMBERSHIP_VALUES_MAX} values, or more than \
-                 {SQL_TEXT_BYTES_MAX} bytes: select by a group that these customers share"
-            )));
+        if self.values.len() > SQL_MEMBERSHIP_VALUES_MAX || self.bytes > SQL_MEMBERSHIP_BYTES_MAX {
+            return Err(QueryCause::MembershipTooLarge);
         }
         Ok(())
     }
 
-    fn list(&self) -> Box<RawValue> {
+    /// Its values as a JSON array.
+    pub(crate) fn list(&self) -> Box<RawValue> {
         let values: Vec<_> = self.values.iter().map(String::as_str).collect();
         RawValue::from_string(format!("[{}]", values.join(","))).expect("each value is JSON")
     }

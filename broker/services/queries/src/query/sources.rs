@@ -3,6 +3,7 @@
 //! A *source* is a topic as one stage reads it. It has several *parts*: one for each partition, and one for the scan of
 //! a table's current rows. `start` makes the parts, and `rounds` decides how far each round reads them.
 
+mod consistency;
 mod key_filter;
 mod look_ups;
 mod notes;
@@ -37,6 +38,7 @@ use crate::lines::Permissions;
 use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
 
+use consistency::Consistency;
 pub(super) use key_filter::KeyFilter;
 pub(crate) use notes::SECOND_MS;
 pub(super) use notes::SourceNotes;
@@ -73,6 +75,8 @@ pub(super) struct Sources {
     /// For each table with a key in two spellings, one of the rows.
     twins: BTreeMap<TopicName, Place>,
     writer_lag: Option<Box<WriterLag>>,
+    /// Only the query of a ticket has one.
+    consistency: Option<Box<Consistency>>,
 }
 
 /// What is the same for all sources of a query.
@@ -171,6 +175,7 @@ impl Sources {
         Self {
             service: service.clone(),
             permissions: permissions.clone(),
+            consistency: Consistency::of(&permissions.who, options.kind, &sources),
             options,
             sources,
             parts: Vec::new(),
@@ -252,8 +257,8 @@ impl Sources {
     }
 
     async fn read_stored(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
-        let Part { source, kind } = &mut self.parts[part];
-        let source = &self.sources[*source];
+        let Part { source: index, kind } = &mut self.parts[part];
+        let source = &self.sources[*index];
         let mut batch = match kind {
             PartKind::AwaitedScan => unreachable!("a look-up comes before the work of its join"),
             PartKind::Given(sections) => {
@@ -262,7 +267,10 @@ impl Sources {
             }
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
-                let batch = scan.read(&self.service, size).await?;
+                let mut batch = scan.read(&self.service, size).await?;
+                if let Some((consistency, batch)) = self.consistency.as_ref().zip(batch.as_mut()) {
+                    self.lost += consistency.drop_later_rows(*index, &source.topic, batch);
+                }
                 self.passed += std::mem::take(&mut scan.passed);
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
                 self.twins.extend(scan.twin.map(|place| (source.topic.name().clone(), place)));

@@ -60,7 +60,7 @@ pub(super) struct Stages {
     stages: Vec<Stage>,
     pub(super) sources: Sources,
     look_ups: LookUps,
-    /// Only if it may have to begin again: a source has an order, or is read at a commit.
+    /// Only if it may have to begin again: a source has an order or is read at a commit, or a ticket reads several.
     inputs: Option<Box<Inputs>>,
     pub(super) source_warnings: SourceWarnings,
     /// All that the query reads.
@@ -160,6 +160,8 @@ impl Stages {
             self.widen(sort).await?;
         } else if !self.look_ups.are_done() {
             Box::pin(self.advance_look_up()).await?;
+        } else if self.sources.needs_second_attempt() {
+            self.begin_second_attempt().await?;
         } else {
             // Until it has sorted, a sort gives no rows.
             return self.pull(self.unchecked_sort().unwrap_or(self.stages.len() - 1)).await;

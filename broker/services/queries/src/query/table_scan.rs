@@ -151,6 +151,20 @@ impl TableScan {
         ))
     }
 
+    /// The places that it reads next, in the order of their partitions and offsets.
+    pub(super) fn places_mut(&mut self) -> &mut VecDeque<Place> {
+        &mut self.places
+    }
+
+    /// Whether the file of its index has further places.
+    pub(super) fn has_pages(&self) -> bool {
+        self.pages.as_ref().is_some_and(|pages| !pages.has_ended())
+    }
+
+    pub(super) fn key_form(&self) -> &KeyForm {
+        &self.form.keys
+    }
+
     /// About how many rows are left.
     pub(super) fn left(&self) -> usize {
         self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)

@@ -20,9 +20,6 @@ pub(crate) struct SourceRead {
     pub(crate) selection: Selection,
     /// The keys of a table that it has asked for or read, unless the selection is [`Selection::All`].
     pub(crate) keys: Vec<KeyHash>,
-    /// The first term of the source's `WHERE`, or the branches of its `OR`. In the query of a ticket, it selects the
-    /// holder's rows.
-    pub(crate) selector: Vec<RoutingTerm>,
     /// Whether it has read only the current rows of a table, which compaction keeps.
     pub(crate) is_current_rows: bool,
 }
@@ -125,22 +122,6 @@ impl Watch {
         if has_new_column || index.tags_after(self.began).is_none_or(|changes| has_any(&self.tags, changes)) {
             index.set_alarm(self.id);
         }
-    }
-
-    /// Whether a row that the computation has read may have left the source's selector since the computation began.
-    pub(crate) async fn may_have_lost_row(&self, read: &SourceRead, who: &Principal) -> Result<bool, QueryCause> {
-        if read.topic != self.watcher.topic.id() {
-            return Ok(false);
-        }
-        self.catch_up(who).await?;
-        let keys = sorted(read.keys.iter().copied().map(Tag::of_key).collect());
-        let values = sorted(read.selector.iter().flat_map(|term| self.tags_of_values(term)).collect());
-        let has_all_keys = matches!(read.selection, Selection::All);
-        let index = self.watcher.tags.lock();
-        let Some(changes) = index.tags_after(self.began) else { return Ok(true) };
-        let mut records = changes.split_inclusive(|tag| *tag == Tag::RECORD);
-        Ok(changes.contains(&Tag::EVERYTHING)
-            || records.any(|record| (has_all_keys || has_any(&keys, record)) && !has_any(&values, record)))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -2,8 +2,9 @@
 //!
 //! A join would read the rows of all customers. So the inner query gets a plan of its own, which runs first, and the
 //! term becomes `shop IN (?)` with the list of its values. That is a selector like any other. The query then no longer
-//! names its member, so members with equal lists can share it. Not here: the lists of all other spellings, whose joins
-//! stay (`selectors`), and how these plans run (`levada_queries`).
+//! names its member, so members with equal lists can share it, unless it [keeps the join](Settings::keeps_member_joins)
+//! too. Not here: the lists of all other spellings, whose joins always stay (`selectors`), and how these plans run
+//! (`levada_queries`).
 
 use std::sync::Arc;
 
@@ -24,6 +25,10 @@ use crate::syntax::{
 };
 use crate::types::Type;
 use crate::value::Value;
+
+/// A list with more values, or more bytes, is [packed](Expr::into_packed_list).
+const WRITTEN_VALUES_MAX: usize = 1_000;
+const WRITTEN_BYTES_MAX: usize = 16 << 10;
 
 /// Takes the memberships out of one statement.
 struct Memberships<'a> {
@@ -93,10 +98,20 @@ impl Memberships<'_> {
     /// From the inside, because a membership may depend on another one.
     fn take_from_query(&mut self, query: &mut Query) {
         query.inner_queries_mut().into_iter().for_each(|inner| self.take_from_query(inner));
-        let Some(condition) = &mut query.condition else { return };
-        let mut of_page = trees::conjuncts(condition.clone());
-        of_page.retain(|term| self.has_page_value(term));
-        self.take_from_term(condition, &of_page);
+        let Some(condition) = &query.condition else { return };
+        let written = trees::conjuncts(condition.clone());
+        let of_page: Vec<_> = written.iter().filter(|term| self.has_page_value(term)).cloned().collect();
+        let mut terms = written.clone();
+        let mut joins = Vec::new();
+        for (term, written) in terms.iter_mut().zip(written) {
+            let lists = self.types.len();
+            self.take_from_term(term, &of_page);
+            if self.settings.keeps_member_joins && self.types.len() > lists {
+                joins.push(written);
+            }
+        }
+        terms.append(&mut joins);
+        query.condition = trees::all(terms);
     }
 
     /// `of_page` has the terms with values of the page that each row must meet too.
@@ -185,6 +200,10 @@ impl<'a> Members<'a> {
     pub(in crate::plan) fn beside(&self, tested: &Type) -> Result<Vec<Expr>, SqlError> {
         if matches!(self.list, "null" | "[]") {
             return Ok(vec![Expr::new(ExprKind::Null, self.span).with(self.provenance)]);
+        }
+        if self.list.len() > WRITTEN_BYTES_MAX || json::elements(self.list).count() > WRITTEN_VALUES_MAX {
+            let values = Expr::new(ExprKind::String(self.list.to_owned()), self.span).with(self.provenance);
+            return Ok(vec![values.into_packed_list(self.sql_type)]);
         }
         json::elements(self.list).map(|member| self.constant(member, tested)).collect()
     }

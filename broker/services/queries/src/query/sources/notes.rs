@@ -166,12 +166,8 @@ impl Source {
             }
             RowSelection::Term(_) | RowSelection::Union(_) | RowSelection::All => (Selection::All, Vec::new()),
         };
-        let selector = match &self.selection {
-            RowSelection::Union(terms) => terms.clone(),
-            RowSelection::All | RowSelection::Keys(_) | RowSelection::Term(_) => selector.into_iter().collect(),
-        };
         let is_current_rows = matches!(self.begin, Begin::CurrentRows | Begin::LookedUpRows);
-        Some(SourceRead { topic: self.topic.id(), selection, keys, selector, is_current_rows })
+        Some(SourceRead { topic: self.topic.id(), selection, keys, is_current_rows })
     }
 }
 

@@ -42,14 +42,14 @@ impl Sources {
         orders.filter_map(|order| order.sort.zip(order.bound))
     }
 
-    /// Takes the place of the sources of the same plan, with which the result of a sort was short. Call it before they
-    /// are open.
-    pub(in crate::query) fn widen(&mut self, earlier: &Self, sort: usize) {
+    /// Takes the place of earlier sources of the same plan, with a wider bound for the sort whose result was short.
+    /// Call it before they are open.
+    pub(in crate::query) fn replace(&mut self, earlier: &Self, short_sort: Option<usize>) {
         let orders = self.sources.iter_mut().flat_map(|source| &mut source.order);
         for (order, narrow) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {
             order.read_before = earlier.read;
             order.selection.count = narrow.selection.count;
-            if order.sort == Some(sort) {
+            if short_sort.is_some() && order.sort == short_sort {
                 // Ties, NULLs and other sources can make an attempt much more expensive than its bound says.
                 let read = usize::try_from(earlier.read - narrow.read_before).unwrap_or(usize::MAX);
                 order.selection.count =

@@ -105,6 +105,7 @@ impl Sources {
     async fn note_ends(&mut self, selection: SourceSelection) -> Result<(), QueryCause> {
         // The first of a round's steps that note ends opens all sources.
         if selection != SourceSelection::JoinedTables {
+            self.fix_window().await?;
             for source in 0..self.sources.len() {
                 self.open_source(source).await?;
             }
@@ -131,6 +132,9 @@ impl Sources {
             let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows);
             if selection.includes(source.is_joined_table()) && !is_scanned {
                 part.note_end(self.must_reach_ends)?;
+                if let Some(consistency) = &self.consistency {
+                    part.noted_end = part.noted_end.min(consistency.end_of(&part.reader));
+                }
                 part.noted_end = source.cut.map_or(part.noted_end, |cut| cut.end);
             }
             let is_delayed = !is_first_round && matches!(source.begin, Begin::Stream(..));

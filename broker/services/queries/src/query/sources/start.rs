@@ -127,7 +127,8 @@ impl Sources {
         let is_mirrored = self.service.engine.image().mirror_of(topic.name()).is_some();
         let form = if is_mirrored { form } else { form.with_spellings_of(key_columns.as_deref()) };
         let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection), cut: *cut };
-        let (scan, partitions) = TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
+        let (mut scan, partitions) =
+            TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
         *key_columns = None;
         if let Some(order) = order {
             order.bound = scan.bound;
@@ -141,6 +142,9 @@ impl Sources {
             // A push query stays for long, and its selection can be large.
             *selection = RowSelection::All;
             readers.extend(partitions.into_iter().map(|partition| partition.reader));
+        }
+        if let Some(consistency) = &mut self.consistency {
+            consistency.restrict(index, &self.sources[index], &mut scan);
         }
         Ok((PartKind::Scan(Some(Box::new(scan))), readers))
     }

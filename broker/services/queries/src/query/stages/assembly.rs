@@ -157,7 +157,8 @@ impl Stages {
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
         };
         let look_ups = plan.look_ups.iter().filter(|look_up| !stages[look_up.stage].gives_history);
-        let may_begin_again = sources.iter().any(|source| source.order.is_some() || source.cut.is_some());
+        let may_begin_again = sources.iter().any(|source| source.order.is_some() || source.cut.is_some())
+            || (permissions.who.acts_for_ticket() && !plan.is_push && sources.len() > 1);
         Ok(Self {
             service: service.clone(),
             look_ups: LookUps::new(look_ups.cloned().collect()),

@@ -1,6 +1,7 @@
 //! Checks the bounds of the sources that a sort with a limit needs only the first rows of. Such a sort runs before the
 //! query gives a row. If a row beyond the bound could be in its result, the whole query begins again with a wider
-//! bound. At last there is no bound. A query whose commit is gone begins again in the same way.
+//! bound. At last there is no bound. A query whose commit is gone begins again in the same way, and so does the
+//! query of a ticket whose rows have changed while it opened its sources.
 //!
 //! Not here: which sorts these are (`levada_sql`), and how an index finds a bound (`key_index`).
 
@@ -28,10 +29,23 @@ impl Stages {
     pub(super) async fn widen(&mut self, sort: usize) -> Result<(), QueryCause> {
         let inputs = self.inputs.as_deref().expect("a source has an order");
         let mut wider = Self::new(&self.service, inputs.clone()).await?;
-        wider.sources.widen(&self.sources, sort);
+        wider.sources.replace(&self.sources, Some(sort));
         wider.sources.open(None).await?;
         wider.begin_round().await?;
         self.replace_with(wider).await;
+        Ok(())
+    }
+
+    /// Begins again with rows that have existed together. After an error it may be called again.
+    #[boxed]
+    pub(super) async fn begin_second_attempt(&mut self) -> Result<(), QueryCause> {
+        let inputs = self.inputs.as_deref().expect("the query has several sources");
+        let mut second = Self::new(&self.service, inputs.clone()).await?;
+        second.sources.replace(&self.sources, None);
+        second.sources.follow_first_attempt(&self.sources).await?;
+        second.sources.open(None).await?;
+        second.begin_round().await?;
+        self.replace_with(second).await;
         Ok(())
     }
 
