@@ -226,3 +226,28 @@ test('the page of a query shows its rebuild, and leads to the statement that can
   await page.goto('/ui/processors/counted');
   await expect(rebuild).toContainText('has cancelled it');
 });
+
+test('a change with a warning waits for the user, and no statement runs twice', async ({ page, broker }) => {
+  await runSql(
+    broker,
+    `CREATE TABLE cards (id INT PRIMARY KEY, data JSON); CREATE STREAM log (n INT);
+     INSERT INTO cards VALUES (1, '{"a":1}'), (2, '{"a":2}')`,
+  );
+  await page.goto('/ui/sql');
+  await page
+    .getByRole('textbox', { name: 'SQL' })
+    .fill(
+      'INSERT INTO log VALUES (1); DELETE FROM cards WHERE data->aa IS NULL; SELECT COUNT(*) AS n FROM log',
+    );
+  await page.getByRole('button', { name: 'Run' }).click();
+  const dialog = page.getByRole('dialog', { name: 'Change 2 rows despite a warning?' });
+  await expect(dialog).toContainText('no field aa');
+  await expectAccessible(page);
+  await page.keyboard.press('Enter');
+  await expect(page.getByRole('status')).toHaveText('Cancelled');
+
+  await page.getByRole('button', { name: 'Run' }).click();
+  await dialog.getByRole('button', { name: 'Change 2 rows' }).click();
+  await expect(page.getByRole('list', { name: 'Statements that have run' })).toContainText('2 records');
+  await expect(resultRows(page)).toHaveText(['2']);
+});

@@ -4,7 +4,7 @@ import { cellsOf } from '../../src/pages/sql/cells';
 import { suggest } from '../../src/pages/sql/completion';
 import { splitLines } from '../../src/pages/sql/requests';
 import { ResultBuilder, ROWS_MAX } from '../../src/pages/sql/result';
-import { lastStatement, quoteName, rangeOf } from '../../src/pages/sql/text';
+import { divideAt, lastStatement, quoteName, rangeOf } from '../../src/pages/sql/text';
 
 test.each([
   ['SELECT 1', 'SELECT 1'],
@@ -18,6 +18,17 @@ test.each([
   ['#> a; b\nSELECT j #--- c; d', 'SELECT j'],
 ])('the last statement of %j is %j', (text, expected) => {
   expect(lastStatement(text).text).toBe(expected);
+});
+
+test('the statements after a suspicious one keep their places and the last SET, and no earlier one stays', () => {
+  const text = "SET 'a'='b'; INSERT '🌊;';\nSET 'a'='c'; DELETE x; -- why\nSELECT 1";
+  const from = text.indexOf('DELETE');
+  const range = { from, to: from + 'DELETE x'.length };
+  expect(divideAt(text, range)).toEqual({
+    statement: `${' '.repeat(25)}\n${' '.repeat(13)}DELETE x`,
+    rest: `${' '.repeat(25)}\nSET 'a'='c';${' '.repeat(17)}\nSELECT 1`,
+  });
+  expect(divideAt(text.replace('SELECT 1', ';'), range).rest).toBeUndefined();
 });
 
 test('a name has quotes if it is no plain word', () => {

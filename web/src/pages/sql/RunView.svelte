@@ -6,6 +6,7 @@
   import Time from '../../components/Time.svelte';
   import Warnings from '../../components/Warnings.svelte';
   import { formatCount, formatSpan, plural } from '../../format';
+  import ChangeDialog from './ChangeDialog.svelte';
   import DoneList from './DoneList.svelte';
   import PlanList from './PlanList.svelte';
   import { isNewestFirst, type Result } from './result';
@@ -24,6 +25,7 @@
   const empty = $derived(state === 'running' && !result?.asOf ? 'No rows yet' : 'No rows');
   const status = $derived.by(() => {
     if (error) return { kind: 'failed', text: 'Failed' } as const;
+    if (state === 'cancelled') return { kind: 'idle', text: 'Cancelled' } as const;
     if (state !== 'running') return { kind: 'idle', text: state === 'ended' ? 'Done' : 'Stopped' } as const;
     if (result?.ageMs) return { kind: 'waiting', text: `${formatSpan(result.ageMs)} behind` } as const;
     return result?.hasCaughtUp
@@ -57,7 +59,11 @@
   {/if}
   {#if error?.problem?.effect === 'partial'}<span class="wait">The statements before it have run.</span>{/if}
   {#if state === 'stopped' && !result}<span class="wait">Statements may have run.</span>{/if}
+  {#if state === 'cancelled'}
+    <span class="wait">The statement with the warning and all later ones have not run.</span>
+  {/if}
 </div>
+{#if run.question}<ChangeDialog question={run.question} />{/if}
 <Problem {error} />
 {#if result}
   <DoneList lines={result.done} />

@@ -3,15 +3,25 @@
 import { ApiError, type Schemas } from '../../api/client';
 import { streamLines } from './requests';
 import { ResultBuilder, type Result } from './result';
+import { divideAt, rangeOf } from './text';
 
 /** The page does not read while it waits for the next draw, so a fast query is slowed down at the broker. */
 const DRAW_MS = 30;
+
+/** An `UPDATE` or a `DELETE` that has a warning, and waits for the user. */
+export interface Question {
+  statement: string;
+  problem: Schemas['Problem'];
+  answer: (agrees: boolean) => void;
+}
 
 export class Run {
   /** `undefined` until the broker has planned the last statement. */
   result = $state.raw<Result>();
   error = $state.raw<ApiError>();
-  state = $state<'running' | 'ended' | 'stopped'>('running');
+  question = $state.raw<Question>();
+  state = $state<'running' | 'ended' | 'stopped' | 'cancelled'>('running');
+  readonly #builder = new ResultBuilder();
   readonly #abort = new AbortController();
 
   constructor(readonly request: Schemas['SqlRequest']) {
@@ -24,24 +34,57 @@ export class Run {
   }
 
   async #read() {
-    const builder = new ResultBuilder();
     const { signal } = this.#abort;
     try {
-      for await (const lines of streamLines(this.request, signal)) {
-        try {
-          const now = Date.now();
-          for (const line of lines) builder.add(line, now);
-        } finally {
-          this.result = builder.build();
-        }
-        if (this.result.isCut && !this.result.push) return this.stop();
-        if (!document.hidden) await new Promise((resolve) => setTimeout(resolve, DRAW_MS));
-      }
+      await this.#runStatements();
       if (this.result?.kind && !this.result.hasEnded)
         throw new ApiError('The response ended before the query did.');
     } catch (error) {
       if (!signal.aborted) this.error = ApiError.from(error);
     }
-    if (!signal.aborted) this.state = 'ended';
+    if (!signal.aborted && this.state === 'running') this.state = 'ended';
   }
+
+  /** The statements before a suspicious one have run, so the next requests have only that one and the rest. */
+  async #runStatements() {
+    let sql: string | undefined = this.request.sql;
+    while (sql !== undefined) {
+      try {
+        return await this.#send({ ...this.request, sql, strict_changes: hasChange(sql) || undefined });
+      } catch (error) {
+        const { problem } = ApiError.from(error);
+        const range = rangeOf(sql, problem);
+        if (problem?.code !== 'suspicious-change' || !range) throw error;
+        if (!(await this.#ask(sql.slice(range.from, range.to), problem))) return;
+        const { statement, rest } = divideAt(sql, range);
+        await this.#send({ ...this.request, sql: statement });
+        sql = rest;
+      }
+    }
+  }
+
+  async #ask(statement: string, problem: Schemas['Problem']): Promise<boolean> {
+    const agrees = await new Promise<boolean>((answer) => (this.question = { statement, problem, answer }));
+    this.question = undefined;
+    if (!agrees) this.state = 'cancelled';
+    return agrees;
+  }
+
+  async #send(request: Schemas['SqlRequest']) {
+    for await (const lines of streamLines(request, this.#abort.signal)) {
+      try {
+        const now = Date.now();
+        for (const line of lines) this.#builder.add(line, now);
+      } finally {
+        this.result = this.#builder.build();
+      }
+      if (this.result.isCut && !this.result.push) return this.stop();
+      if (!document.hidden) await new Promise((resolve) => setTimeout(resolve, DRAW_MS));
+    }
+  }
+}
+
+/** Only such a text gets `strict_changes`, so that queries also work at an older node during an upgrade. */
+function hasChange(sql: string): boolean {
+  return /\b(update|delete)\b/i.test(sql);
 }

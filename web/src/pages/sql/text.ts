@@ -116,6 +116,28 @@ export function rangeOf(text: string, problem?: Partial<Schemas['Problem']>): Ra
   return { from, to: advance(text, from, problem.length ?? 0) };
 }
 
+/**
+ * Two texts: the statement in `range` alone, and the statements after it, if there are any. These keep the last `SET`
+ * before them. All else becomes spaces, so that an error has the same line and column as in the whole text.
+ */
+export function divideAt(text: string, range: Range): { statement: string; rest: string | undefined } {
+  const statement = blank(text.slice(0, range.from)) + text.slice(range.from, range.to);
+  const next = splitStatements(scan(text.slice(range.to)))[0]?.[0];
+  if (!next) return { statement, rest: undefined };
+  const earlier = splitStatements(scan(text.slice(0, range.from)));
+  const set = earlier.findLast(([first]) => first?.text.toUpperCase() === 'SET') ?? [];
+  const from = set[0]?.from ?? 0;
+  const to = set.length > 0 ? text.indexOf(';', set.at(-1)?.to) + 1 : 0;
+  const start = range.to + next.from;
+  const rest =
+    blank(text.slice(0, from)) + text.slice(from, to) + blank(text.slice(to, start)) + text.slice(start);
+  return { statement, rest };
+}
+
+function blank(text: string): string {
+  return text.replace(/[^\n]/gu, ' ');
+}
+
 function advance(text: string, from: number, codePoints: number): number {
   return from + [...text.slice(from, from + 2 * codePoints)].slice(0, codePoints).join('').length;
 }

@@ -107,6 +107,22 @@ fn on_a_terminal_each_destructive_command_names_its_dependents_and_asks() {
 }
 
 #[test]
+fn on_a_terminal_a_change_with_a_warning_asks_and_no_statement_runs_twice() {
+    let server = Server::new(&[]);
+    let tables = r#"CREATE TABLE t (id INT PRIMARY KEY, n INT, data JSON); INSERT INTO t VALUES (1, 0, '{"a":1}')"#;
+    server.levada(&["sql", tables]).ok();
+    let text = "UPDATE t SET n = n + 1;\nUPDATE t SET n = n + 10 WHERE data->aa IS NULL; UPDATE t SET n = n + 100";
+    let error = answer(&server, &["sql", text], "n\n").failed(1);
+    for expected in ["no field aa", "This changes 1 row. Continue? [y/N]", "the statement in line 2"] {
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+    assert_eq!(answer(&server, &["sql", text], "y\n").code, Some(0));
+    assert_eq!(answer(&server, &["sql", text, "--yes"], "n\n").code, Some(0));
+    assert_eq!(server.levada(&["sql", text]).code, Some(0));
+    assert_eq!(server.levada(&["sql", "SELECT n FROM t", "--output", "ndjson"]).out, "{\"n\":334}\n");
+}
+
+#[test]
 fn on_a_terminal_revoking_a_token_or_deleting_its_principal_asks() {
     let server = Server::new(&["--auth=on"]);
     let as_operator = |line: &str| {

@@ -97,6 +97,141 @@ fn no_row_changes_by_a_value_that_cannot_be_read() {
 }
 
 #[test]
+fn an_inner_query_that_drops_a_record_fails_the_statement_whichever_rows_are_selected() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 0), ('b', 2, 0); {}", TABLE.replace(" t ", " u ")))
+            .await;
+        node.sql("CREATE STREAM s (id STRING, at TIMESTAMP) WITH (TIMESTAMP='at')").await;
+        node.write("s", &[("", r#"{"id":"b","at":"n/a"}"#, 1)]).await;
+        node.write("u", &[("a", r#"{"n":1}"#, 1), ("b", r#"{"n":"few"}"#, 1)]).await;
+        node.write("t", &[("c", r#"{"n":3,"m":" skipped, because module "}"#, 1)]).await;
+        check(
+            &node,
+            r#"DELETE FROM t WHERE NOT EXISTS (SELECT 1 FROM s WHERE s.id = t.id); -- error: "n/a"
+            DELETE FROM t WHERE EXISTS (SELECT 1 FROM s WHERE s.id = t.id); -- error: "n/a"
+            UPDATE t SET n = (SELECT COUNT(*) FROM s) WHERE id = 'a'; -- error: "n/a"
+            DELETE FROM t WHERE id IN ('a', 'b') AND EXISTS (SELECT 1 FROM u WHERE u.id = t.id AND u.n > 0); -- error: "few"
+            DELETE FROM t WHERE id IN (SELECT id FROM t WHERE m > 0); -- error: because module
+            UPDATE t SET n = n WHERE m = 0 AND id IN (SELECT id FROM t); -- warning: because module
+            DELETE FROM t WHERE m > 0; -- warning: because module
+            SELECT n AS v FROM t ORDER BY id; -- rows: [1,2,3]"#,
+        )
+        .await;
+    });
+}
+
+#[test]
+fn the_start_of_push_queries_does_not_hide_a_stream_from_a_change() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0), ('c', 0, 0)")).await;
+        node.sql("CREATE STREAM s (id STRING); INSERT INTO s VALUES ('a'), ('b')").await;
+        let delete = "DELETE FROM t WHERE id NOT IN (SELECT id FROM s)";
+        let latest = SqlRequest { from: Some("latest".to_owned()), ..sql_request(delete) };
+        let error = node.try_sql(&me(), latest).await.unwrap_err();
+        assert!(matches!(error.cause, QueryCause::Field { field: "from", .. }), "{error}");
+        let tail = SqlRequest { from: Some("tail:1".to_owned()), strict_changes: true, ..sql_request(delete) };
+        let error = node.try_sql(&me(), tail).await.unwrap_err();
+        assert!(matches!(error.cause, QueryCause::Suspicious { .. }), "{error}");
+
+        let set = "SET 'auto.offset.reset' = 'latest'";
+        let explain = format!("EXPLAIN {delete}");
+        assert_eq!(node.rows(&format!("{set}; {explain}")).await, node.rows(&explain).await);
+        assert_eq!(node.sql(&format!("{set}; {delete}")).await[1]["rows"], 1);
+    });
+}
+
+#[test]
+fn with_strict_changes_a_warning_stops_a_statement_before_its_first_write() {
+    on_one_node(async |node| {
+        node.sql("CREATE TABLE t (id TIMESTAMP PRIMARY KEY, data JSON, due TIMESTAMP)").await;
+        node.sql(r#"INSERT INTO t VALUES ('2026-01-01', '{"a":1}', NOW()), ('2026-01-02', '{"a":2}', NOW())"#).await;
+        let strict = async |sql| node.try_sql(&me(), SqlRequest { strict_changes: true, ..sql_request(sql) }).await;
+        for (sql, expected_rows, reason) in [
+            ("DELETE FROM t WHERE data->aa IS NULL", 2, "no field aa"),
+            ("UPDATE t SET data = 1 WHERE due > 1900000000", 2, "seconds"),
+            ("DELETE FROM t WHERE id = 1900000000", 1, "seconds"),
+        ] {
+            let error = strict(sql).await.expect_err(sql);
+            assert!(matches!(error.cause, QueryCause::Suspicious { rows, .. } if rows == expected_rows), "{error}");
+            assert!(error.to_string().contains(reason), "{error}");
+            assert_eq!(error.position.expect("a position").length as usize, sql.len());
+        }
+        assert_eq!(strict("DELETE FROM t WHERE data->aa = 1").await.unwrap()[0]["rows"], 0);
+        assert_eq!(strict("DELETE FROM t WHERE data->a = 1").await.unwrap()[0]["rows"], 1);
+        assert_eq!(changed(&node, "DELETE FROM t WHERE data->aa IS NULL").await, 1);
+    });
+}
+
+/// The value of `data` after an `UPDATE` of the row with this value.
+async fn assigned(node: &Node, old: &Value, value: &str, params: &Value) -> Result<Value, QueryError> {
+    node.write("t", &[("a", &json!({"data": old, "name": "[7]"}).to_string(), 1)]).await;
+    let params = serde_json::from_str(&params.to_string()).expect("an array");
+    node.try_sql(&me(), SqlRequest { params, ..sql_request(&format!("UPDATE t SET data = {value}")) }).await?;
+    Ok(node.rows("SELECT data FROM t").await[0]["data"].clone())
+}
+
+#[test]
+fn a_value_for_a_json_column_or_for_a_field_stays_json() {
+    on_one_node(async |node| {
+        node.create_table("t", 1).await;
+        let none = json!([]);
+        let object = json!({"a": 1});
+        let merged = json!({"a": 1, "z": 1});
+        for (old, value, new) in [(json!("x"), "data || name", "x[7]"), (json!(1), "data || '[2]'", "1[2]")] {
+            assert_eq!(assigned(&node, &old, value, &none).await.expect(value), new);
+        }
+        for is_declared in [false, true] {
+            if is_declared {
+                node.sql("CREATE TABLE t (id STRING PRIMARY KEY, data JSON, name STRING)").await;
+            }
+            for (old, value, params, new) in [
+                (&object, r#"data || '{"z":1}'"#, json!([]), &merged),
+                (&object, "data || ?", json!([{"z": 1}]), &merged),
+                (&object, "data || ?::jsonb", json!([r#"{"z":1}"#]), &merged),
+                (&object, "JSON_CONCAT(data, ?)", json!([{"z": 1}]), &merged),
+                (&object, r#"'{"a":1,"z":1}'::jsonb"#, json!([]), &merged),
+                (&object, "(SELECT u.data || JSON_BUILD_OBJECT('z', 1) FROM t u)", json!([]), &merged),
+                (&object, "CASE WHEN name = '' THEN 'none' ELSE data END", json!([]), &object),
+                (&Value::Null, "COALESCE(data, '{}') || ?", json!([{"a": 1}]), &object),
+                (&json!([1]), "data || '2' || TO_JSON('[3]')", json!([]), &json!([1, 2, "[3]"])),
+                (&json!("x"), "data || ' ' || data", json!([]), &json!("x x")),
+                (&object, "?", json!(["[1]"]), &json!("[1]")),
+            ] {
+                assert_eq!(assigned(&node, old, value, &params).await.expect(value), *new, "{value}");
+            }
+            for value in [r#"data || '{"z":'"#, "'x'::jsonb"] {
+                assert!(assigned(&node, &object, value, &none).await.expect_err(value).to_string().contains("JSON"));
+            }
+        }
+        check(
+            &node,
+            r#"INSERT INTO t VALUES ('a', '{"a":1}', ''), ('b', '[1]'::JSON || '2', ''), ('c', '1'::JSON || '2', '');
+            SELECT data AS v FROM t ORDER BY id; -- rows: [{"a":1},[1,2],[1,2]]
+            SELECT data || '[3]' AS v FROM t WHERE id = 'b'; -- rows: ["[1,2][3]"]"#,
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_row_keeps_a_time_and_a_new_column_is_no_misspelling() {
+    on_one_node(async |node| {
+        check(
+            &node,
+            "CREATE TABLE t (id INT PRIMARY KEY, at STRING, title STRING) WITH (TIMESTAMP='at');
+            INSERT INTO t VALUES (1, '2026-01-31', 'x');
+            UPDATE t SET at = NULL; -- error: it is the TIMESTAMP column
+            UPDATE t SET at = title; -- error: it is the TIMESTAMP column
+            UPDATE t SET at = '2026-02-01';
+            CREATE OR REPLACE TABLE t (id INT PRIMARY KEY, at STRING, title STRING, titles INT) WITH (TIMESTAMP='at');
+            CREATE OR REPLACE TABLE t (id INT PRIMARY KEY, at STRING, titel STRING) WITH (TIMESTAMP='at');
+            -- warning: did you mean title?",
+        )
+        .await;
+    });
+}
+
+#[test]
 fn an_update_outlasts_a_burst_of_writes_to_its_key_and_says_what_to_do_about_endless_ones() {
     simulate(1, async {
         let cluster = start("('a', 0, 0)").await;
