@@ -2,7 +2,9 @@
 //! `levada-http`).
 
 mod live;
+mod moves;
 mod neighbours;
+mod parents;
 mod selectors;
 mod teams;
 

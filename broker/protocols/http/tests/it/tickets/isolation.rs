@@ -276,6 +276,57 @@ async fn no_frame_shows_the_records_of_another_customer() {
     );
 }
 
+/// Each order belongs to shop 8 for as long as its parcel has the marker. All marked parcels are identical.
+async fn move_orders(shop: &Shop, rounds: usize) {
+    for round in 0..rounds {
+        for (topic, value) in [
+            ("orders", json!({ "shop": 8 })),
+            ("parcels", json!({ "label": MARKER })),
+            ("parcels", json!({ "label": "own" })),
+            ("orders", json!({ "shop": 7 })),
+        ] {
+            produce(&shop.broker, topic, json!([{ "key": (round % 3).to_string(), "value": value }])).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_query_shows_the_marker_of_an_order_that_moves_while_it_runs() {
+    let shop = Shop::start().await;
+    let tables = "CREATE TABLE orders (id STRING PRIMARY KEY, shop INT);
+        CREATE TABLE parcels (id STRING PRIMARY KEY, label STRING)";
+    lines(run(&shop.broker, tables).await);
+    for sql in [
+        "SELECT p.label FROM parcels p JOIN orders o ON o.id = p.id WHERE o.shop = ?",
+        "SELECT label FROM parcels WHERE id IN (SELECT id FROM orders WHERE shop = ?)",
+    ] {
+        move_orders(&shop, 3).await;
+        let queries =
+            json!({ "once": { "sql": sql, "params": [7] }, "live": { "sql": format!("LIVE {sql}"), "params": [7] } });
+        let ticket = shop.ticket(json!({ "queries": queries })).await;
+        let mut socket = open_socket(&shop.broker, &ticket).await;
+        socket.send(json!({ "type": "subscribe", "id": "s", "name": "live", "versions": true })).await;
+        socket.credit(100_000).await;
+        let one_time_queries = async {
+            loop {
+                let lines = result(get(&shop.broker, "/v1/sql?name=once", &ticket).await).to_string();
+                assert_reveals_nothing(sql, &lines);
+                assert!(lines.contains(r#""type":"end""#), "{sql}: {lines}");
+            }
+        };
+        tokio::select! {
+            () = one_time_queries => (),
+            () = move_orders(&shop, quick_or_full(15, 500)) => (),
+        }
+        lines(run(&shop.broker, "INSERT INTO parcels VALUES ('0', 'last')").await);
+        let mut frames = String::new();
+        while !frames.contains(r#""label":"last""#) {
+            frames.push_str(&socket.expect("sql").await.to_string());
+        }
+        assert_reveals_nothing(sql, &frames);
+    }
+}
+
 #[tokio::test]
 async fn no_version_of_a_live_query_shows_the_records_of_another_customer() {
     let (shop, _) = prepare().await;

@@ -1,14 +1,13 @@
 //! The bounded queries of a dashboard in a ticket: the values of the page, and access by membership.
 
 use levada_api::NamedQuery;
-use levada_harness::me;
+use levada_harness::{me, produce};
 use levada_queries::HolderError;
 use levada_soak::quick_or_full;
-use levada_sql::limits::SQL_MEMBERSHIP_VALUES_MAX;
 use serde_json::{Value, json};
 
 use super::{declare, lines_of, run, run_as, ticket_query, write_rows};
-use crate::support::{Node, on_one_node, rows_of, sql_request};
+use crate::support::{Node, on_one_node, record_at, rows_of, sql_request};
 
 const MEMBERSHIP: &str = "shop IN (SELECT shop FROM members WHERE member = ?)";
 
@@ -93,7 +92,7 @@ fn a_holder_reads_why_its_value_is_rejected() {
 }
 
 #[test]
-fn a_membership_selects_by_its_present_rows_up_to_its_limit() {
+fn a_membership_selects_by_its_present_rows() {
     on_one_node(async |node| {
         declare(&node).await;
         write_rows(&node).await;
@@ -102,29 +101,28 @@ fn a_membership_selects_by_its_present_rows_up_to_its_limit() {
         node.sql("DELETE FROM members WHERE id IN ('a', 'b')").await;
         assert_eq!(numbers(&node, &text, json!([])).await.unwrap(), json!([]));
 
-        let rows: Vec<_> = (0..SQL_MEMBERSHIP_VALUES_MAX).map(|n| format!("('{n}', 7, {})", 7 + 2 * n)).collect();
+        let rows: Vec<_> = (0..1_001).map(|n| format!("('{n}', 7, {})", 7 + 2 * n)).collect();
         node.sql(&format!("INSERT INTO members VALUES ('again', 7, 7), {}", rows.join(", "))).await;
         assert_eq!(numbers(&node, &text, json!([])).await.unwrap(), json!([1]));
 
         node.write("members", &[("a", r#"{"member":7,"shop":"text"}"#, 1)]).await;
         let lines = lines_of(&mut run(&node, &text).await.unwrap(), &text).await;
         assert!(lines.iter().any(|line| line["type"] == "warning"), "{lines:?}");
-
-        node.sql("INSERT INTO members VALUES ('a', 7, 0)").await;
-        let error = numbers(&node, &text, json!([])).await.unwrap_err();
-        assert!(format!("{error:?}").contains("more than 1000 values"), "{error:?}");
     });
 }
 
 #[test]
 fn a_membership_gives_a_ticket_the_rows_of_a_token_for_each_pair_of_types() {
     let shops = r#"7 "7" "007" "7e0" 7.0 "7.0" 7.5 true "acme" "2026-01-01" "2026-01-01T00:00:00Z""#;
-    let types = ["JSON", "STRING", "BIGINT", "DOUBLE", "DECIMAL(4, 2)"];
+    let types = ["JSON", "STRING", "BIGINT", "DOUBLE", "DECIMAL(6, 2)"];
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
         for (n, shop) in shops.split(' ').enumerate() {
             node.write("s", &[("", &format!(r#"{{"member":7,"n":{n},"shop":{shop}}}"#), 1)]).await;
         }
+        // With these, a list is packed.
+        let many = (100..=1_100).map(|number| json!({ "member": 7, "n": 99, "shop": number }));
+        produce(&node, "s", many.map(|row| record_at("", &row.to_string(), 1)).collect()).await;
         for (index, sql_type) in types.iter().enumerate() {
             node.sql(&format!("CREATE STREAM s{index} (member INT, n INT, shop {sql_type}) WITH (KAFKA_TOPIC='s')"))
                 .await;
@@ -132,12 +130,12 @@ fn a_membership_gives_a_ticket_the_rows_of_a_token_for_each_pair_of_types() {
         let pairs = (0..types.len()).flat_map(|outer| (0..types.len()).map(move |inner| (outer, inner)));
         // A `STRING` cannot be compared with a number.
         for (outer, inner) in pairs.filter(|&(outer, inner)| outer == inner || types[outer.min(inner)] != "STRING") {
-            let sets = ["0", "1", "2, 8", "5", "6, 7, 9", "10"];
+            let sets = ["0", "1", "2, 8", "5", "6, 7, 9", "10", "0, 99", "1, 6, 99", "2, 5, 7, 8, 9, 99"];
             // In the quick form, the pairs take turns.
             let turns = quick_or_full(3, 1);
             for members in sets.into_iter().skip((outer + inner) % turns).step_by(turns) {
                 let shops = format!("SELECT shop FROM s{inner} WHERE member = ? AND n IN ({members})");
-                let text = format!("SELECT n FROM s{outer} WHERE shop IN ({shops}) ORDER BY n");
+                let text = format!("SELECT n FROM s{outer} WHERE shop IN ({shops}) AND n < 99 ORDER BY n");
                 let of_token = node.try_sql(&me(), sql_request(&text.replace('?', "7"))).await.expect(&text);
                 let of_ticket = lines_of(&mut run(&node, &text).await.expect(&text), &text).await;
                 assert_eq!(rows_of(&of_ticket), rows_of(&of_token), "{text}");

@@ -1,0 +1,172 @@
+//! Cards move between two teams all the time, and have a marker only while they belong to the other team. The holder's
+//! node has no replica of any topic, so several writes land between any two of its steps.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use levada_api::NamedQuery;
+use levada_harness::{pass, simulate};
+use levada_model::TicketQuery;
+use levada_queries::HolderLines;
+use levada_soak::quick_or_full;
+use serde_json::{Value, json};
+
+use super::{lines_until_quiet, next_lines, query_of, run_as};
+use crate::support::{Cluster, Node, rows_of};
+
+const MARKER: &str = "MARKER";
+/// Its row and its note are rewritten all the time, but it never moves.
+const BUSY_CARD: u32 = 0;
+/// The cards from 1 up to here leave and come back.
+const LAST_RETURNING_CARD: u32 = 3;
+/// The later cards up to here leave for ever, because the stream of activity keeps its markers.
+const LAST_CARD: u32 = 100;
+
+const QUERIES: [&str; 8] = [
+    "n.card, n.body FROM notes n JOIN cards c ON c.id = n.card WHERE c.team = ?",
+    // With a condition of their own, the notes are read before the cards.
+    "n.card, n.body FROM notes n JOIN cards c ON c.id = n.card WHERE c.team = ? AND n.kind = 1",
+    "card, body FROM notes WHERE card IN (SELECT id FROM cards WHERE team = ?)",
+    "card, body FROM notes WHERE kind = ? OR card IN (SELECT id FROM cards WHERE team = ?)",
+    "card, body FROM notes n WHERE EXISTS (SELECT 1 FROM cards c WHERE c.id = n.card AND c.team = ?)",
+    "n.card, n.body FROM cards c LEFT JOIN notes n ON n.card = c.id WHERE c.team = ? ORDER BY c.id LIMIT 3",
+    "n.card, MIN(n.body) AS body FROM cards c JOIN notes n ON n.card = c.id WHERE c.team = ? GROUP BY n.card",
+    "a.card, a.body FROM activity a JOIN cards c ON c.id = a.card WHERE c.team = ?",
+];
+
+/// Writes each topic at its leader, so that a write takes no time.
+struct Writer {
+    leaders: BTreeMap<&'static str, Node>,
+    has_identical_notes: bool,
+}
+
+impl Writer {
+    /// Also returns the node of the holder.
+    async fn start(cluster: &Cluster, has_identical_notes: bool) -> (Self, Node) {
+        let mut leaders = BTreeMap::new();
+        let mut ids = Vec::new();
+        for (topic, declaration) in [
+            ("cards", "TABLE cards (id INT PRIMARY KEY, team INT)"),
+            ("notes", "TABLE notes (id INT PRIMARY KEY, card INT, kind INT, body STRING)"),
+            ("activity", "STREAM activity (card INT, body STRING)"),
+        ] {
+            cluster.node(1).sql(&format!("CREATE {declaration} WITH (PARTITIONS=1, REPLICAS=1)")).await;
+            let leader = cluster.leader(topic, 0).await;
+            leaders.insert(topic, cluster.node(leader));
+            ids.push(leader);
+        }
+        let writer = Self { leaders, has_identical_notes };
+        for card in 0..=LAST_CARD {
+            writer.set_team(card, 7).await;
+        }
+        for card in 0..=LAST_RETURNING_CARD {
+            writer.set_note(card, "own", 0).await;
+        }
+        writer.write("activity", BUSY_CARD, json!({ "card": BUSY_CARD, "body": "own" })).await;
+        (writer, cluster.node(cluster.other_than(&ids)))
+    }
+
+    /// It never returns.
+    async fn move_cards(&self) {
+        for round in 0.. {
+            let card = 1 + round % LAST_RETURNING_CARD;
+            self.set_team(card, 8).await;
+            self.set_note(card, MARKER, round).await;
+            // So that the holder meets the moves in each of its steps.
+            pass(Duration::from_millis(u64::from(round % 7))).await;
+            self.set_note(card, "own", round).await;
+            self.set_team(card, 7).await;
+            self.set_team(BUSY_CARD, 7).await;
+            self.set_note(BUSY_CARD, "own", round).await;
+            let leaving = LAST_CARD.min(LAST_RETURNING_CARD + 1 + round);
+            self.set_team(leaving, 8).await;
+            self.write("activity", leaving, json!({ "card": leaving, "body": MARKER })).await;
+            pass(Duration::from_millis(u64::from(1 + round % 5))).await;
+        }
+    }
+
+    async fn set_team(&self, card: u32, team: u32) {
+        self.write("cards", card, json!({ "team": team })).await;
+    }
+
+    async fn set_note(&self, card: u32, text: &str, round: u32) {
+        let body = if self.has_identical_notes { text.to_owned() } else { format!("{text} {round}") };
+        self.write("notes", card, json!({ "card": card, "kind": 1, "body": body })).await;
+    }
+
+    async fn write(&self, topic: &str, key: u32, value: Value) {
+        let leader = &self.leaders[topic];
+        leader.write(topic, &[(&key.to_string(), &value.to_string(), leader.processors.engine().now().0)]).await;
+    }
+}
+
+async fn open(node: &Node, sql: &str) -> HolderLines {
+    let query = TicketQuery { params: vec![Some("7".to_owned()); sql.matches('?').count()], ..query_of(sql) };
+    run_as(node, "ana", query, NamedQuery::default()).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"))
+}
+
+#[track_caller]
+fn assert_own_rows(sql: &str, rows: &[Value]) {
+    assert!(!json!(rows).to_string().contains(MARKER), "{sql} shows another team's row: {rows:?}");
+    let of_busy_card = rows.iter().filter(|row| row["card"] == BUSY_CARD);
+    assert_eq!(of_busy_card.count(), 1, "{sql}: {rows:?}");
+}
+
+async fn check_one_time_results(node: &Node, select: &str) {
+    let sql = format!("SELECT {select}");
+    for _ in 0..quick_or_full(6, 60) {
+        let lines = lines_until_quiet(open(node, &sql).await).await;
+        assert!(lines.iter().all(|line| line["type"] != "warning"), "{sql}: {lines:?}");
+        assert_eq!(lines.last().expect("a line")["type"], "end", "{sql}");
+        assert_own_rows(&sql, &rows_of(&lines));
+    }
+}
+
+/// Each `sync` also shows that the run does not starve.
+async fn check_versions(node: &Node, select: &str) {
+    let sql = format!("LIVE SELECT {select}");
+    let mut lines = open(node, &sql).await;
+    let mut rows = BTreeMap::new();
+    for _ in 0..quick_or_full(4, 40) {
+        lines.sync();
+        while !lines.is_synced() {
+            for line in next_lines(&mut lines).await {
+                let key = line["key"].to_string();
+                match line["type"].as_str() {
+                    Some("row") => drop(rows.insert(key, line["row"].clone())),
+                    Some("delete") => drop(rows.remove(&key)),
+                    Some("caught_up") => assert_own_rows(&sql, &rows.values().cloned().collect::<Vec<_>>()),
+                    Some("progress") => assert_eq!(line["age_ms"], 0, "{sql} starves"),
+                    _ => (),
+                }
+            }
+        }
+    }
+}
+
+/// In the quick form, identical and distinct notes take turns.
+fn while_cards_move(check: impl AsyncFn(&Node, &str)) {
+    for (index, select) in QUERIES.into_iter().enumerate() {
+        for variant in index..index + quick_or_full(1, 2) {
+            simulate(variant as u64, async {
+                let cluster = Cluster::start(4).await;
+                let (writer, node) = Writer::start(&cluster, variant % 2 == 0).await;
+                tokio::select! {
+                    biased;
+                    () = writer.move_cards() => unreachable!("it never returns"),
+                    () = check(&node, select) => (),
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_one_time_query_shows_no_marker_and_loses_no_row_that_stays() {
+    while_cards_move(check_one_time_results);
+}
+
+#[test]
+fn no_version_shows_a_marker_or_loses_a_row_that_stays() {
+    while_cards_move(check_versions);
+}
