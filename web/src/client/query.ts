@@ -37,6 +37,8 @@ export class Query<R = Row> implements Api.Query<R> {
   readonly #syncs = new Syncs();
   /** While it has any, the page sees no change. Each is a call of the function `sync`. */
   readonly #holds = new Set<symbol>();
+  /** The warnings about rounded numbers. They stay until the parameters change, because no version repeats them. */
+  readonly #rounding = new Set<string>();
   #options: QueryOptions<R>;
   #state: QueryState<R> = { rows: [], warnings: [], isLoading: true, isFresh: false, isOld: false, ageMs: 0 };
   #published = this.#state;
@@ -128,6 +130,9 @@ export class Query<R = Row> implements Api.Query<R> {
     this.#options = { ...this.#options, params: [...params] };
     this.#channel?.close();
     this.#channel = this.#end = this.#columns = this.#cursor = this.#missingName = undefined;
+    const warnings = this.#state.warnings.filter((detail) => !this.#rounding.has(detail));
+    this.#rounding.clear();
+    this.#setWarnings(warnings);
     const isOld = this.#header !== undefined;
     this.#set({ isOld, isLoading: !isOld, isFresh: false, ageMs: 0, error: undefined });
     this.#runIfWanted();
@@ -250,9 +255,20 @@ export class Query<R = Row> implements Api.Query<R> {
   }
 
   #receive(frame: Frame, channel: Channel) {
-    if (frame.type === 'sql') this.#handle(frame.lines, channel);
-    else if (frame.type === 'synced') this.#syncs.noteSynced(frame.number);
+    if (frame.type === 'sql') {
+      for (const detail of frame.rounding) this.#noteRounding(detail);
+      this.#handle(frame.lines, channel);
+    } else if (frame.type === 'synced') {
+      this.#syncs.noteSynced(frame.number);
+    }
     this.#sendSync();
+  }
+
+  #noteRounding(detail: string) {
+    if (this.#rounding.has(detail)) return;
+    this.#rounding.add(detail);
+    this.#warn(detail);
+    this.#setWarnings(this.#state.warnings);
   }
 
   #handle(lines: SqlLine[], channel: Channel) {
@@ -335,7 +351,8 @@ export class Query<R = Row> implements Api.Query<R> {
     callPage(() => (this.#options.onWarning ?? console.warn)(detail));
   }
 
-  #setWarnings(warnings: string[]) {
+  #setWarnings(others: readonly string[]) {
+    const warnings = [...new Set([...others, ...this.#rounding])];
     if (warnings.join('\n') !== this.#state.warnings.join('\n')) this.#set({ warnings });
   }
 

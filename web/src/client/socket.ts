@@ -3,6 +3,7 @@
 
 import type { components } from '../../generated/schema';
 import { backoffMs, noBroker, RETRY_MS_MAX } from './broker';
+import { warningsOfRounding } from './digits';
 import { LOGGED_OUT, REJECTIONS_MAX, Tickets } from './tickets';
 import type { BrokerOptions, Problem } from './types/levada';
 
@@ -16,7 +17,8 @@ export type Frame = { id?: number | null } & (
   | { type: 'subscribed' | 'caught_up' | 'progress'; cursor: string; lag?: number; dropped?: number }
   | { type: 'records'; cursor: string; lag: number; dropped?: number; records: ReadRecord[] }
   | ({ type: 'gap' } & Schemas['GroupGap'])
-  | { type: 'sql'; lines: SqlLine[] }
+  // The socket adds `rounding`, because only it has the text of the frame.
+  | { type: 'sql'; lines: SqlLine[]; rounding: string[] }
   | { type: 'synced'; number: number }
   | { type: 'error'; problem: Schemas['Problem'] }
   | { type: 'welcome' | 'goaway' | 'pong' | 'expiring' | 'authenticated' | 'unsubscribed' }
@@ -164,7 +166,7 @@ export class Socket {
       socket.onclose = () => this.#reconnect();
       for (const member of [...this.#members]) member.subscribe();
     };
-    socket.onmessage = ({ data }: MessageEvent<string>) => this.#receive(JSON.parse(data) as Frame);
+    socket.onmessage = ({ data }: MessageEvent<string>) => this.#receive(data);
     socket.onclose = () => void this.#explainRejection(isTicketNew);
     this.#socket = socket;
   }
@@ -187,7 +189,9 @@ export class Socket {
     else this.#end(problem.status === 426 ? { ...problem, detail: REFUSED } : problem);
   }
 
-  #receive(frame: Frame) {
+  #receive(text: string) {
+    const frame = JSON.parse(text) as Frame;
+    if (frame.type === 'sql') frame.rounding = warningsOfRounding(text, frame.lines);
     this.#watchSilence();
     if (frame.type === 'error' && (frame.id == null || frame.problem.status === 401))
       this.#fail(frame.problem);

@@ -413,6 +413,28 @@ test('a store has the warnings and the age of its version, and its error', async
   expect(onWarning).toHaveBeenCalledOnce();
 });
 
+test('a rounded number gives one warning for its column, which later versions keep', async () => {
+  const onWarning = vi.fn();
+  const { store } = startStore({ onWarning });
+  const socket = await acceptQuery(LIVE);
+  const exact = '"at":9007199254740992,"sum":12.50000000000000000,"mean":0.30000000000000004,"far":1.5e300';
+  const texts = '"text":"a \\" 1234567890123456789"';
+  const rounded = '"id":1234567890123456789,"prices":[1,-0.1234567890123456789]';
+  for (const key of ['a', 'b']) {
+    const line = `{"type":"row","key":"${key}","row":{${exact},${texts},${rounded}}}`;
+    socket.onmessage?.({ data: `{"type":"sql","id":${socket.requests[0]?.id},"lines":[${line}]}` });
+    send(version());
+  }
+  expect(store.state.rows).toHaveLength(2);
+  expect(store.state.warnings).toEqual([
+    expect.stringContaining('the column id '),
+    expect.stringContaining('the column prices '),
+  ]);
+  expect(onWarning.mock.calls.flat()).toEqual(store.state.warnings);
+  store.setParams([1]);
+  expect(store.state.warnings).toEqual([]);
+});
+
 test('queries share a socket and a ticket, and the end of one leaves the others alone', async () => {
   const ticket = tickets();
   startStore({ ticket }).stop();
