@@ -7,6 +7,7 @@ import { EditorView, keymap, placeholder } from '@codemirror/view';
 import { completion } from '../../components/completion';
 import type { Catalog } from './catalog';
 import { KEYWORDS, suggest, TYPES } from './completion';
+import { scan } from './text';
 
 const DIALECT = SQLDialect.define({
   keywords: KEYWORDS.join(' ').toLowerCase(),
@@ -14,6 +15,18 @@ const DIALECT = SQLDialect.define({
   hashComments: true,
   doubleDollarQuotedStrings: true,
   identifierQuotes: '"`',
+});
+
+/** The library takes each `#` for a comment, so it gets a text with another symbol in operators such as `#>>`. */
+export const LANGUAGE = DIALECT.language.configure({
+  wrap(parse, input, _fragments, ranges) {
+    const text = input.read(0, input.length);
+    const operators = scan(text).filter((token) => token.kind === 'symbol' && token.text.startsWith('#'));
+    if (operators.length === 0) return parse;
+    const starts = new Set(operators.map(({ from }) => from));
+    const replaced = text.replace(/#/g, (hash, at: number) => (starts.has(at) ? '%' : hash));
+    return DIALECT.language.parser.startParse(replaced, [], ranges);
+  },
 });
 
 const THEME = EditorView.theme({
@@ -34,7 +47,7 @@ export function sql(currentCatalog: () => Catalog | undefined, run: () => void):
   }
 
   return [
-    DIALECT.extension,
+    LANGUAGE,
     THEME,
     placeholder('SELECT … FROM a topic'),
     completion([complete]),

@@ -132,6 +132,7 @@ SELECT id, tag FROM customers, unnest(tags) AS tag
 SELECT id, tags || ARRAY['x'] FROM customers
 SELECT id, profile @> '{"level": 1}' AS a, profile @> '{"likes": ["tea", 2]}'::jsonb AS b, profile->'likes' @> '"tea"' AS c FROM customers
 SELECT id, profile->>'city' AS a, profile->'likes'->1 AS b, profile->'likes'->>0 AS c, profile->'likes'->5 IS NULL AS d FROM customers
+SELECT id, profile #>> '{likes,0}' AS a, profile #> ARRAY['likes', '-1'] AS b FROM customers WHERE profile #>> '{city}'::text[] = 'c1'
 SELECT id FROM customers WHERE profile->'city' = '"c1"' AND profile->'level' = '1'
 SELECT id, coalesce(profile, '{}'::jsonb) FROM customers
 SELECT id, note ~ '^Note \d.end$' AS a, note ~* '^note 1' AS b, note !~ '2' AS c, note !~* 'NOTE' AS d FROM orders
@@ -195,6 +196,18 @@ def test_the_queries_of_a_feed_reader_give_the_rows_of_the_database(mirror: Mirr
     mirror.start(READER)
     assert all(mirror.database.run(query) for query in READER_QUERIES)
     assert [fault for query in READER_QUERIES if (fault := compare(mirror, query))] == []
+
+
+def test_the_text_that_postgresql_prints_for_a_view_with_joins_gives_its_rows(mirror: Mirror) -> None:
+    mirror.start(READER)
+    for sources in [
+        "feeds f JOIN categories c ON c.id = f.category_id LEFT JOIN feed_icons i ON i.feed_id = f.id JOIN users u ON u.id = f.user_id",
+        "(SELECT id FROM categories WHERE id < 3) c LEFT JOIN feeds f ON f.category_id = c.id CROSS JOIN users u",
+        "users u, feeds f LEFT JOIN categories c ON c.id = f.category_id",
+    ]:
+        mirror.database.run(f"CREATE OR REPLACE VIEW listed AS SELECT f.id, c.id AS category, u.username FROM {sources}")
+        printed = mirror.database.value("SELECT pg_get_viewdef('listed')")
+        assert "(" in printed and compare(mirror, printed) is None
 
 
 def test_an_everyday_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mirror) -> None:

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::TicketQuery;
+
 use super::*;
 use crate::support::{on_one_node, warnings_of};
 
@@ -47,5 +49,20 @@ fn a_statement_warns_of_a_comment_that_looks_like_an_operator() {
         for sql in ["SELECT 5 # 3", "CREATE STREAM s AS SELECT total # 4\nFROM orders"] {
             assert!(warnings_of(&node.sql(sql).await).concat().contains("# is no operator"), "{sql}");
         }
+    });
+}
+
+#[test]
+fn a_json_path_with_a_hash_hides_no_condition_and_a_ticket_cannot_have_one() {
+    on_one_node(async |node| {
+        node.sql("CREATE TABLE t (id INT PRIMARY KEY, title STRING, data JSON) WITH (PARTITIONS=1)").await;
+        node.write("t", &[("1", r#"{"data":{"a":["x"]}}"#, 1), ("2", r#"{"title":"kept"}"#, 1)]).await;
+        node.sql("UPDATE t SET title = data #>> '{a,0}' WHERE id = 1").await;
+        let titles = node.rows("SELECT title FROM t ORDER BY id").await;
+        assert_eq!(titles, [json!({"title": "x"}), json!({"title": "kept"})]);
+
+        let query = TicketQuery { sql: "SELECT data #> '{a}'\nFROM t".to_owned(), ..TicketQuery::default() };
+        let error = node.queries.check_ticket_query(&levada_harness::me(), &query).await.expect_err("a stored text");
+        assert!(error.to_string().contains("cannot have the operator #>"), "{error}");
     });
 }
