@@ -27,8 +27,29 @@ pub(crate) enum Provenance {
     ImpliedSelector,
     /// The division with this number, in a copy of an expression whose types are being checked.
     Quotient(u32),
+    /// A cast whose type says more in PostgreSQL than in the tree.
+    Cast(WrittenType),
+    /// The part of `EXTRACT`. In PostgreSQL, `DATE_PART` has another result type.
+    ExtractedPart,
+    /// A number in brackets. After `->`, the parser has converted a position from 0.
+    Subscript,
+    /// A part of a query over mirrored tables. The planner's notes have its PostgreSQL type under this index.
+    Checked(u32),
     /// A part of a value that a statement stores as JSON: in a declared column, or else in a field.
     AssignedJson { is_column: bool },
+}
+
+/// What the type of a [`Provenance::Cast`] means in PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WrittenType {
+    /// `NUMERIC` without a precision.
+    AnyDigits,
+    /// A type that shortens its values there, such as `VARCHAR(3)` or `REAL`.
+    Narrower,
+    /// `TIMESTAMP` without a time zone.
+    LocalTime,
+    /// A string. Unlike `->>`, the cast keeps the quotes of a JSON string there.
+    Text,
 }
 
 impl Provenance {
@@ -44,6 +65,10 @@ impl Provenance {
             | Self::DatabaseCast(_)
             | Self::ImpliedSelector
             | Self::AssignedJson { .. }
+            | Self::Cast(_)
+            | Self::ExtractedPart
+            | Self::Subscript
+            | Self::Checked(_)
             | Self::Quotient(_) => Self::Plain,
         }
     }
