@@ -42,7 +42,7 @@ pub(crate) use outline::string_literal;
 pub use outline::{Outline, terminated, with_partitions, with_property};
 pub(crate) use postgres::NamedType;
 pub(crate) use printer::List;
-pub(crate) use provenance::Provenance;
+pub(crate) use provenance::{Provenance, WrittenType};
 pub(crate) use queries::{Query, SetKind, SetOperation};
 pub(crate) use sources::{Join, JoinCondition, Source, SourceInput};
 pub use statements::{ControlAction, IfExists, ObjectKind, RebuildStatement, ShowKind, Statement};
