@@ -37,6 +37,7 @@ use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::key_index::KeyForm;
 use crate::prepared::PreparedQuery;
+use crate::query::permissions;
 use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::statements::Answer;
@@ -153,6 +154,7 @@ pub(crate) async fn run(
         warnings: slips.into_iter().chain(warnings.into_iter().map(Warning::advice)).collect(),
     };
     let prepared = change.prepare(None).await?;
+    check_permissions(service, who, &prepared)?;
     if prepared.is_rebuilt(&service.engine.image()) {
         service.wait_for_publishing(&prepared.topics).await?;
         return Ok(None);
@@ -340,6 +342,12 @@ impl Change<'_> {
              producer that writes this key without a pause use UPDATE or a table of its own"
         ))
     }
+}
+
+/// For a query that may run only after the first write, or never.
+fn check_permissions(service: &QueryService, who: &Principal, query: &PreparedQuery) -> Result<(), QueryCause> {
+    let checked = permissions(service, who, query, false).check();
+    checked.map_err(|denied| service.engine.access().reject(denied).into())
 }
 
 /// Divides rows that are in the order of their partitions. `describe` returns the partition and the size of a row.

@@ -8,6 +8,7 @@ pub(crate) mod persistent;
 mod placement;
 mod samples;
 mod spellings;
+mod upserts;
 mod views;
 mod windows;
 

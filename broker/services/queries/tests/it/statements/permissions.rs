@@ -12,7 +12,7 @@ use super::*;
 use crate::support::{rows_of, sql_request};
 
 /// Statements in the order in which they run, each with all permissions that it needs.
-const STATEMENTS: [(&str, &str); 27] = [
+const STATEMENTS: [(&str, &str); 31] = [
     ("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='t')", "create topic s, create topic t"),
     ("CREATE OR REPLACE STREAM s (b INT) WITH (KAFKA_TOPIC='t')", "alter topic s, describe topic t"),
     ("INSERT INTO s VALUES (1)", "write topic t"),
@@ -49,6 +49,16 @@ const STATEMENTS: [(&str, &str); 27] = [
         "create processor b.insert-1, describe topic w, read topic orders, write topic a, write topic orders.dead-letter",
     ),
     ("UPDATE customers SET city = 'Faro' WHERE id = 'a'", "read topic customers, write topic customers"),
+    ("INSERT INTO customers VALUES ('b', 'Faro') RETURNING id", "read topic customers, write topic customers"),
+    ("DELETE FROM customers WHERE id = 'b' RETURNING id", "read topic customers, write topic customers"),
+    (
+        "INSERT INTO customers VALUES ('b', 'Faro') ON CONFLICT DO NOTHING",
+        "read topic customers, write topic customers",
+    ),
+    (
+        "INSERT INTO customers VALUES ('c', 'Faro') ON CONFLICT DO UPDATE SET city = (SELECT MAX(id) FROM orders)",
+        "read topic customers, write topic customers, read topic orders",
+    ),
     (
         "DELETE FROM customers WHERE NOT EXISTS (SELECT 1 FROM orders)",
         "read topic customers, write topic customers, read topic orders",
