@@ -5,7 +5,7 @@ use levada_model::{RecordPart, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::expressions::meanings::{ColumnMeanings, Meaning};
+use super::expressions::meanings::{ColumnMeanings, Meaning, PostgresType};
 use super::statements::schemas;
 use crate::error::{Span, SqlError};
 use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns, parse_type};
@@ -183,6 +183,8 @@ pub struct Column {
     pub is_key: bool,
     /// Only the heading of a query has it.
     pub(super) meaning: Option<Meaning>,
+    /// The same for its type in PostgreSQL, if the query reads mirrored columns.
+    pub(super) database_type: Option<PostgresType>,
 }
 
 impl FunctionScript {
@@ -246,22 +248,19 @@ impl Declaration {
 
 impl Column {
     pub(super) fn new(name: &str, sql_type: Type) -> Self {
-        Self { name: name.to_owned(), sql_type, is_key: false, meaning: None }
+        Self { name: name.to_owned(), sql_type, is_key: false, meaning: None, database_type: None }
     }
 
     pub(super) fn of(definition: ColumnDefinition) -> Self {
-        Self {
-            name: definition.name.text,
-            sql_type: definition.sql_type,
-            is_key: definition.role.is_key(),
-            meaning: None,
-        }
+        Self { is_key: definition.role.is_key(), ..Self::new(&definition.name.text, definition.sql_type) }
     }
 
     /// Lets it also stand for a column of another operand of a set operation.
     pub(super) fn add_meaning_of(&mut self, other: &Self) {
         self.meaning =
             Meaning::of_choices([&*self, other].map(|column| (column.meaning.clone(), column.sql_type == Type::Null)));
+        let types = self.database_type.take().into_iter().chain(other.database_type.clone());
+        self.database_type = types.reduce(|one, other| one.merged(&other));
     }
 }
 

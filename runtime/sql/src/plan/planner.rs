@@ -166,7 +166,11 @@ impl<'a> Planner<'a> {
         let open_fields = select.open_fields();
         let limit = select.ending_limit();
         let has_new_text_key = select.makes_key();
-        let mut relation = select.build(wish)?;
+        let mut relation = match select.build(wish) {
+            // A correction can change the text of a value that must equal one in `GROUP BY`.
+            Err(_) if self.notes.is_corrected.get() => return self.without_corrections().build(query, wish, target),
+            relation => relation?,
+        };
         temporal::check_joins(&relation, &self).map_err(BuildError::LacksStream)?;
         let mut memberships = Vec::new();
         if let Some(ticket) = &self.ticket {
@@ -221,11 +225,20 @@ impl<'a> Planner<'a> {
 
     /// A new planner for the same query, which knows the selected tables.
     fn again(&self) -> Self {
-        Self {
+        let mut planner = Self {
             derives_selectors: self.derives_selectors,
             selected_tables: self.selected_tables.clone(),
             ..Self::new(self.catalog, self.settings, self.mode)
-        }
+        };
+        planner.notes.forbids_corrections = self.notes.forbids_corrections;
+        planner
+    }
+
+    /// A new planner that warns where this one has rewritten an expression to get PostgreSQL's result.
+    fn without_corrections(&self) -> Self {
+        let mut planner = self.again();
+        planner.notes.forbids_corrections = true;
+        planner
     }
 
     /// A new planner for a query whose `FOR SYSTEM_TIME AS OF` cannot follow the current rows of a selected table.

@@ -35,6 +35,8 @@ pub(crate) struct SortOrder {
     pub(crate) is_descending: bool,
     /// Otherwise NULL is last, in both directions.
     pub(crate) has_nulls_first: bool,
+    /// Whether the text leaves out `NULLS`. A query over mirrored tables then sorts NULL as PostgreSQL does.
+    pub(crate) has_default_nulls: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -172,8 +174,9 @@ impl Parser<'_> {
     pub(super) fn sort_item(&mut self) -> Result<SortItem, SqlError> {
         let value = self.expression()?;
         let is_descending = !self.take("ASC") && self.take("DESC");
-        let has_nulls_first = self.take("NULLS") && self.choose(&[("FIRST", true), ("LAST", false)])?;
-        Ok(SortItem { value, order: SortOrder { is_descending, has_nulls_first } })
+        let has_default_nulls = !self.take("NULLS");
+        let has_nulls_first = !has_default_nulls && self.choose(&[("FIRST", true), ("LAST", false)])?;
+        Ok(SortItem { value, order: SortOrder { is_descending, has_nulls_first, has_default_nulls } })
     }
 
     /// A window in parentheses.

@@ -5,6 +5,7 @@ use levada_model::Feature;
 
 use super::name::Name;
 use super::parser::Parser;
+use super::provenance::WrittenType;
 use super::tree::{ColumnDefinition, ColumnRole};
 use crate::error::SqlError;
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX};
@@ -120,6 +121,20 @@ impl Parser<'_> {
 
     pub(super) fn sql_type(&mut self) -> Result<Type, SqlError> {
         self.type_within(SQL_DEPTH_MAX)
+    }
+
+    /// What the next type means in PostgreSQL, beyond the result of [`sql_type`](Self::sql_type).
+    pub(super) fn written_type(&self) -> Option<WrittenType> {
+        let has_size = self.ahead(1).is("(") || self.is_at("CHARACTER VARYING (");
+        if self.is_at("NUMERIC") || self.is_at("DECIMAL") {
+            (!has_size).then_some(WrittenType::AnyDigits)
+        } else if has_size || self.is_at("REAL") || self.is_at("CHAR") {
+            Some(WrittenType::Narrower)
+        } else if self.is_at("TIMESTAMP") && !self.ahead(1).is("WITH") {
+            Some(WrittenType::LocalTime)
+        } else {
+            ["TEXT", "VARCHAR", "CHARACTER"].iter().any(|word| self.is_at(word)).then_some(WrittenType::Text)
+        }
     }
 
     fn type_within(&mut self, levels: usize) -> Result<Type, SqlError> {

@@ -8,6 +8,7 @@ use super::lexer::{Token, TokenKind};
 use super::name::Name;
 use super::parser::Parser;
 use super::postgres::POSTGRES_OPERATORS;
+use super::provenance::{Provenance, WrittenType};
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_DEPTH_MAX, SQL_PATTERNS_MAX};
@@ -46,8 +47,12 @@ impl Parser<'_> {
         let start = self.peek().span;
         let mut expr = self.operand()?;
         while let Some(precedence) = self.next_precedence().filter(|next| *next >= loosest) {
-            let kind = self.operation(expr, precedence)?;
-            expr = self.node(kind, start)?;
+            expr = if self.take_newer("::") {
+                self.cast_to_type(expr.into(), start)?
+            } else {
+                let kind = self.operation(expr, precedence)?;
+                self.node(kind, start)?
+            };
         }
         self.nesting -= 1;
         self.depth = self.depth.max(siblings);
@@ -145,12 +150,13 @@ impl Parser<'_> {
 
     fn access(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
         if self.take("[") {
-            let index = self.expression()?.into();
+            let mut index = Box::new(self.expression()?);
+            if matches!(index.kind, ExprKind::Number(_)) {
+                index.provenance = Provenance::Subscript;
+            }
             self.expect("]").and(Ok(ExprKind::Index { value, index }))
         } else if self.take("->") {
             self.field(value)
-        } else if self.take_newer("::") {
-            self.cast_to_type(value)
         } else if self.take_newer("->>") {
             self.field_as_text(value)
         } else {
@@ -184,15 +190,17 @@ impl Parser<'_> {
         Ok(ExprKind::Cast { value: self.node(field, start)?.into(), to: Type::String })
     }
 
-    fn cast_to_type(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
+    fn cast_to_type(&mut self, value: Box<Expr>, start: Span) -> Result<Expr, SqlError> {
         let span = value.span;
-        if self.take_newer("INTERVAL") {
-            return Ok(Expr::call("INTERVAL", vec![*value], span).kind);
-        }
-        if self.is_at_named_type() {
-            return self.cast_to_named_type(*value);
-        }
-        Ok(ExprKind::Cast { value, to: self.sql_type()? })
+        let provenance = self.written_type().map_or(Provenance::Plain, Provenance::Cast);
+        let kind = if self.take_newer("INTERVAL") {
+            Expr::call("INTERVAL", vec![*value], span).kind
+        } else if self.is_at_named_type() {
+            self.cast_to_named_type(*value)?
+        } else {
+            ExprKind::Cast { value, to: self.sql_type()? }
+        };
+        Ok(self.node(kind, start)?.with(provenance))
     }
 
     fn predicate(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
@@ -283,7 +291,7 @@ impl Parser<'_> {
             TokenKind::Symbol("-" | "+") => Self::signed,
             TokenKind::Word if self.is_at("NOT") => Self::negated,
             TokenKind::Word if self.is_at("CASE") => Self::case,
-            TokenKind::Word if self.is_at("CAST (") => Self::cast,
+            TokenKind::Word if self.is_at("CAST (") => return self.cast(),
             TokenKind::Word if self.is_at("CUBE_EXPLODE (") => Self::cube_explode,
             TokenKind::Word if self.is_at_interval() => Self::interval,
             TokenKind::Word if self.is_at_worded_call() => Self::worded_call,
@@ -294,8 +302,10 @@ impl Parser<'_> {
             _ if self.is_at_name() => Self::column_or_time,
             _ => Self::literal,
         };
+        let is_local_time = self.is_at("TIMESTAMP") && self.ahead(1).kind == TokenKind::String;
+        let provenance = if is_local_time { Provenance::Cast(WrittenType::LocalTime) } else { Provenance::Plain };
         let kind = rule(self)?;
-        self.node(kind, start)
+        Ok(self.node(kind, start)?.with(provenance))
     }
 
     fn parenthesized(&mut self) -> Result<Expr, SqlError> {
@@ -385,12 +395,14 @@ impl Parser<'_> {
         self.expect("END").and(Ok(ExprKind::Case { operand, branches, otherwise }))
     }
 
-    fn cast(&mut self) -> Result<ExprKind, SqlError> {
+    fn cast(&mut self) -> Result<Expr, SqlError> {
+        let start = self.peek().span;
         self.expect("CAST (")?;
         let value = self.expression()?.into();
         self.expect("AS")?;
-        let cast = self.cast_to_type(value)?;
-        self.expect(")").and(Ok(cast))
+        let cast = self.cast_to_type(value, start)?;
+        self.expect(")")?;
+        Ok(Expr { span: self.since(start), ..cast })
     }
 
     fn collection(&mut self) -> Result<ExprKind, SqlError> {

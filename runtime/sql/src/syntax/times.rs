@@ -87,7 +87,7 @@ impl Parser<'_> {
     pub(super) fn extract(&mut self, start: Span) -> Result<ExprKind, SqlError> {
         let span = self.peek().span;
         let part = if self.peek().kind == TokenKind::String { self.string()? } else { self.member()?.text };
-        let part = self.node(ExprKind::String(part.to_ascii_uppercase()), span)?;
+        let part = self.node(ExprKind::String(part.to_ascii_uppercase()), span)?.with(Provenance::ExtractedPart);
         self.expect("FROM")?;
         Ok(Expr::call("DATE_PART", vec![part, self.expression()?], start).kind)
     }

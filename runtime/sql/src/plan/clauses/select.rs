@@ -25,7 +25,6 @@ use crate::binder::bind_as;
 use crate::error::SqlError;
 use crate::faults::Faults;
 use crate::plan::catalog::{Column, column_index};
-use crate::plan::expressions::meanings::Usage;
 use crate::plan::expressions::names::{NamedSource, Names};
 use crate::plan::expressions::{meanings, module_calls, ratios, trees};
 use crate::plan::planner::{Mode, Planner, Wish};
@@ -223,7 +222,7 @@ impl<'a> Select<'a> {
             self.order.push(SortItem { value, order: item.order });
         }
         self.distinct_on = query.distinct_on.iter().map(|value| self.sort_value(value)).collect::<Result<_, _>>()?;
-        meanings::check_clause(Usage::Order, self.order.iter().map(|item| &item.value), &self.names);
+        meanings::check_order(&mut self.order, &self.names);
         let distinct = if query.is_distinct { self.outputs.values() } else { self.distinct_on.iter().collect() };
         self.check_equal_values(&groups.iter().collect::<Vec<_>>());
         self.check_equal_values(&distinct);

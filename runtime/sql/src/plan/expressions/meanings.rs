@@ -6,10 +6,16 @@
 //! keep their meaning.
 //!
 //! This file has the walk, and how a meaning passes through a function. The operators are in `operators`, and the
-//! places that change an expression in `uses`. The types of mirrored columns are in `database`.
+//! places that change an expression in `uses`. The types of mirrored columns are in `database`, and
+//! `operations` checks what a query does with them.
 
+mod comparisons;
+mod corrections;
 mod database;
+mod operations;
 mod operators;
+mod roles;
+mod rules;
 mod uses;
 
 use std::collections::BTreeMap;
@@ -17,8 +23,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(in crate::plan) use self::database::{DatabaseMeaning, Usage, check_clause, check_using};
+pub(in crate::plan) use self::comparisons::{check_keys, check_order, check_set, check_using};
+pub(in crate::plan) use self::database::DatabaseMeaning;
 use self::database::{read_json_text, read_json_texts};
+use self::operations::Check;
+pub(in crate::plan) use self::operations::database_type;
+pub(in crate::plan) use self::roles::PostgresType;
 pub(in crate::plan) use self::uses::Rewrite;
 use super::names::Names;
 use super::trees;
@@ -83,6 +93,9 @@ struct Operand<'e> {
 /// Writes out in a resolved expression what its meanings decide. A second call changes nothing.
 pub(in crate::plan) fn settle(expr: &mut Expr, names: &Names<'_>) {
     if expr.as_column().is_none() {
+        if let Some(check) = Check::new(names) {
+            check.visit(expr, false);
+        }
         Walk { names, variables: Vec::new(), carried: &[] }.visit(expr, false);
     }
 }
@@ -149,7 +162,7 @@ impl Meaning {
         self.is_local() || *self == Self::MixedTime
     }
 
-    fn is_of_database(&self) -> bool {
+    pub(in crate::plan) fn is_of_database(&self) -> bool {
         matches!(self, Self::Database(_))
     }
 
@@ -220,7 +233,6 @@ impl Walk<'_> {
         let meanings: Vec<_> =
             expr.children_mut().into_iter().map(|child| self.visit(child, wants_intervals)).collect();
         self.variables.truncate(outer);
-        self.check_database_types(expr, &meanings);
         let notes = &self.names.planner.notes;
         let meaning = self.finish(expr, meanings, wants_interval);
         let meaning = notes.cast_type(expr).map(Meaning::Database).or(meaning);

@@ -16,7 +16,7 @@ use levada_api::echo;
 pub(in crate::plan) use self::sources::{NamedSource, spread_column, topics_to_sample, without_prefix};
 use self::subqueries::Inner;
 pub(in crate::plan) use self::subqueries::outer_index;
-use super::meanings::{self, Meaning};
+use super::meanings::{self, Meaning, PostgresType};
 use super::ratios;
 use super::trees::{self, rewrite};
 use super::typing::Module;
@@ -45,7 +45,7 @@ pub(in crate::plan) struct Names<'a> {
     /// The sources of the query in whose expression this one stands, and the columns of these that it uses.
     outer: Vec<NamedSource>,
     pub(in crate::plan) outer_columns: Vec<Expr>,
-    outer_meanings: Vec<Option<Meaning>>,
+    outer_meanings: Vec<(Option<Meaning>, Option<PostgresType>)>,
     /// The queries in its expressions, by the start of their text.
     subqueries: HashMap<u32, Inner<'a>>,
     /// The resolved columns, by their text.
@@ -158,7 +158,7 @@ impl<'a> Names<'a> {
     /// What a resolved column means.
     pub(in crate::plan) fn meaning_of(&self, column: &Name) -> Option<Meaning> {
         if let Some(index) = outer_index(column) {
-            return self.outer_meanings.get(index)?.clone();
+            return self.outer_meanings.get(index)?.0.clone();
         }
         let origin = self.origin(column)?;
         if origin.sql_type == Type::BigInt
@@ -167,6 +167,22 @@ impl<'a> Names<'a> {
             return Some(Meaning::Moment);
         }
         self.sources[origin.source?].meaning_of(&origin.name, self.planner)
+    }
+
+    /// The type that a resolved column has in PostgreSQL.
+    pub(in crate::plan) fn database_type_of(&self, column: &Name) -> Option<PostgresType> {
+        if let Some(index) = outer_index(column) {
+            return self.outer_meanings.get(index)?.1.clone();
+        }
+        let origin = self.origin(column)?;
+        self.sources[origin.source?].database_type_of(&origin.name)
+    }
+
+    /// Whether its expressions can use values from a mirrored table.
+    pub(in crate::plan) fn reads_database(&self) -> bool {
+        let mut selected = self.subqueries.values().flat_map(|inner| &inner.columns);
+        self.sources.iter().chain(&self.outer).any(NamedSource::has_database_types)
+            || selected.any(|column| column.database_type.is_some())
     }
 
     /// A column of the query's result, as the query around it sees it.
@@ -178,7 +194,7 @@ impl<'a> Names<'a> {
             && !trees::has_subquery(value)
             && !ratios::has_chosen_decimal(value, self);
         let meaning = meanings::of(value, self).or(is_fraction.then_some(Meaning::Fraction));
-        Ok(Column { meaning, ..Column::new(name, sql_type) })
+        Ok(Column { meaning, database_type: meanings::database_type(value, self), ..Column::new(name, sql_type) })
     }
 
     pub(in crate::plan) fn is_row_key(&self, value: &Expr) -> bool {
@@ -240,6 +256,24 @@ impl<'a> Names<'a> {
         }
         self.origins.entry(name.to_string()).or_insert(origin);
         Expr::new(ExprKind::Column { source: None, name: Name { span, ..name } }, span)
+    }
+}
+
+impl NamedSource {
+    /// A stored result keeps only the types that SQL lacks.
+    fn database_type_of(&self, name: &Name) -> Option<PostgresType> {
+        let column = self.columns.iter().find(|column| column.name == name.text)?;
+        let Some(stored) = &self.stored else { return column.database_type.clone() };
+        let meaning = stored.declaration.selected.as_ref()?.meanings.of(name);
+        let is_known = stored.declaration.is_mirrored() || meaning.as_ref().is_some_and(Meaning::is_of_database);
+        is_known.then(|| PostgresType::of_sql(&column.sql_type, meaning.as_ref()))
+    }
+
+    fn has_database_types(&self) -> bool {
+        match self.stored.as_ref().and_then(|stored| stored.declaration.selected.as_ref()) {
+            Some(selected) => selected.is_mirrored || selected.meanings.has_database_types(),
+            None => self.columns.iter().any(|column| column.database_type.is_some()),
+        }
     }
 }
 

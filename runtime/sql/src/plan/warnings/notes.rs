@@ -16,7 +16,7 @@ use crate::error::SqlError;
 use crate::functions::reads_clock;
 use crate::plan::catalog::OlderQuery;
 use crate::plan::clauses::select::{Heading, Select};
-use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, Rewrite};
+use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, PostgresType, Rewrite};
 use crate::plan::expressions::names::{NamedSource, Names};
 use crate::plan::expressions::trees;
 use crate::plan::planner::{Mode, Planner};
@@ -37,6 +37,12 @@ pub(in crate::plan) struct Notes {
     pub(in crate::plan) has_database_types: Cell<bool>,
     /// The types of the casts to `uuid` and to enums. The trees have only their indexes.
     casts: RefCell<Vec<DatabaseMeaning>>,
+    /// The distinct types of [`Provenance::Checked`].
+    checked_types: RefCell<Vec<Option<PostgresType>>>,
+    /// Whether the planner has rewritten an expression to get PostgreSQL's result.
+    pub(in crate::plan) is_corrected: Cell<bool>,
+    /// Whether it must warn instead, because the rewritten query has no plan.
+    pub(in crate::plan) forbids_corrections: bool,
     /// By the index of the source.
     stored: RefCell<HashMap<usize, Rc<ColumnMeanings>>>,
     /// The texts of the subtractions of `JSON` whose results the query uses as intervals.
@@ -161,6 +167,20 @@ impl Notes {
     pub(in crate::plan) fn cast_type(&self, expr: &Expr) -> Option<DatabaseMeaning> {
         let Provenance::DatabaseCast(index) = expr.provenance else { return None };
         self.casts.borrow().get(index as usize).cloned()
+    }
+
+    /// Returns the index for [`Provenance::Checked`].
+    pub(in crate::plan) fn add_checked_type(&self, known: Option<&PostgresType>) -> u32 {
+        let mut types = self.checked_types.borrow_mut();
+        let index = types.iter().position(|other| other.as_ref() == known).unwrap_or_else(|| {
+            types.push(known.cloned());
+            types.len() - 1
+        });
+        index as u32
+    }
+
+    pub(in crate::plan) fn checked_type(&self, index: u32) -> Option<PostgresType> {
+        self.checked_types.borrow().get(index as usize)?.clone()
     }
 
     pub(in crate::plan) fn add_subtractions_of_times(&self, texts: &[Arc<str>]) {

@@ -12,7 +12,7 @@ use crate::plan::catalog::Column;
 use crate::plan::clauses::grouping::{Clauses, Grouping};
 use crate::plan::clauses::outputs::{Outputs, Spread};
 use crate::plan::expressions::names::{Names, spread_column, without_prefix};
-use crate::plan::expressions::trees;
+use crate::plan::expressions::{meanings, trees};
 use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::plan::relations::shape::{Kind, Shape};
@@ -88,6 +88,7 @@ impl<'a> Inner<'a> {
             }
             all.selects.extend(selects);
         }
+        meanings::check_set(&all.heading.columns, !(set.kind == SetKind::Union && set.is_all), planner);
         Ok(all)
     }
 

@@ -6,7 +6,7 @@ use levada_model::Feature;
 use super::Select;
 use crate::error::SqlError;
 use crate::plan::clauses::temporal;
-use crate::plan::expressions::meanings::{self, Meaning, Usage};
+use crate::plan::expressions::meanings::{self, Meaning};
 use crate::plan::expressions::trees::rewrite;
 use crate::plan::planner::Mode;
 use crate::plan::relations::shape::has_value;
@@ -50,14 +50,11 @@ impl Select<'_> {
     /// Warns of the types among the values of `GROUP BY` or `DISTINCT`. Beside the key of its table, a column decides
     /// nothing.
     pub(super) fn check_equal_values(&self, values: &[&Expr]) {
-        if !self.names.planner.notes.has_database_types.get() {
-            return;
-        }
         let deciding = values.iter().copied().filter(|value| {
             let source = value.as_column().and_then(|name| self.names.origin(name)?.source);
             !source.is_some_and(|index| self.has_one_row_of(index, values))
         });
-        meanings::check_clause(Usage::Equality, deciding, &self.names);
+        meanings::check_keys(deciding, &self.names);
     }
 
     /// Whether each group has at most one row of the source with this index.

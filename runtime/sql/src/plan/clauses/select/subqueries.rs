@@ -429,7 +429,7 @@ impl Select<'_> {
         let column = Outputs::of_columns(&rows.columns)?;
         let order = SortItem {
             value: Expr::column(&name, span),
-            order: SortOrder { is_descending: true, has_nulls_first: false },
+            order: SortOrder { is_descending: true, ..SortOrder::default() },
         };
         let top =
             rank(rows, Column::new("the place", Type::BigInt), row_number(Vec::new(), vec![order], span), 1, &names)?;

@@ -18,7 +18,7 @@ pub(super) struct Inner<'a> {
     outer_columns: Vec<Expr>,
     sql_type: Type,
     /// Empty for `EXISTS`.
-    columns: Vec<Column>,
+    pub(super) columns: Vec<Column>,
 }
 
 impl<'a> Names<'a> {
@@ -74,7 +74,9 @@ impl<'a> Names<'a> {
                 if source.is_some() || outer.is_open() { Some(outer.column(name)?) } else { outer.find(name)? };
             // A declared column wins over a field.
             if found.is_none() || outer.find(name)?.is_some() {
-                found = column.map(|(exact, sql_type)| (sql_type, outer.meaning_of(&exact, self.planner)));
+                found = column.map(|(exact, sql_type)| {
+                    (sql_type, (outer.meaning_of(&exact, self.planner), outer.database_type_of(&exact)))
+                });
             }
         }
         let Some((sql_type, meaning)) = found else {

@@ -1,0 +1,418 @@
+//! A query over mirrored tables gives PostgreSQL's rows, or warns. This walk finds the PostgreSQL type of each part of
+//! an expression, and warns of each operation that is not known to be right for these types.
+//!
+//! Not here: the types (`roles`), the lists of what is right (`rules`, `comparisons`), and what the planner writes to
+//! get PostgreSQL's result (`corrections`).
+
+use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, unknown_time};
+use super::corrections::is_equality;
+use super::roles::{
+    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PRINTED, PostgresType, ROW,
+    Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+};
+use super::rules::{self, Gives};
+use super::{DatabaseMeaning, Meaning, of, text_of};
+use crate::functions::{Compares, FunctionInfo, Means};
+use crate::intervals::is_comparison;
+use crate::plan::expressions::names::Names;
+use crate::plan::expressions::trees;
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, SubqueryKind, WrittenType};
+use crate::types::Type;
+
+/// One walk over a resolved expression, from the inside.
+pub(super) struct Check<'a> {
+    pub(super) names: &'a Names<'a>,
+}
+
+/// An operand that has been walked.
+pub(super) struct Value<'e> {
+    pub(super) expr: &'e Expr,
+    pub(super) known: Known,
+}
+
+/// None for a value of Levada's own: one from another source, from a function that PostgreSQL lacks, or from an
+/// operation that has already got a warning.
+pub(super) type Known = Option<PostgresType>;
+
+/// The type that a resolved expression has in PostgreSQL.
+pub(in crate::plan) fn database_type(expr: &Expr, names: &Names<'_>) -> Option<PostgresType> {
+    Check::new(names)?.value(expr).known
+}
+
+impl Value<'_> {
+    /// Whether they have a value of Levada's own, and otherwise only constants.
+    pub(super) fn are_own(values: &[Self]) -> bool {
+        values.iter().any(|value| value.known.is_none())
+            && values.iter().all(|value| value.known.is_none() || trees::is_constant(value.expr))
+    }
+
+    pub(super) fn is_fine_time(&self) -> bool {
+        self.known.as_ref().and_then(|known| known.origin.as_ref()).is_some_and(DatabaseMeaning::is_fine_time)
+    }
+
+    /// Whether it has one of these roles, and is neither NULL nor a string literal.
+    pub(super) fn is(&self, roles: Roles) -> bool {
+        self.known.as_ref().is_some_and(|known| known.is(roles)) && !is_literal(self.expr)
+    }
+
+    fn roles(&self) -> Roles {
+        self.known.as_ref().map_or(ANY, |known| known.roles)
+    }
+
+    fn with(self, change: fn(PostgresType) -> PostgresType) -> Self {
+        Self { known: self.known.map(change), ..self }
+    }
+}
+
+impl<'a> Check<'a> {
+    /// None if the `SELECT` reads no mirrored column.
+    pub(super) fn new(names: &'a Names<'a>) -> Option<Self> {
+        names.reads_database().then_some(Self { names })
+    }
+
+    /// With `is_rounded`, no reader sees how many digits the value has, so a correction may add some.
+    pub(super) fn visit(&self, expr: &mut Expr, is_rounded: bool) -> Known {
+        let notes = &self.names.planner.notes;
+        match &expr.kind {
+            _ if let Provenance::Checked(index) = expr.provenance => return notes.checked_type(index),
+            ExprKind::Column { name, .. } => return self.names.database_type_of(name),
+            ExprKind::Null => return Some(PostgresType::new(ANY)),
+            ExprKind::Boolean(_) => return Some(PostgresType::new(BOOLEAN)),
+            ExprKind::Number(digits) => return Some(PostgresType::of_number(digits)),
+            ExprKind::String(text) => return Some(PostgresType::of_literal(text)),
+            ExprKind::Parameter(_) | ExprKind::Lambda { .. } | ExprKind::Map(_) => return None,
+            // The literal of a `?` with an array or an object.
+            ExprKind::Cast { value, to: Type::Json }
+                if matches!(value.kind, ExprKind::Array(_) | ExprKind::Struct(_)) =>
+            {
+                return None;
+            }
+            _ => (),
+        }
+        let rounded_type = self.rounded_type(expr);
+        let is_rounded = is_rounded || rounded_type.is_some() || is_comparison(expr);
+        let types: Vec<_> = expr.children_mut().into_iter().map(|child| self.visit(child, is_rounded)).collect();
+        let mut known = match notes.cast_type(expr) {
+            Some(origin) => self.of_meaning(expr, Some(Meaning::Database(origin))),
+            None => self.operation(expr, types, is_rounded),
+        };
+        if let Some(sql_type) = rounded_type {
+            self.keep_type(expr, &sql_type);
+            if matches!(sql_type, Type::Decimal { .. }) && known == Some(PostgresType::new(INEXACT)) {
+                known = Some(PostgresType::new(NUMERIC | PRINTED));
+            }
+        }
+        if matches!(expr.provenance, Provenance::Plain | Provenance::Cast(_)) {
+            expr.provenance = Provenance::Checked(notes.add_checked_type(known.as_ref()));
+        }
+        known
+    }
+
+    /// For an expression that has been walked.
+    pub(super) fn value<'e>(&self, expr: &'e Expr) -> Value<'e> {
+        let known = match expr.provenance {
+            Provenance::Checked(index) => self.names.planner.notes.checked_type(index),
+            _ => self.visit(&mut expr.clone(), false),
+        };
+        Value { expr, known }
+    }
+
+    pub(super) fn warn(&self, warning: String) {
+        self.names.planner.notes.add_slip(warning);
+    }
+
+    pub(super) fn warn_of_result(&self, expr: &Expr, remedy: Option<&str>) {
+        let remedy = remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
+        self.warn(format!("{} is not known to give PostgreSQL's result{remedy}", self.names.shown(expr)));
+    }
+
+    /// For an expression whose children have these types.
+    fn operation(&self, expr: &mut Expr, mut types: Vec<Known>, is_rounded: bool) -> Known {
+        let boolean = Some(PostgresType::new(BOOLEAN));
+        if self.compare_json(expr, &mut types) {
+            return boolean;
+        }
+        match &expr.kind {
+            _ if is_equality(expr) || is_comparison(expr) => {
+                let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
+                self.compare(usage, &values(expr, &types));
+                boolean
+            }
+            ExprKind::Binary { operator: Operator::Concat, .. }
+                if types.iter().flatten().any(PostgresType::is_array) =>
+            {
+                let elements = values(expr, &types).into_iter().map(|value| value.with(PostgresType::into_element));
+                self.unite(&elements.collect::<Vec<_>>()).map(PostgresType::into_array)
+            }
+            ExprKind::Binary { operator, .. } => {
+                let known = self.apply(operator.text(), expr, &types)?;
+                self.has_enough_digits(expr, &known, is_rounded).then_some(known)
+            }
+            ExprKind::Negate(_) => self.apply("-", expr, &types),
+            ExprKind::IsNull { .. } => self.apply("IS_NULL", expr, &types),
+            ExprKind::Like { .. } => {
+                let known = self.apply("LIKE", expr, &types)?;
+                Self::escape_with_backslash(expr);
+                Some(known)
+            }
+            ExprKind::Case { operand, branches, .. } => {
+                let first = usize::from(operand.is_some());
+                let end = first + 2 * branches.len();
+                let is_test = |index: usize| index < first || (index < end && (index - first).is_multiple_of(2));
+                let (tests, results): (Vec<_>, Vec<_>) = (0..types.len()).partition(|index| is_test(*index));
+                if operand.is_some() {
+                    self.compare(Usage::Equality, &values_at(expr, &types, &tests));
+                }
+                self.choose(expr, &mut types, &results)
+            }
+            ExprKind::Cast { .. } => self.cast(expr, types.pop()??, is_rounded),
+            // Without quotes, the name is Levada's syntax.
+            ExprKind::Field { name, .. } => {
+                (name.is_quoted && types[0].as_ref()?.is(JSON)).then(|| PostgresType::new(JSON))
+            }
+            ExprKind::Index { index, .. } if types[0].as_ref()?.is(JSON) => {
+                let is_key = matches!(index.kind, ExprKind::String(_) | ExprKind::Number(_));
+                if !is_key || index.provenance == Provenance::Subscript {
+                    self.warn_of_result(expr, Some("[…] counts from 1, so write -> with a position from 0"));
+                }
+                Some(PostgresType::new(JSON))
+            }
+            ExprKind::Index { .. } => self.apply("[]", expr, &types),
+            ExprKind::Array(_) => self.unite(&values(expr, &types)).map(PostgresType::into_array),
+            ExprKind::Struct(_) => {
+                let is_serialized = types.iter().flatten().all(|field| field.roles & with_arrays(SERIALIZED) != 0);
+                Some(PostgresType::new(ROW | role_if(is_serialized, SERIALIZED)))
+            }
+            ExprKind::Call { .. } | ExprKind::Over(_) => self.call(expr, types),
+            ExprKind::Query(subquery) => {
+                let columns = self.names.subquery_columns(subquery);
+                let usage = match subquery.kind {
+                    SubqueryKind::Value => return columns.first()?.database_type.clone(),
+                    SubqueryKind::Any(operator) if operator.is_order() => Usage::Order,
+                    SubqueryKind::Exists | SubqueryKind::In | SubqueryKind::Any(_) => Usage::Equality,
+                };
+                for (tested, column) in values(expr, &types).into_iter().zip(columns) {
+                    self.compare(usage, &[tested, Value { expr, known: column.database_type.clone() }]);
+                }
+                boolean
+            }
+            // The walk has returned before for all but `NOT`, `AND` and `OR`.
+            _ => boolean,
+        }
+    }
+
+    fn call(&self, expr: &mut Expr, mut types: Vec<Known>) -> Known {
+        let (name, arguments, clauses) = match &mut expr.kind {
+            ExprKind::Call { name, arguments, clauses } => (&*name, &*arguments, clauses),
+            ExprKind::Over(call) => {
+                check_keys(&call.window.partition_by, self.names);
+                check_order(&mut call.window.order_by, self.names);
+                (&call.name, &call.arguments, &mut call.clauses)
+            }
+            _ => return None,
+        };
+        // The binder reports a wrong number of arguments.
+        let function = self.names.built_in(name).filter(|function| function.arguments.contains(&arguments.len()))?;
+        let gives_rows = name.is("REGEXP_MATCHES");
+        let mut count = arguments.len();
+        if let Some(clauses) = clauses {
+            check_order(&mut clauses.order_by, self.names);
+            check_keys(arguments.iter().take(usize::from(clauses.is_distinct)), self.names);
+            if function.traits.means == Means::Percentile {
+                count += clauses.order_by.len();
+            }
+        }
+        types.truncate(count);
+        self.compare_arguments(function, values(expr, &types));
+        let all: Vec<_> = (0..count).collect();
+        match function.name {
+            _ if gives_rows => {
+                self.warn_of_result(expr, Some("it gives a BOOLEAN instead of rows, so write REGEXP_LIKE"));
+                None
+            }
+            "COALESCE" | "NULLIF" | "GREATEST" | "LEAST" | "ARRAY_CONCAT" => {
+                if values(expr, &types)[0].is(JSON) && !values(expr, &types)[0].is(DOCUMENT) {
+                    self.warn_of_result(expr, Some("JSON's null counts as NULL"));
+                }
+                self.choose(expr, &mut types, &all)
+            }
+            "LAG" | "LEAD" => self.choose(expr, &mut types, if count == 3 { &[0, 2] } else { &[0] }),
+            "CONVERT_TZ" => self.convert_zone(expr, &types),
+            "DATE_PART" => {
+                let part = expr.children()[0];
+                let is_extracted = part.provenance == Provenance::ExtractedPart;
+                let name = text_of(part)?.to_ascii_lowercase();
+                let known = self.apply(name.trim_end_matches('s'), expr, &types)?;
+                Some(if is_extracted { known } else { PostgresType::new(DOUBLE | (known.roles & PRINTED)) })
+            }
+            name if rules::is_shared(name) => self.apply(name, expr, &types),
+            _ => self.of_meaning(expr, of(expr, self.names)),
+        }
+    }
+
+    /// A function compares the elements of its arrays.
+    fn compare_arguments(&self, function: &FunctionInfo, mut arguments: Vec<Value<'_>>) {
+        let usage = match function.traits.compares {
+            Compares::Nothing | Compares::ByPattern => return,
+            Compares::Equality if function.name == "CONTAINS_ALL" && arguments.iter().any(|value| value.is(JSON)) => {
+                return;
+            }
+            Compares::Equality => Usage::Equality,
+            Compares::ByOperator => match text_of(arguments.remove(1).expr) {
+                Some("=" | "<>") => Usage::Equality,
+                _ => Usage::Order,
+            },
+            Compares::Order | Compares::OrderOfSecond => {
+                let skipped = usize::from(function.traits.compares == Compares::OrderOfSecond);
+                return arguments.into_iter().skip(skipped).for_each(|value| self.compare(Usage::Order, &[value]));
+            }
+        };
+        let elements = arguments.into_iter().map(|value| value.with(PostgresType::into_element));
+        self.compare(usage, &elements.collect::<Vec<_>>());
+    }
+
+    /// `AT TIME ZONE` must convert in the direction that the PostgreSQL type asks for.
+    fn convert_zone(&self, expr: &Expr, types: &[Known]) -> Known {
+        let arguments = values(expr, types);
+        let implied = arguments.iter().position(|argument| argument.expr.provenance == Provenance::ImpliedZone)?;
+        let time = arguments[0].known.as_ref()?;
+        let reads_local = implied == 2 || of(arguments[0].expr, self.names).is_some_and(|meaning| meaning.is_local());
+        let zone = &arguments[if implied == 1 { 2 } else { 1 }];
+        let (from, to) = if reads_local { (LOCAL, ZONED) } else { (MOMENT, LOCAL) };
+        if narrowest(time.roles) == from && zone.roles() & ZONE != 0 {
+            return Some(PostgresType::new(to));
+        }
+        self.warn(format!(
+            "AT TIME ZONE is not known to convert {} as PostgreSQL does: write CONVERT_TZ(time, from, to), with zones \
+             such as 'UTC' and 'Europe/Lisbon'",
+            self.names.shown(arguments[0].expr)
+        ));
+        None
+    }
+
+    fn cast(&self, expr: &mut Expr, from: PostgresType, is_rounded: bool) -> Known {
+        let ExprKind::Cast { value, to } = &expr.kind else { return None };
+        let written = if let Provenance::Cast(written) = expr.provenance { Some(written) } else { None };
+        let is_local = written == Some(WrittenType::LocalTime);
+        let element = if let Type::Array(element) = to { &**element } else { to };
+        let name = match element {
+            _ if written == Some(WrittenType::Narrower) => {
+                self.warn_of_result(
+                    expr,
+                    Some("the cast does not shorten the value, so write LEFT, ROUND or DATE_TRUNC"),
+                );
+                return None;
+            }
+            Type::String if is_literal(expr) => return Some(from),
+            // The operator `->>`.
+            Type::String if written.is_none() && from.is(JSON) => return Some(PostgresType::new(TEXT)),
+            Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
+            Type::String => "::TEXT",
+            Type::Int | Type::BigInt => "::INT",
+            Type::Decimal { .. } | Type::Double => "::NUMBER",
+            Type::Boolean => "::BOOLEAN",
+            Type::Date => "::DATE",
+            Type::Time => "::TIME",
+            Type::Timestamp if is_local => "::TIMESTAMP",
+            Type::Timestamp => "::TIMESTAMPTZ",
+            Type::Bytes => "::BYTES",
+            Type::Json => "::JSON",
+            Type::Null | Type::Array(_) | Type::Map(_) | Type::Struct(_) => return None,
+        };
+        let mut known = PostgresType::of_sql(to, is_local.then_some(&Meaning::LocalTime));
+        if element.is_time() && is_literal(value) {
+            if from.roles & narrowest(known.roles) == 0 {
+                self.warn(unknown_time(&self.names.shown(expr)));
+            }
+            return Some(known);
+        }
+        if from.is(MOMENT | TIME) && known.is(MOMENT | TIME) && *to != Type::Date {
+            known.origin.clone_from(&from.origin);
+        }
+        known.roles |= role_if(name == "::INT", from.roles & NATURAL);
+        if written == Some(WrittenType::AnyDigits) {
+            known.roles &= !with_arrays(PRINTED);
+            if !self.has_enough_digits(expr, &known, is_rounded) {
+                return None;
+            }
+        }
+        if from.is_array() {
+            // A template cannot correct each element.
+            let is_right = rules::find(name, &[from.into_element().roles]).is_some_and(|rule| rule.template.is_none());
+            if !is_right || !known.is_array() {
+                self.warn_of_result(expr, None);
+                return None;
+            }
+        } else {
+            self.apply(name, expr, &[Some(from)])?;
+        }
+        Some(known)
+    }
+
+    /// Applies the rule for the operation with this name, or warns that there is none.
+    fn apply(&self, name: &str, expr: &mut Expr, types: &[Known]) -> Known {
+        let operands = values(expr, types);
+        if Value::are_own(&operands) {
+            return None;
+        }
+        let mut roles: Vec<_> = operands.iter().map(Value::roles).collect();
+        let mut padded = Vec::new();
+        if rules::find(name, &roles).is_none() {
+            padded.extend((0..roles.len()).filter(|index| operands[*index].is(PADDED)));
+            padded.iter().for_each(|index| roles[*index] = PostgresType::new(TEXT).roles);
+        }
+        let Some(rule) = rules::find(name, &roles) else {
+            let mut typed = operands.iter().filter(|operand| !is_literal(operand.expr));
+            match typed.find_map(|operand| difference(&self.names.shown(operand.expr), operand.known.as_ref()?)) {
+                Some(warning) => self.warn(warning),
+                None => self.warn_of_result(expr, rules::remedy(name)),
+            }
+            return None;
+        };
+        let types: Vec<_> = types.iter().cloned().collect::<Option<_>>()?;
+        if !self.correct(expr, &padded, rule.template) {
+            self.warn_of_result(expr, None);
+            return None;
+        }
+        let common = PostgresType { roles: roles.iter().fold(ANY, |all, roles| all & roles), origin: None };
+        Some(match rule.gives {
+            Gives::Roles(roles) => PostgresType::new(roles),
+            Gives::Common => common,
+            Gives::First => types.first()?.clone(),
+            Gives::Last => types.last()?.clone(),
+            Gives::Array => PostgresType { roles: common.roles, ..types.first()?.clone() }.into_array(),
+            Gives::Element => types.first()?.clone().into_element(),
+        })
+    }
+
+    /// The type of a value that is one of the children with these indexes.
+    fn choose(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) -> Known {
+        self.read_json_literals(expr, types, indexes);
+        self.unite(&values_at(expr, types, indexes))
+    }
+
+    fn unite(&self, choices: &[Value<'_>]) -> Known {
+        let common = common_type(choices)?;
+        if common.roles & TYPES == 0 {
+            self.warn_of_values(Usage::Equality, choices);
+            return None;
+        }
+        choices.iter().all(|choice| choice.known.is_some()).then_some(common)
+    }
+
+    /// A type that SQL lacks also passes through Levada's own functions, such as `MAX_BY`.
+    fn of_meaning(&self, expr: &Expr, meaning: Option<Meaning>) -> Known {
+        let meaning = meaning.filter(Meaning::is_of_database)?;
+        Some(PostgresType::of_sql(&self.names.result_type(expr).ok()?, Some(&meaning)))
+    }
+}
+
+/// The first children, as far as they have types.
+pub(super) fn values<'e>(expr: &'e Expr, types: &[Known]) -> Vec<Value<'e>> {
+    expr.children().into_iter().zip(types).map(|(expr, known)| Value { expr, known: known.clone() }).collect()
+}
+
+pub(super) fn values_at<'e>(expr: &'e Expr, types: &[Known], indexes: &[usize]) -> Vec<Value<'e>> {
+    let children = expr.children();
+    indexes.iter().map(|index| Value { expr: children[*index], known: types[*index].clone() }).collect()
+}
