@@ -1,18 +1,18 @@
-// Writes the manual's tables of levada.js and chart.js from the comments of their types. With --check, it only compares.
+// Writes the manual's tables of the npm package from the comments of their types. With --check, it only compares.
 // @ts-check
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import ts from 'typescript';
 
 const PAGE = new URL('../../broker/docs/reference/browsers.md', import.meta.url);
-const TYPES = new URL('../src/client/types/', import.meta.url);
+const TYPES = ['../src/client/types/levada.d.ts', '../src/client/types/chart.d.ts', '../client/server.d.ts'];
 /** The page chooses the place of each table with two comments. The first comment names the interface or class. */
 const TABLE = /^(<!-- Generated from (\w+) in .* -->)$[^]*?^(<!-- End of the generated table -->)$/gm;
 
 /** @typedef {ts.InterfaceDeclaration | ts.ClassDeclaration} Declaration */
 /** @typedef {ts.TypeElement | ts.ClassElement} Member */
 
-const declarations = new Map(['levada.d.ts', 'chart.d.ts'].flatMap(readDeclarations));
+const declarations = new Map(TYPES.flatMap(readDeclarations));
 const committed = readFileSync(PAGE, 'utf8');
 checkAllOptionsHaveTables(committed);
 const current = committed.replace(TABLE, (_, start, name, end) => `${start}\n\n${tableOf(name)}\n\n${end}`);
@@ -29,7 +29,7 @@ if (!process.argv.includes('--check')) {
  * @returns {[string, Declaration][]} the interfaces and classes, with their names
  */
 function readDeclarations(file) {
-  const text = readFileSync(new URL(file, TYPES), 'utf8');
+  const text = readFileSync(new URL(file, import.meta.url), 'utf8');
   return ts
     .createSourceFile(file, text, ts.ScriptTarget.Latest, true)
     .statements.filter(

@@ -1,7 +1,9 @@
-// One person's view of the chat. Its three queries share one ticket and one WebSocket. server.js has their SQL.
+// One person's view of the chat. Its queries share one ticket and one WebSocket. server.js has their SQL.
 import { produce, query, sync } from 'LEVADA_URL/client/levada.js';
 
 const PAGE_SIZE = 50;
+/** The query `unread` stops counting here. */
+const UNREAD_MAX = 100;
 const HEARTBEAT_MS = 10_000;
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: 'short' });
 
@@ -10,7 +12,9 @@ const broker = { url: 'LEVADA_URL', ticket: async () => (await post('/ticket', {
 let room = location.hash.slice(1) || 'general';
 let count = PAGE_SIZE;
 
-const rooms = query({ ...broker, name: 'rooms', onRows: showRooms });
+/** For each room, the query that counts its unread messages. */
+const unreadQueries = new Map();
+const rooms = query({ ...broker, name: 'rooms', onRows: followRooms });
 const messages = query({ ...broker, name: 'messages', params: [room, count], onRows: showMessages });
 const people = query({ ...broker, name: 'people', onRows: showPeople });
 for (const live of [rooms, messages, people]) live.subscribe(showStatus);
@@ -24,7 +28,7 @@ onhashchange = () => {
   room = location.hash.slice(1) || 'general';
   count = PAGE_SIZE;
   messages.setParams([room, count]);
-  showRooms(rooms.state.rows);
+  showRooms();
 };
 find('#older').onclick = () => {
   count += PAGE_SIZE;
@@ -48,14 +52,14 @@ async function send(input) {
 }
 
 /**
- * The rooms and the messages then change in one step.
+ * Returns when the messages show its effect.
  * @param {string} path
  * @param {object} action
  * @returns {Promise<boolean>} whether it has succeeded
  */
 async function act(path, action) {
   try {
-    await sync(post(path, { room, ...action }), rooms, messages);
+    await sync(post(path, { room, ...action }), messages);
     find('[role=alert]').textContent = '';
     return true;
   } catch (error) {
@@ -82,20 +86,39 @@ function showPresence() {
 
 function markAsRead() {
   const [newest] = messages.state.rows;
-  const hasUnread = rooms.state.rows.some((row) => row.room === room && row.unread > 0);
   // After a failure, the next heartbeat tries again.
-  if (newest && hasUnread && messages.state.isFresh && !document.hidden) {
+  if (newest && unreadIn(room) > 0 && messages.state.isFresh && !document.hidden) {
     post('/read', { room, at: newest.at }).catch(console.warn);
   }
 }
 
-/** @param {readonly { room: string, unread: number }[]} rows */
-function showRooms(rows) {
-  const items = rows.map((row) => {
+/** @param {{ room: string, read_at: number }[]} rows */
+function followRooms(rows) {
+  for (const [name, unread] of unreadQueries) {
+    if (rows.some((row) => row.room === name)) continue;
+    unread.close();
+    unreadQueries.delete(name);
+  }
+  for (const row of rows) {
+    const params = [row.room, row.read_at];
+    if (unreadQueries.has(row.room)) unreadQueries.get(row.room).setParams(params);
+    else unreadQueries.set(row.room, query({ ...broker, name: 'unread', params, onRows: showRooms }));
+  }
+  showRooms();
+}
+
+/** @param {string} name */
+function unreadIn(name) {
+  return unreadQueries.get(name)?.state.rows[0]?.unread ?? 0;
+}
+
+function showRooms() {
+  const items = rooms.state.rows.map((row) => {
     const link = element('a', row.room);
+    const unread = unreadIn(row.room);
     link.href = `#${row.room}`;
     link.ariaCurrent = row.room === room ? 'page' : null;
-    if (row.unread > 0) link.append(' ', element('b', row.unread));
+    if (unread > 0) link.append(' ', element('b', unread < UNREAD_MAX ? unread : `${UNREAD_MAX - 1}+`));
     return element('li', link);
   });
   find('#rooms').replaceChildren(...items);

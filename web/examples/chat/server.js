@@ -3,18 +3,24 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
+// With the npm package installed, this is 'levada/server'.
+import { createClient, FROM_PAGE } from '../../client/server.js';
 
 const { LEVADA_URL = 'http://127.0.0.1:8080', LEVADA_TOKEN, PORT = '5501' } = process.env;
+const levada = createClient({ url: LEVADA_URL, token: LEVADA_TOKEN });
 const FILES = {
   '/': ['index.html', 'text/html'],
   '/page.css': ['page.css', 'text/css'],
   '/page.js': ['page.js', 'text/javascript'],
 };
 
-const ROOMS = `LIVE SELECT b.room, COUNT(m.id) AS unread
-  FROM chat_members b LEFT JOIN chat_messages m ON m.room = b.room AND m.at > b.read_at AND m.author <> b.member
-  WHERE b.member = ?
-  GROUP BY b.room ORDER BY b.room`;
+const ROOMS = 'LIVE SELECT room, read_at FROM chat_members WHERE member = ? ORDER BY room';
+// The page runs this for each room. An index finds the messages after `read_at`, so the history costs nothing.
+const UNREAD = `LIVE SELECT COUNT(*) AS unread FROM (
+    SELECT id FROM chat_messages
+    WHERE room IN (SELECT room FROM chat_members WHERE member = ?) AND room = ? AND at > ? AND author <> ?
+    ORDER BY at LIMIT 100
+  )`;
 // The members of a room share one computation, which reads only the newest messages.
 const MESSAGES = `LIVE SELECT m.id AS id, m.author, p.name, m.body, m.at, m.likes
   FROM chat_messages m JOIN chat_people p ON p.id = m.author
@@ -32,56 +38,35 @@ const TEAM = `INSERT INTO chat_people VALUES ('ana', 'Ana'), ('ben', 'Ben'), ('c
 /** What a member can do in a room. Two actions on one message never overwrite each other. */
 const ACTIONS = {
   '/send': (person, { room, body }) =>
-    sql('INSERT INTO chat_messages VALUES (?, ?, ?, ?, NOW(), 0)', randomUUID(), room, person, body),
-  '/like': (person, { room, id }) =>
-    sql('UPDATE chat_messages SET likes = likes + 1 WHERE id = ? AND room = ?', id, room),
-  '/delete': (person, { id }) => sql('DELETE FROM chat_messages WHERE id = ? AND author = ?', id, person),
+    levada.sql('INSERT INTO chat_messages VALUES (?, ?, ?, ?, NOW(), 0)', [randomUUID(), room, person, body]),
+  '/like': async (person, { room, id }) => {
+    const like = 'UPDATE chat_messages SET likes = likes + 1 WHERE id = ? AND room = ?';
+    const { changedRows } = await levada.sql(like, [id, room]);
+    if (changedRows === 0) throw new Error('this message was deleted');
+  },
+  '/delete': (person, { id }) =>
+    levada.sql('DELETE FROM chat_messages WHERE id = ? AND author = ?', [id, person]),
   '/read': (person, { room, at }) =>
-    sql(
-      'UPDATE chat_members SET read_at = ? WHERE room = ? AND member = ? AND read_at < ?',
+    levada.sql('UPDATE chat_members SET read_at = ? WHERE room = ? AND member = ? AND read_at < ?', [
       at,
       room,
       person,
       at,
-    ),
+    ]),
 };
 
 /** @param {string} person */
 function ticketFor(person) {
-  return {
+  return levada.ticket({
     subject: person,
     queries: {
       rooms: { sql: ROOMS, params: [person] },
-      messages: { sql: MESSAGES, params: [person, null, null], page_params: [2, 3] },
+      unread: { sql: UNREAD, params: [person, FROM_PAGE, FROM_PAGE, person] },
+      messages: { sql: MESSAGES, params: [person, FROM_PAGE, FROM_PAGE] },
       people: { sql: PEOPLE },
     },
     writes: { chat_heartbeats: { key: person } },
-  };
-}
-
-/**
- * @param {string} path
- * @param {unknown} body
- */
-async function post(path, body) {
-  const type = 'application/json';
-  const headers = { authorization: `Bearer ${LEVADA_TOKEN}`, 'content-type': type, accept: type };
-  const response = await fetch(LEVADA_URL + path, { method: 'POST', headers, body: JSON.stringify(body) });
-  const answer = await response.json();
-  if (!response.ok) throw new Error(answer.detail);
-  return answer;
-}
-
-/**
- * @param {string} text
- * @param {unknown[]} params
- * @returns {Promise<object[]>} the rows
- */
-async function sql(text, ...params) {
-  const { lines } = await post('/v1/sql', { sql: text, params });
-  const failure = lines.find((line) => line.type === 'problem');
-  if (failure) throw new Error(failure.problem.detail);
-  return lines.filter((line) => line.type === 'row').map((line) => line.row);
+  });
 }
 
 /**
@@ -92,24 +77,20 @@ async function sql(text, ...params) {
  */
 async function act(person, path, request) {
   if (path === '/ticket') {
-    const { ticket, warnings } = await post('/v1/tickets', ticketFor(person));
-    if (warnings) console.warn(warnings);
+    const { ticket } = await ticketFor(person);
     return { ticket };
   }
   const action = await json(request);
-  const [membership] = await sql(
-    'SELECT room FROM chat_members WHERE room = ? AND member = ?',
-    action.room,
-    person,
-  );
-  if (!membership) throw new Error('you are no member of this room');
+  const membership = 'SELECT room FROM chat_members WHERE room = ? AND member = ?';
+  const { rows } = await levada.sql(membership, [action.room, person]);
+  if (rows.length === 0) throw new Error('you are no member of this room');
   await ACTIONS[path](person, action);
   return {};
 }
 
 try {
-  const [someone] = await sql('SELECT id FROM chat_people LIMIT 1');
-  if (!someone) await sql(TEAM);
+  const { rows } = await levada.sql('SELECT id FROM chat_people LIMIT 1');
+  if (rows.length === 0) await levada.sql(TEAM);
 } catch (error) {
   console.error(
     `${LEVADA_URL}: ${error.message}; start a broker, and run \`levada apply web/examples/chat\``,
