@@ -183,7 +183,7 @@ impl RowEdit {
 
 impl Assignment {
     fn value<'a>(&'a self, row: &'a str) -> Result<Value<'a>, String> {
-        let Self { column, slot, sql_type: to, new } = self;
+        let Self { column, slot, sql_type: to, row_time, new } = self;
         let value = match new {
             NewValue::Constant(value) => value.borrowed(),
             NewValue::Computed { member, sql_type } => {
@@ -204,7 +204,7 @@ impl Assignment {
                 "{column} is the whole value of its record, so NULL would delete the row: write DELETE"
             ));
         }
-        if self.row_time.as_ref().is_some_and(|time| !time.accepts(&value)) {
+        if row_time.as_ref().is_some_and(|time| !time.accepts(&value)) {
             return Err(format!(
                 "invalid time {} for {column}: it is the TIMESTAMP column, and every query would skip the row; set a \
                  time, or DELETE the row",
