@@ -253,6 +253,7 @@ rows: SELECT t.id, regexp_matches({text}, {regex}) AS v FROM {rows} t
 rows: SELECT row_to_json(s) AS v FROM (SELECT t.id, {any} AS v FROM {rows} t) s
 """
 
+UNITS = ["millisecond", "second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade", "century"]
 WORDS = {
     "unequal": ["<>", "!="],
     "comparison": ["=", "<>", "<", "<=", ">", ">="],
@@ -269,8 +270,8 @@ WORDS = {
     "replacement": ["'x'", "''", r"'[\1]'", r"'\&\&'", "'$1'"],
     "length": ["'1 day'", "'90 minutes'", "'1 month'", "'1 year'", "'2' HOUR", "'1 week'", "'1.5 seconds'", "'-1 month 2 days'"],
     "zone": ["'UTC'", "'Europe/Berlin'", "'America/New_York'", "'Asia/Kolkata'", "'+02:00'", "'CET'"],
-    "unit": [f"'{unit}'" for unit in "millisecond second minute hour day week month quarter year decade century".split()],
-    "part": "millisecond second minute hour day dow isodow doy week month quarter year isoyear decade century epoch".split(),
+    "unit": [f"'{unit}'" for unit in UNITS],
+    "part": [*UNITS, "dow", "isodow", "doy", "isoyear", "epoch"],
     "format": [
         "'YYYY-MM-DD'",
         "'HH24:MI:SS.MS'",

@@ -1,9 +1,11 @@
 """The column types of the generated expressions, their values, and the mirrored tables that hold them.
 
-Times have at most milliseconds. The servers have the collation "C", because `initdb` runs without a locale.
+Times have at most milliseconds. The database orders strings with the collation "C", and knows the case of all letters.
 """
 
 from dataclasses import dataclass
+
+from servers import Postgres
 
 ROWS = 12
 # The tables, and the percentage of the queries that read each. A single value that Levada cannot hold or compute gives a
@@ -174,8 +176,9 @@ def quote(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
-def schema() -> str:
-    """The statements that create and fill the tables. `team` divides the rows into groups, and `n` is a small number."""
+def create_tables(database: Postgres) -> None:
+    """Creates, fills and publishes them in a new database. `team` divides the rows into groups, and `n` is a small number."""
+    database.create_database("generated", "UTF8", ctype="C.UTF-8")
     statements = [
         "CREATE EXTENSION citext",
         "CREATE TYPE mood AS ENUM ('sad', 'ok', 'glad')",
@@ -188,7 +191,7 @@ def schema() -> str:
         for row in range(ROWS):
             cells = ", ".join(cell for column_type in TYPES for cell in cells_of(column_type.values(table), row))
             statements.append(f"INSERT INTO {table} VALUES ({row}, {row * row % 5}, {row % 7 - 2}, {cells})")
-    return ";\n".join(statements)
+    database.run(";\n".join([*statements, "CREATE PUBLICATION levada FOR ALL TABLES"]))
 
 
 def cells_of(values: list[str], row: int) -> tuple[str, str]:

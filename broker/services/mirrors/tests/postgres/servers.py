@@ -130,9 +130,9 @@ class Postgres:
         self.run("SELECT pg_reload_conf()")
         until(lambda: self.value(f"SHOW {name}") == value)
 
-    def create_database(self, name: str, encoding: str) -> None:
+    def create_database(self, name: str, encoding: str, ctype: str = "C") -> None:
         """All later statements and URLs are for it."""
-        self.run(f"CREATE DATABASE {name} TEMPLATE template0 ENCODING '{encoding}'")
+        self.run(f"CREATE DATABASE {name} TEMPLATE template0 ENCODING '{encoding}' LC_CTYPE '{ctype}'")
         self.connection.close()
         self.name = name
         self.connection = self.connect()

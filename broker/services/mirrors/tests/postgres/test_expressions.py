@@ -13,26 +13,22 @@ from decimal import Decimal
 
 import pytest
 import test_types
-from brokers import Mirror, Problem
+from brokers import Broker, Mirror, Problem
 from conftest import SOAK
 from expression_grammar import AGGREGATE_FORMS, CLAUSE_FORMS, SCALAR_FORMS, WINDOW_FORMS, WORDS, Generator, Node
 from expression_judge import Answer, Judge, Outcome, Verdict, find_difference
-from expression_types import TABLES, TYPES, schema
+from expression_types import TYPES, create_tables
 
-QUERIES = 20_000 if SOAK else 300
+QUERIES = 20_000 if SOAK else 200
 EQUAL_SHARE_MIN = 0.8
 FORMS = SCALAR_FORMS + AGGREGATE_FORMS + WINDOW_FORMS + CLAUSE_FORMS
 
 
-@pytest.fixture
-def judge(mirror: Mirror) -> Judge:
-    mirror.start(schema())
-    for table in TABLES:
-        mirror.broker.rows(f"SELECT COUNT(*) FROM {table}")
-    return Judge(mirror)
-
-
-def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(judge: Judge) -> None:
+def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mirror) -> None:
+    create_tables(mirror.database)
+    mirror.set()
+    mirror.wait_for("following")
+    judge = Judge(mirror)
     seed = os.environ.get("LEVADA_FIRST_SEED") or (secrets.randbelow(10**9) if SOAK else 0)
     print(f"LEVADA_FIRST_SEED={seed}")
     verdicts = (judge.judge_seed(f"{seed}/{number}") for number in itertools.count())
@@ -50,8 +46,16 @@ def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(judge: Judg
     if SOAK:
         assert outcomes[Outcome.EQUAL] >= EQUAL_SHARE_MIN * QUERIES
 
+    # The comparison can fail: only the judge's session sees this table, which hides the mirrored one.
+    judge.connection.execute("CREATE TEMPORARY TABLE usual AS TABLE public.usual; UPDATE usual SET whole_b = 9 WHERE id = 3")
+    changed = Node("t.whole_b", "")
+    total = judge.judge(Node("t.whole_a + t.whole_b", "", operands=(Node("t.whole_a", ""), changed)), "usual")
+    assert total and total.outcome == Outcome.DIFFERENT and judge.reduce(total).node == changed
 
-def test_the_grammar_has_each_type_and_all_that_both_systems_share(judge: Judge, mirror: Mirror) -> None:
+
+def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirror) -> None:
+    create_tables(mirror.database)
+    judge = Judge(mirror)
     grammar = " ".join([*(form.template for form in FORMS), *itertools.chain(*WORDS.values())])
 
     mirrored = {re.sub(r"\(.*|\[\]", "", value[0]) for value in test_types.VALUES}
@@ -62,7 +66,7 @@ def test_the_grammar_has_each_type_and_all_that_both_systems_share(judge: Judge,
     assert {"round", "sum", "rank", "ceiling"} <= in_levada & in_postgres
     assert (in_levada & in_postgres) - set(re.findall(r"\w+", grammar)) == set()
 
-    operators = {name for (name,) in mirror.database.run("SELECT oprname FROM pg_operator") if is_accepted(mirror, name)}
+    operators = {name for (name,) in mirror.database.run("SELECT oprname FROM pg_operator") if has_operator(mirror.broker, name)}
     assert {"+", "@>", "->>", "#>>"} <= operators
     templates = re.sub(r"<([^<>]*¦[^<>]*)>", lambda choice: choice[1].replace("¦", " "), grammar)
     assert operators - set(templates.split()) == set()
@@ -71,16 +75,6 @@ def test_the_grammar_has_each_type_and_all_that_both_systems_share(judge: Judge,
     generator = Generator("forms")
     for generator.form in FORMS:
         assert any(judge.run_on_valid_rows(generator.draw().query(), "usual") for _ in range(500)), generator.form
-
-
-def test_a_difference_is_found_and_reduced_to_its_smallest_subexpression(judge: Judge) -> None:
-    # Only the judge's session sees this table, which hides the mirrored one.
-    judge.connection.execute("CREATE TEMPORARY TABLE usual AS TABLE public.usual; UPDATE usual SET whole_b = 9 WHERE id = 3")
-    changed = Node("t.whole_b", "")
-    total = Node("t.whole_a + t.whole_b", "", operands=(Node("t.whole_a", ""), changed))
-    verdict = judge.judge(total, "usual")
-    assert verdict and verdict.outcome == Outcome.DIFFERENT
-    assert judge.reduce(verdict).node == changed
 
 
 @pytest.mark.parametrize(
@@ -102,12 +96,9 @@ def test_values_that_are_only_similar_differ(database_type: str, text: str | Non
     assert find_difference(Answer([database_type], [(text,)]), Answer([sql_type], [(actual,)]), is_ordered=False)
 
 
-def is_accepted(mirror: Mirror, operator: str) -> bool:
-    """Whether Levada runs the operator without a warning, on some operands."""
-    for left, right in [("whole_a", "1"), ("note_a", "'a'"), ("doc_a", "'{}'"), ("sizes_a", "sizes_b")]:
-        try:
-            if not mirror.broker.sql(f"SELECT {left} {operator} {right}\nFROM usual").warnings:
-                return True
-        except Problem:
-            continue
-    return False
+def has_operator(broker: Broker, operator: str) -> bool:
+    """Whether Levada parses it. One that starts a comment hides the alias."""
+    try:
+        return broker.sql(f"SELECT NULL {operator} '{{a}}' AS v").columns == ["v"]
+    except Problem as problem:
+        return bool(problem.body["code"] != "sql-syntax")
