@@ -7,8 +7,7 @@ use std::os::fd::AsFd as _;
 
 use anyhow::ensure;
 use clap::Args;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe::Receiver;
 
 use crate::failure::Usage;
 use crate::output::{note, one_line};
@@ -82,8 +81,8 @@ impl Question {
         }
         show(&format!("{text} [y/N]"));
         // A terminal is readable once it has a whole line. If it cannot be polled, the read blocks instead.
-        if let Ok(terminal) = AsyncFd::with_interest(io::stdin(), Interest::READABLE) {
-            terminal.readable().await?.retain_ready();
+        if let Ok(terminal) = io::stdin().as_fd().try_clone_to_owned().and_then(Receiver::from_owned_fd_unchecked) {
+            terminal.readable().await?;
         }
         read_answer()
     }

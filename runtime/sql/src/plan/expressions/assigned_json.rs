@@ -33,15 +33,12 @@ pub(in crate::plan) fn mark(value: &mut Expr, target: JsonTarget) {
     }
     match &mut value.kind {
         ExprKind::Binary { operator: Operator::Concat, .. } | ExprKind::Cast { to: Type::Json, .. } => {
-            for operand in value.children_mut() {
-                let is_chain = matches!(operand.kind, ExprKind::Binary { operator: Operator::Concat, .. });
-                mark(operand, if is_chain { target } else { JsonTarget::Field });
-            }
+            value.children_mut().into_iter().for_each(|operand| mark_operand(operand, target));
         }
         ExprKind::Call { name, arguments, .. }
             if built_in(name).is_some_and(|function| function.traits.means == Means::Json) =>
         {
-            arguments.iter_mut().for_each(|argument| mark(argument, JsonTarget::Field));
+            arguments.iter_mut().for_each(|argument| mark_operand(argument, target));
         }
         // A grouped value must keep the text that it has in `GROUP BY`.
         ExprKind::Query(inner) if inner.kind == SubqueryKind::Value && inner.query.group_by.values.is_empty() => {
@@ -81,6 +78,12 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
         }
         _ => unify_as_json(choices(expr), names),
     }
+}
+
+/// A string literal in an operand is not the whole value, so it is not parsed without a cast.
+fn mark_operand(operand: &mut Expr, target: JsonTarget) {
+    let is_concat = matches!(operand.kind, ExprKind::Binary { operator: Operator::Concat, .. });
+    mark(operand, if is_concat { target } else { JsonTarget::Field });
 }
 
 /// The call for `||`. None if no operand is JSON, or if the operator concatenates arrays.
