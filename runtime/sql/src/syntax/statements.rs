@@ -252,6 +252,11 @@ impl Statement {
         matches!(self.kind, StatementKind::Update { .. })
     }
 
+    /// Whether it is `INSERT … VALUES … ON CONFLICT`.
+    pub fn is_upsert(&self) -> bool {
+        matches!(self.kind, StatementKind::Upsert { .. })
+    }
+
     pub fn is_set(&self) -> bool {
         matches!(self.kind, StatementKind::Set { .. })
     }

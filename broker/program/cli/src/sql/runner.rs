@@ -54,7 +54,7 @@ struct Piece<'t> {
     whole: &'t str,
     place: StatementText,
     is_set: bool,
-    /// Whether it is `UPDATE` or `DELETE`.
+    /// Whether it is `UPDATE`, `DELETE` or an `INSERT` with `ON CONFLICT`.
     changes_rows: bool,
     /// The stream or table whose records or rows the statement deletes.
     deletes_from: Option<Name>,
@@ -206,7 +206,9 @@ impl<'t> Piece<'t> {
         match parse_request(piece.text()) {
             Ok(statements) => Ok(Self {
                 is_set: statements.iter().any(Statement::is_set),
-                changes_rows: statements.iter().any(|statement| statement.is_update() || statement.is_delete()),
+                changes_rows: statements
+                    .iter()
+                    .any(|statement| statement.is_update() || statement.is_delete() || statement.is_upsert()),
                 deletes_from: statements.iter().find_map(Statement::deletes_from).cloned(),
                 removes: statements.iter().find_map(Statement::removes).cloned(),
                 is_definition: statements.iter().any(|statement| statement.outline().is_ok()),
