@@ -56,7 +56,7 @@ const QUERIES: [&str; 26] = [
     "SELECT id FROM orders WHERE [product IN (1, 2, 3, 4, 5, 6)] AND [shop = $S]",
     "SELECT id FROM orders WHERE [shop IN ($S, 1)] AND [product IS NULL]",
     "SELECT id FROM orders WHERE [shop = $S] AND [product BETWEEN 4 AND 15]",
-    "SELECT ROWOFFSET AS at FROM hits WHERE [shop IN ($S, 1)] AND [product = 1 OR product = 2]",
+    "SELECT ROWOFFSET AS at FROM hits WHERE [shop IN ($S, 1)] AND [(product = 1 OR product = 2)]",
 ];
 
 async fn declare(node: &Node, partitions: u32) {
