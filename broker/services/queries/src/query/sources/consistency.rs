@@ -32,8 +32,9 @@ pub(super) struct Consistency {
     window: Option<Window>,
     /// In the first attempt, by source: what the index has named.
     scans: BTreeMap<usize, FirstScan>,
-    /// Whether the first attempt has left out a row, because that row was written during the query.
-    lacks_rows: bool,
+    /// Whether the first attempt has found a row that was written during the query. It then gives no result, but still
+    /// looks up that row's partners, so that the second attempt knows them.
+    has_later_rows: bool,
     /// In the second attempt, by source.
     known: Option<BTreeMap<usize, KnownRows>>,
 }
@@ -59,7 +60,8 @@ struct FirstScan {
 struct KnownRows {
     /// The versions at the middle of the window, in the order of their partitions and offsets.
     rows: Vec<Place>,
-    /// The keys that have entered or left the source's selection within the window. No version of them counts.
+    /// The keys that have entered or left the source's selection within the window, or have entered it too late for a
+    /// look-up. No version of them counts.
     moved: HashSet<KeyHash>,
     /// How many of these may only have changed, because no term tells which rows the source selects.
     doubtful: u64,
@@ -81,27 +83,26 @@ impl Consistency {
         self.window().at.of(&reader.topic, reader.partition.index())
     }
 
-    /// Lets a new scan give only the rows that count.
+    /// Notes the rows of a new scan. In the second attempt, it lets the scan give only the rows that count.
     pub(super) fn restrict(&mut self, index: usize, source: &Source, scan: &mut TableScan) {
         let before = &self.window.as_ref().expect("the round has begun").before;
-        let mut rows = Vec::from(std::mem::take(scan.places_mut()));
-        let count = rows.len();
-        rows.retain(|place| place.offset < before.of(&source.topic, place.partition));
-        if let Some(known) = &self.known {
-            let known = &known[&index];
-            rows.retain(|place| !known.moved.contains(&place.key));
-            // A later page could have the same rows again.
-            if !scan.has_pages() {
-                rows.extend(&known.rows);
-                rows.sort_unstable_by_key(Place::at);
-                rows.dedup();
-            }
-        } else {
+        let Some(known) = &self.known else {
+            let rows: Vec<_> = scan.places_mut().iter().copied().collect();
             // A commit adds a record and a marker.
             let has_later_commit =
                 source.cut.is_some_and(|cut| before.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1));
-            self.lacks_rows |= rows.len() < count || has_later_commit;
-            self.scans.insert(index, FirstScan { keys: scan.key_form().clone(), rows: rows.clone() });
+            self.has_later_rows |= has_later_commit || !rows.iter().all(|place| before.cover(&source.topic, place));
+            self.scans.insert(index, FirstScan { keys: scan.key_form().clone(), rows });
+            return;
+        };
+        let known = &known[&index];
+        let mut rows = Vec::from(std::mem::take(scan.places_mut()));
+        rows.retain(|place| before.cover(&source.topic, place) && !known.moved.contains(&place.key));
+        // A later page could have the same rows again.
+        if !scan.has_pages() {
+            rows.extend(&known.rows);
+            rows.sort_unstable_by_key(Place::at);
+            rows.dedup();
         }
         *scan.places_mut() = rows.into();
     }
@@ -111,7 +112,7 @@ impl Consistency {
     pub(super) fn drop_later_rows(&self, index: usize, topic: &Topic, batch: &mut CallBatch) -> u64 {
         let Some(partition) = batch.sections.first().map(|section| section.partition) else { return 0 };
         let end = self.window().before.of(topic, partition);
-        if batch.records().flatten().all(|record| record.offset < end) {
+        if self.has_later_rows || batch.records().flatten().all(|record| record.offset < end) {
             return 0;
         }
         let known = self.known.as_ref().map_or(&[][..], |known| &known[&index].rows);
@@ -131,6 +132,10 @@ impl Ends {
     /// A later partition has no record before them.
     fn of(&self, topic: &Topic, partition: PartitionIndex) -> Offset {
         self.0.get(&(topic.id(), partition)).copied().unwrap_or(Offset(0))
+    }
+
+    fn cover(&self, topic: &Topic, place: &Place) -> bool {
+        place.offset < self.of(topic, place.partition)
     }
 
     fn count_changes(&self, earlier: &Self) -> usize {
@@ -157,10 +162,10 @@ impl Sources {
     /// Whether the query must begin again before it gives a row. Call it when all tables are open.
     pub(in crate::query) fn needs_second_attempt(&mut self) -> bool {
         let Some(consistency) = &mut self.consistency else { return false };
-        if !consistency.lacks_rows {
+        if !consistency.has_later_rows {
             consistency.scans.clear();
         }
-        consistency.lacks_rows
+        consistency.has_later_rows
     }
 
     /// Lets these sources, which are not open, be the second attempt after the `first` one.
@@ -173,7 +178,7 @@ impl Sources {
         let earlier = first.consistency.as_deref().expect("it needs a second attempt");
         let mut known = BTreeMap::new();
         for (index, scan) in &earlier.scans {
-            let rows = self.roll_forward(&first.sources[*index], scan, &earlier.window().at, &window).await?;
+            let rows = first.roll_forward(*index, scan, &earlier.window().at, &window).await?;
             self.lost += rows.doubtful;
             known.insert(*index, rows);
         }
@@ -198,16 +203,21 @@ impl Sources {
     /// loses the rows that have moved since.
     async fn roll_forward(
         &self,
-        source: &Source,
+        index: usize,
         scan: &FirstScan,
         start: &Ends,
         window: &Window,
     ) -> Result<KnownRows, QueryCause> {
+        let source = &self.sources[index];
         let Source { topic, cut, selection, .. } = source;
+        // The first attempt has not looked up the partners of a new row, so their versions may be unknown.
+        let mut others = self.sources.iter().enumerate().filter(|(other, _)| *other != index);
+        let takes_new_rows = !others.any(|(_, other)| matches!(other.begin, Begin::LookedUpRows));
         let has_terms = !selection.terms().is_empty();
         let mut keys = scan.keys.clone();
         let mut rows: HashMap<_, _> = scan.rows.iter().map(|place| (place.key, *place)).collect();
         let mut moved = HashSet::new();
+        let mut doubtful = HashSet::new();
         for partition in topic.state_full().partitions() {
             let index = partition.index();
             let [start, before, at] = match cut {
@@ -225,9 +235,11 @@ impl Sources {
                     let key = self.service.indexes.hasher.hash(&key);
                     let offset = record.offset;
                     let is_row = is_selected && record.value.is_some();
-                    let stays = has_terms && is_row && rows.contains_key(&key);
-                    if offset >= before && !stays {
+                    let enters = is_row && !rows.contains_key(&key);
+                    if (offset >= before && (enters || !is_row)) || (enters && !takes_new_rows) {
                         moved.insert(key);
+                    } else if offset >= before && !has_terms {
+                        doubtful.insert(key);
                     }
                     if offset < at && is_row {
                         rows.insert(key, Place { key, partition: index, offset });
@@ -237,11 +249,10 @@ impl Sources {
                 }
             }
         }
-        let count = rows.len();
+        moved.extend(&doubtful);
         let mut rows: Vec<_> = rows.into_values().filter(|place| !moved.contains(&place.key)).collect();
         rows.sort_unstable_by_key(Place::at);
-        let doubtful = if has_terms { 0 } else { (count - rows.len()) as u64 };
-        Ok(KnownRows { rows, moved, doubtful })
+        Ok(KnownRows { rows, moved, doubtful: doubtful.len() as u64 })
     }
 
     /// For each record, whether the index of the source would name it.

@@ -20,18 +20,19 @@ const BUSY_CARD: u32 = 0;
 /// The cards from 1 up to here leave and come back.
 const LAST_RETURNING_CARD: u32 = 3;
 /// The later cards up to here leave for ever, because the stream of activity keeps its markers.
-const LAST_CARD: u32 = 100;
+const LAST_CARD: u32 = 60;
 
 const QUERIES: [&str; 8] = [
+    // It comes first, while there are still cards that can leave for ever.
+    "a.card, a.body FROM activity a JOIN cards c ON c.id = a.card WHERE c.team = ?",
     "n.card, n.body FROM notes n JOIN cards c ON c.id = n.card WHERE c.team = ?",
     // With a condition of their own, the notes are read before the cards.
     "n.card, n.body FROM notes n JOIN cards c ON c.id = n.card WHERE c.team = ? AND n.kind = 1",
     "card, body FROM notes WHERE card IN (SELECT id FROM cards WHERE team = ?)",
     "card, body FROM notes WHERE kind = ? OR card IN (SELECT id FROM cards WHERE team = ?)",
     "card, body FROM notes n WHERE EXISTS (SELECT 1 FROM cards c WHERE c.id = n.card AND c.team = ?)",
-    "n.card, n.body FROM cards c LEFT JOIN notes n ON n.card = c.id WHERE c.team = ? ORDER BY c.id LIMIT 3",
+    "n.card, n.body FROM cards c LEFT JOIN notes n ON n.card = c.id WHERE c.team = ? AND c.id < 4 ORDER BY c.id LIMIT 3",
     "n.card, MIN(n.body) AS body FROM cards c JOIN notes n ON n.card = c.id WHERE c.team = ? GROUP BY n.card",
-    "a.card, a.body FROM activity a JOIN cards c ON c.id = a.card WHERE c.team = ?",
 ];
 
 /// Writes each topic at its leader, so that a write takes no time.
@@ -78,9 +79,11 @@ impl Writer {
             self.set_team(card, 7).await;
             self.set_team(BUSY_CARD, 7).await;
             self.set_note(BUSY_CARD, "own", round).await;
-            let leaving = LAST_CARD.min(LAST_RETURNING_CARD + 1 + round);
-            self.set_team(leaving, 8).await;
-            self.write("activity", leaving, json!({ "card": leaving, "body": MARKER })).await;
+            let leaving = LAST_RETURNING_CARD + 1 + round;
+            if leaving <= LAST_CARD {
+                self.set_team(leaving, 8).await;
+                self.write("activity", leaving, json!({ "card": leaving, "body": MARKER })).await;
+            }
             pass(Duration::from_millis(u64::from(1 + round % 5))).await;
         }
     }
@@ -108,6 +111,7 @@ async fn open(node: &Node, sql: &str) -> HolderLines {
 #[track_caller]
 fn assert_own_rows(sql: &str, rows: &[Value]) {
     assert!(!json!(rows).to_string().contains(MARKER), "{sql} shows another team's row: {rows:?}");
+    assert!(rows.iter().all(|row| row["body"].is_string()), "{sql} shows a card without its note: {rows:?}");
     let of_busy_card = rows.iter().filter(|row| row["card"] == BUSY_CARD);
     assert_eq!(of_busy_card.count(), 1, "{sql}: {rows:?}");
 }
@@ -144,20 +148,24 @@ async fn check_versions(node: &Node, select: &str) {
     }
 }
 
-/// In the quick form, identical and distinct notes take turns.
+/// In the quick form, each query meets either identical or distinct notes.
 fn while_cards_move(check: impl AsyncFn(&Node, &str)) {
-    for (index, select) in QUERIES.into_iter().enumerate() {
-        for variant in index..index + quick_or_full(1, 2) {
-            simulate(variant as u64, async {
-                let cluster = Cluster::start(4).await;
-                let (writer, node) = Writer::start(&cluster, variant % 2 == 0).await;
-                tokio::select! {
-                    biased;
-                    () = writer.move_cards() => unreachable!("it never returns"),
-                    () = check(&node, select) => (),
+    let turns = quick_or_full(2, 1);
+    for (turn, has_identical_notes) in [false, true].into_iter().enumerate() {
+        simulate(1, async {
+            let cluster = Cluster::start(4).await;
+            let (writer, node) = Writer::start(&cluster, has_identical_notes).await;
+            let checks = async {
+                for select in QUERIES.into_iter().skip(turn % turns).step_by(turns) {
+                    check(&node, select).await;
                 }
-            });
-        }
+            };
+            tokio::select! {
+                biased;
+                () = writer.move_cards() => unreachable!("it never returns"),
+                () = checks => (),
+            }
+        });
     }
 }
 
