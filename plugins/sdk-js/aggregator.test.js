@@ -165,6 +165,25 @@ test('a save that loses a part of the accumulator warns', (context) => {
   assert.match(mock.calls[0].arguments[0], /load\(save\(x\)\) does not behave like x/);
 });
 
+test('a save that loses data only from a large accumulator warns, and later checks are rare', (context) => {
+  const { mock } = context.mock.method(console, 'warn', () => {});
+  const save = ({ seen }) => [...seen].slice(0, 100);
+  // The SDK writes each message once, and tells them apart by the line of the function.
+  Object.assign(save, { fileName: 'large.js', lineNumber: 1, columnNumber: 1 });
+  const lossy = started({ ...SAVED_TALLY, save });
+  let accumulators = [];
+  for (let value = 0; value < 150; value++) {
+    const all = [{ key: 'large', accumulators, places: [0] }, { key: `small ${value}`, places: [0] }];
+    accumulators = answers(lossy.fold(groups(all), batch([String(value)]), false)).slice(0, 1);
+    if (value < 100) assert.equal(mock.callCount(), 0);
+  }
+  assert.match(mock.calls[0].arguments[0], /does not behave like x/);
+
+  const value = context.mock.fn(SAVED_TALLY.value);
+  started({ ...SAVED_TALLY, value }).fold(groups(Array(5000).fill({ key: 'a', places: [0] })), batch(['1']), false);
+  assert.ok(value.mock.callCount() < 80, `${value.mock.callCount()} calls`);
+});
+
 test('the records after an exception are added to an accumulator without the failed record', (context) => {
   script.exceptions = [];
   context.after(() => (script.exceptions = undefined));

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { script } from './levada-parts.js';
-import { filter, murmur2, partitioner, stateful, transform } from './levada.js';
+import { aggregator, filter, murmur2, partitioner, stateful, transform } from './levada.js';
 import { handle, keys } from './testing.js';
 
 const declared = ({ module }) => Object.keys(module.describe().fields).sort().join(' ');
@@ -157,6 +157,73 @@ test('unknown members and options, and a change of a record that passes, warn on
   assert.match(warnings().slice(-2).join(), /option onTimer is unknown.*did you mean record.value\?/);
 });
 
+let lastLine = 0;
+
+// The SDK writes each message once, and tells them apart by the line of the function, which Node.js does not give.
+const onOwnLine = (reader) => Object.assign(reader, { fileName: 'case.js', lineNumber: ++lastLine, columnNumber: 1 });
+
+test('a change in place warns if no emitted record has that part', (context) => {
+  const warnings = asScript(context);
+  const record = { key: 'a', value: { card: 1 }, headers: [['a', 'b']], timestamp: 5 };
+  const changedParts = (run) => {
+    const before = warnings().length;
+    run();
+    return warnings().slice(before).map((message) => /changed the (\w+) of a record in place/.exec(message)[1]);
+  };
+  for (const [judge, parts] of [
+    [({ value }) => (delete value.card, { emit: [{ key: 'k' }] }), ['value']],
+    [(r) => ((r.key = 'k'), 'pass'), ['key']],
+    [(r) => (r.headers.push(['c', 'd']), r.timestamp++, { emit: [{ value: 1 }] }), ['headers', 'timestamp']],
+    [({ value }) => (delete value.card, { emit: [{}, { value }] }), []],
+    [({ value }) => (delete value.card, { emit: [{ text: JSON.stringify(value) }] }), []],
+    [({ value }) => (delete value.card, { emit: [] }), []],
+    [(r) => ((r.key = 'k'), { emit: [r] }), []],
+    [(r) => ((r.key = 'k'), 'drop'), []],
+  ]) {
+    assert.deepEqual(changedParts(() => call(transform({ transform: onOwnLine(judge) }), record)), parts, String(judge));
+  }
+  const binary = { value: 1, headers: [['trace', { base64: '/w==' }]], unreadable: ['key', 'headers'] };
+  assert.deepEqual(changedParts(() => call(filter({ keep: onOwnLine((r) => Boolean(r)) }), binary)), []);
+  const made = stateful({ handle: onOwnLine(({ record }) => (delete record?.value.card, { emit: [record ? {} : { value: 1 }] })) });
+  made.module.init('{}');
+  assert.deepEqual(changedParts(() => handle(made.stateful, [{ key: 'a', time: 1 }, { key: 'b', time: 1, record }])), ['value']);
+});
+
+test('a certain mistake with headers warns', (context) => {
+  const warnings = asScript(context);
+  const kinds = { keep: filter, partition: partitioner, handle: stateful, add: aggregator };
+  for (const [name, source, warning] of [
+    ['keep', "({ headers }) => headers.tenant === 'acme'", /headers is a list .* no member tenant; write new Map/],
+    ['keep', "(r) => r.headers?.['x-tenant']", /no named members/],
+    ['keep', '(r) => { const { textHeaders } = r; return `${textHeaders.get("a")}`; }', /no member get/],
+    ['handle', '({ record }) => ({ state: record?.headers.tenant })', /no member tenant/],
+    ['partition', "({ headers }) => new Map(headers).get('tenant') === 'acme'", /are bytes/],
+    ['add', '(sum, r) => sum + (Object.fromEntries(r.headers).tenant !== "acme")', /are bytes/],
+    ['keep', "({ headers }) => new Map(headers).get('tenant') === 'acme'"],
+    ['partition', "({ textHeaders }) => new Map(textHeaders).get('tenant') === 'acme'"],
+    ['partition', "({ headers }) => new Map(headers).get('tenant') === undefined || headers[0][0] === 'a'"],
+    ['keep', "({ headers }) => headers.length ? `headers.tenant` : 'headers.tenant' /* headers.tenant */"],
+    ['keep', '({ headers }) => { headers = Object.fromEntries(headers); return headers.tenant; }'],
+    ['keep', "(r) => { const headers = new Map(r.headers); return headers.get('a'); }"],
+    ['keep', '({ headers, value }) => headers.length && value.headers.host'],
+    ['keep', '({ headers, value }) => headers.length && value.some(({ headers }) => headers.host)'],
+    ['keep', '(r) => r.value.some((r) => r.headers.host)'],
+  ]) {
+    const before = warnings().length;
+    kinds[name]({ [name]: onOwnLine((0, eval)(`(${source})`)) }).module.init('{}');
+    const messages = warnings().slice(before);
+    assert.ok(warning ? messages.length === 1 && warning.test(messages[0]) : messages.length === 0, `${source}: ${messages}`);
+  }
+});
+
+test('the warning for a misspelled member proposes the right one, unless the value has that name', (context) => {
+  const warnings = asScript(context);
+  const made = stateful({ handle: ({ sate, tiemr, times, record }) => ({ state: [sate, tiemr, times, record.ofset].length }) });
+  made.module.init('{}');
+  handle(made.stateful, [{ key: 'a', time: 1, record: { value: { times: 2 } } }]);
+  assert.deepEqual(warnings().map((message) => /did you mean (.*)\?/.exec(message)[1]), ['state', 'timer', 'record.value.times', 'offset']);
+});
+
 test('an object without a prototype comes back as such from a state', () => {
   const made = stateful({
     handle({ state = { counts: Object.create(null), empty: Object.create(null), plain: {} }, key }) {
@@ -178,6 +245,7 @@ test('an emitted part that is undefined is no copy of the input', () => {
   for (const name of ['value', 'text', 'valueBytes', 'key', 'keyBytes', 'headers', 'timestamp']) {
     assert.throws(() => verdictOf({ emit: [{ [name]: undefined }] }), { val: new RegExp(`undefined as emit\\[0\\]\\.${name}:`) });
   }
+  assert.deepEqual(verdictOf({ emit: [{ value: undefined, tombstone: true }] }), { emit: [{ tombstone: true }] });
   assert.deepEqual(verdictOf({ emit: [{ value: undefined, text: 'a', to: undefined }] }), { emit: [{ text: 'a' }] });
   assert.deepEqual(verdictOf({ emit: [{ key: 'a', value: undefined }] }, {}), { emit: [{ key: 'a' }] }, 'the input is a tombstone');
 });
@@ -199,7 +267,7 @@ test('a result that would change fails, and names its place', () => {
     [{ headers: [['a', 1]] }, '1 as emit[1].headers[0][1]'],
     [{ timestamp: 1.5 }, 'whole milliseconds'],
     [{ topic: 'other' }, 'a text as emit[1].topic'],
-    [{ value: 1, text: 'a' }, 'in another form'],
+    [{ value: 1, text: 'a' }, 'in another form too; set the unwanted form to undefined'],
   ]) {
     assert.throws(() => verdictOf({ emit: [{}, record] }), ({ val }) => val.includes(reason), reason);
   }

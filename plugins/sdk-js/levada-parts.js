@@ -14,6 +14,8 @@ const [TEST_BEFORE, TEST_AFTER] = [/!\s*$/, /^\s*(?:&&|[=!]=|\?(?![?.]))/];
 const [PATTERN_BEFORE, PATTERN_AFTER] = [/\b(?:const|let|var)\s*\{([\w$\s,:]*)\}\s*=\s*$/, /^\s*(?:;|\n\s*[A-Za-z])/];
 // What stands before a record that is copied. A copy in a list is an emitted record, which gets the other parts anyway.
 const COPY_BEFORE = /(?:(?<!\[\s*\{\s*)\.\.\.|[{,]\s*[\w$]+\s*:|\{|\b(?:stringify|keys|values|entries)\()\s*$/;
+// In `bareCode`: what stands before a list of headers that becomes a map, and after it if an entry is compared with a text.
+const [MAP_BEFORE, COMPARISON_AFTER] = [/\b(?:Map|fromEntries)\($/, /^\)(?:\.get\([^()]*\)|\.[\w$]+|\[''\])[=!]==''/];
 
 // The interpreter sets these. A built module has only the text of its functions. `exceptions` is a list if the broker takes the
 // exceptions of single records: see interpreter.wit.
@@ -61,6 +63,46 @@ export function findReads(reader, index = 0, member = undefined) {
 export function mentions(reader, name) {
   const read = new RegExp(String.raw`(?<!\bvalue\??)\.${name}\b|[{,]\s*${name}\s*(?=[,}=]|:\s*[\w$]+\s*[,}=])`);
   return read.test((script.text ?? String(reader)).replace(COMMENT_LINE, ''));
+}
+
+/**
+ * Returns what a function does wrong with the list of headers in the `member` of its record. It finds only mistakes that are certain,
+ * so it gives up if that name may also stand for something else.
+ * @param {Function} reader
+ * @param {{ names: Set<string>, isOpen: boolean }} reads
+ * @param {'headers' | 'textHeaders'} member
+ * @param {'text' | 'bytes'} form of the values
+ * @returns {string | undefined}
+ */
+export function findHeaderMistake(reader, { names, isOpen }, member, form) {
+  if (isOpen || !names.has(member)) return undefined;
+  const code = bareCode(reader);
+  const uses = [...code.matchAll(new RegExp(String.raw`(?<![\w$.])((?:[\w$]+\.)*)${member}(?![\w$])`, 'g'))];
+  if (new Set(uses.map(([, owner]) => owner)).size !== 1) return undefined;
+  let mistake;
+  // The first use of a variable is its declaration.
+  for (const { 0: use, index } of uses.slice(uses[0][1] ? 0 : 1)) {
+    const after = code.slice(index + use.length);
+    const name = MEMBER.exec(after)?.[1];
+    if (MAP_BEFORE.test(code.slice(0, index))) {
+      if (form === 'bytes' && COMPARISON_AFTER.test(after)) mistake ??= 'the values of headers are bytes, so they never equal a string';
+    } else if (after.startsWith("['']") || (name && !(name in []))) {
+      mistake ??= `${member} is a list of [name, value], so it has no ${name ? `member ${name}` : 'named members'}`;
+    } else if (!/^[.[]/.test(after)) {
+      return undefined;
+    }
+  }
+  return mistake;
+}
+
+/**
+ * Returns the text of a function without comments, optional spaces, the content of texts, and the `?` of optional chains.
+ * @param {Function} reader
+ */
+function bareCode(reader) {
+  const source = String(reader).replace(/`[^`]*`/g, (template) => template.match(/\$\{[^}]*\}/g)?.join() ?? "''");
+  const tokens = [...tokensOf(source)].map((token) => (/^['"]./.test(token) ? "''" : token));
+  return tokens.join(' ').replace(/ ?([^\w$ ]) ?/g, '$1').replaceAll('?.[', '[').replaceAll('?.', '.');
 }
 
 function* tokensOf(text) {

@@ -23,6 +23,11 @@ const BARE = 'levada:bare';
 const DEPTH_MAX = 500;
 const PATH_LENGTH_MAX = 200;
 const PLACE = ['topic', 'partition', 'offset'];
+// The members with which an emitted record gives each of its parts.
+const FORMS = {
+  key: ['key', 'keyBytes', 'key_base64'], value: ['value', 'text', 'valueBytes', 'value_base64', 'tombstone'], headers: ['headers'],
+  timestamp: ['timestamp'],
+};
 const IRREGULAR = Symbol('irregular');
 const { isArray } = Array;
 const { isFinite, isSafeInteger } = Number;
@@ -438,22 +443,57 @@ export function reactionJson(reaction, input, isTombstone) {
   const json = state === undefined ? '{' : '{"state":' + checkedJson(state, 'state', 'state');
   let rest = '';
   if (timer !== undefined) rest = ',"timer":' + (isSafeInteger(timer) || timer === null ? timer : millisecondsOf(timer, 'timer'));
-  if (emit !== undefined && emit !== null) rest += `,"emit":[${recordsJson(withoutPlaces(emit), input, isTombstone)}]`;
+  if (emit !== undefined && emit !== null) rest += `,"emit":[${recordsJson(withoutPlaces(emit, input, isTombstone), input, isTombstone)}]`;
   return json + (state === undefined ? rest.slice(1) : rest) + '}';
 }
 
 /**
- * A stateful module may emit a record that it has stored. Such a record still has the place from which it was read.
+ * A stateful module may emit a record that it has stored. Such a record still has the place from which it was read. If it is a
+ * tombstone, it has no value, and must not get that of the input.
  * @param {any} records
+ * @param {Record<string, unknown> | undefined} input
+ * @param {(record: object) => boolean} isTombstone
  */
-function withoutPlaces(records) {
+function withoutPlaces(records, input, isTombstone) {
   if (!isArray(records)) return records;
   return records.map((record) => {
-    if (!record || !PLACE.every((name) => Object.hasOwn(record, name))) return record;
+    if (!record || !hasPlace(record)) return record;
     const parts = { ...record };
     for (const name of PLACE) delete parts[name];
-    return parts;
+    if (!isTombstone(record) || hasPart(record, 'value')) return parts;
+    const isInput = input && hasPlace(input) && PLACE.every((name) => input[name] === record[name]);
+    return isInput ? parts : { ...parts, tombstone: true };
   });
+}
+
+/** @param {object} record */
+function hasPlace(record) {
+  return Object.hasOwn(record, 'topic') && Object.hasOwn(record, 'partition') && Object.hasOwn(record, 'offset');
+}
+
+/**
+ * Whether an emitted record has a part, in any form.
+ * @param {object} record
+ * @param {keyof typeof FORMS} part
+ */
+export function hasPart(record, part) {
+  return FORMS[part].some((name) => Object.hasOwn(record, name));
+}
+
+/**
+ * Whether a state has a tombstone in a form that can be emitted, but that will not come back as a tombstone: the record itself without
+ * its place, or an object such as `{ key, value }`.
+ * @param {any} state
+ * @param {object} tombstone the record of the event
+ * @returns {boolean}
+ */
+export function losesTombstone(state, tombstone) {
+  if (typeof state !== 'object' || state === null || binaryParts.has(state)) return false;
+  if (state === tombstone) return !hasPlace(state) && !Object.hasOwn(state, 'tombstone');
+  if (Object.hasOwn(state, 'value') && state.value === undefined) {
+    return keys(state).every((name) => name === 'to' || Object.hasOwn(FORMS, name));
+  }
+  return typeof state.toJSON !== 'function' && values(state).some((item) => losesTombstone(item, tombstone));
 }
 
 function recordsJson(records, input, isTombstone) {
@@ -496,7 +536,10 @@ function recordJson(record, input, isTombstone) {
       case 'value_base64':
       case 'tombstone': {
         const member = valueMember(name, part);
-        if (member && value && member !== value) throw new Misfit(part, 'the record has its value in another form too', `.${name}`);
+        if (member && value && member !== value) {
+          const remedy = 'set the unwanted form to undefined, as in { ...record, value: undefined, tombstone: true }';
+          throw new Misfit(part, `the record has its value in another form too; ${remedy}`, `.${name}`);
+        }
         if (member) value = member;
         else if (name !== 'tombstone') missing = name;
         break;
@@ -507,7 +550,7 @@ function recordJson(record, input, isTombstone) {
         if (part === BINARY_KEY) break;
         if (part === STORED_BINARY_KEY) throw new Misfit(part, 'a state cannot keep a key that is not UTF-8; set another key', '.key');
         const member = part === null ? '"key":null' : partMember('key', name, part);
-        if (key && member !== key) throw new Misfit(part, 'the record has its key in another form too', `.${name}`);
+        if (key && member !== key) throw new Misfit(part, 'the record has its key in another form too; leave one of them out', `.${name}`);
         key = member;
         break;
       }

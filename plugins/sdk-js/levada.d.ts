@@ -77,22 +77,25 @@ export interface GroupRecord<Value = any> extends BytesRecord<Value> {
   readonly offset: number;
 }
 
-/** A record that a module writes. It copies absent parts from the record that was read. A part that is undefined fails the record. */
+/**
+ * A record that a module writes. It copies absent parts from the record that was read. A part that is undefined fails the record, and so
+ * do two forms of one part. So write `{ tombstone: true }`, or `{ ...record, value: undefined, tombstone: true }`.
+ */
 export interface Emitted {
   key?: string | null;
   /** Any JSON. A Date in it becomes its ISO text. */
   value?: unknown;
-  /** Replaces `value`, and is stored without quotes. */
+  /** Instead of `value`. It is stored without quotes. */
   text?: string;
-  /** Replaces `value`. */
+  /** Instead of `value`. */
   valueBytes?: Uint8Array | null;
-  /** Replaces `key`. */
+  /** Instead of `key`. */
   keyBytes?: Uint8Array | null;
   /** The name of an output other than the sink. */
   to?: string;
   headers?: readonly (readonly [name: string, value: string | null])[];
   timestamp?: number | bigint | Date;
-  /** True replaces `value`, and writes a record without a value. */
+  /** Instead of `value`. True writes a record without a value. */
   tombstone?: boolean;
 }
 

@@ -20,10 +20,10 @@
 //
 // `console.log`, `debug`, `info`, `warn` and `error` write to the module's log (`levada module logs NAME`), and so does `log` below.
 
-import { findReads, mentions, script, warn, warnings } from './levada-parts.js';
+import { findHeaderMistake, findReads, mentions, script, warn, warnings } from './levada-parts.js';
 import {
-  BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, chooseBarePrototype, eventsFromJson, fromJson, isKept, kindOf, Misfit,
-  reactionJson, Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
+  BINARY_KEY, binaryHeader, checkedAssignment, checkedPartition, chooseBarePrototype, eventsFromJson, fromJson, hasPart, isKept, kindOf,
+  losesTombstone, Misfit, reactionJson, Reason, resultJson, stateFromJson, stateJson, storedState, unshared, verdictJson, wellFormed,
 } from './levada-values.js';
 
 const LAYOUT_VERSION = 1;
@@ -41,7 +41,10 @@ const EVENT_MEMBERS = ['key', 'time', 'state', 'timer', 'source', 'record'];
 const COMMON_OPTIONS = ['fields', 'configSchema', 'init'];
 const STATE_OPTIONS = ['stateVersion', 'migrate'];
 // Code that may change an object.
-const CHANGE = /\bdelete\b|(?:\.[\w$]+|\])\s*(?:[-+*/%|&?]*=(?![=>])|\+\+|--)|\.(?:push|pop|shift|unshift|splice|sort|assign)\(/;
+const CHANGE = /\bdelete\b|(?:\.[\w$]+|\])\s*(?:[-+*/%|&?]*=(?![=>])|\+\+|--)|\.(?:push|pop|shift|unshift|splice|sort|reverse|assign)\(/;
+// The parts that the broker copies from the input, and the emitted records that equal a record that passes.
+const COPIED_PARTS = ['key', 'value', 'headers', 'timestamp'];
+const PASSED = [{}];
 // The members of an aggregator's record for each field besides the value.
 const RECORD_PARTS = {
   key: ['keyBytes'], headers: ['headers'], timestamp: ['timestamp'], place: ['topic', 'partition', 'offset'],
@@ -52,14 +55,19 @@ const RAW_FIELDS = { text: ['value'], bytes: ['key', 'value'] };
 
 // An instance looks for an author's mistakes in so many records.
 const CHECKED_RECORDS = 2000;
-// A check of `load` and `save` counts at least so many records for each group, and one for so many characters of its accumulator. So an
-// instance checks a large accumulator only once, for which the time limit allows.
+// A check of `load` and `save` counts at least so many records for each group, and one for so many characters of its accumulator. So a
+// call checks a large accumulator only once, for which the time limit allows.
 const [CHECKED_GROUP_RECORDS_MIN, CHECKED_RECORD_LENGTH] = [125, 16];
+// A `save` may lose data only when an accumulator has grown. So further checks follow ever more rarely: after so many groups, and this
+// share of all groups so far. Each waits for an accumulator with this share of the greatest length so far.
+const [UNCHECKED_GROUPS_MIN, UNCHECKED_GROUPS_SHARE, CHECKED_LENGTH_SHARE] = [16, 1 / 4, 3 / 4];
 const KNOWN_STACKS_MAX = 100;
 const MISSING_GLOBALS = {
   'ReferenceError: Intl is not defined': 'a module has no locales and no time zones; use the methods for UTC, or FORMAT_TIMESTAMP in SQL',
   'ReferenceError: Buffer is not defined': "use a Uint8Array, or add the package buffer with esbuild's option --inject",
 };
+const LOST_TOMBSTONE = 'the state has a tombstone as a record without a value, which gets the value of another record if it is emitted ' +
+  'later; store { value: record.value, tombstone: record.value === undefined }';
 
 // The functions of the broker. Tests in Node.js do not have them, and use its console instead.
 const host = await import('levada:plugin/host@0.1.0').catch(() => undefined);
@@ -149,7 +157,7 @@ export function filter(options) {
         const result = options.keep(records[current = index], config, call);
         if (result && (result === true || isKept(result, options.keep))) {
           kept.push(index);
-          checkUnchanged?.(index);
+          checkUnchanged?.(index, PASSED);
         } else if (lacksReturn && result === undefined) {
           throw new Misfit(result, 'expected true or false, but the function has no return');
         }
@@ -170,8 +178,9 @@ export function transform(options) {
     for (let index = 0; index < records.length; index++) {
       const record = records[current = index];
       try {
-        verdicts[index] = verdictJson(options.transform(record, config, call), record, isTombstone);
-        if (checkUnchanged && verdicts[index] === '"pass"') checkUnchanged(index);
+        const verdict = options.transform(record, config, call);
+        verdicts[index] = verdictJson(verdict, record, isTombstone);
+        checkUnchanged?.(index, verdict === 'pass' ? PASSED : verdict.emit);
       } catch (error) {
         failRecord(error, 'transform', options);
         verdicts[index] = '"drop"';
@@ -188,6 +197,7 @@ export function partitioner(options) {
   const reads = findReads(options.partition);
   const fields = fieldsOf(options, reads.isOpen ? ['key', 'value', 'headers', 'timestamp'] : ['key'], LAYOUT_FIELDS, reads);
   const { module, run } = createModule(options, fields, ['partition']);
+  warnOfHeaderMistake(options.partition, reads, 'bytes');
   const declared = module.describe().fields;
   const missing = ['keyBytes', 'valueBytes', 'headers', 'timestamp'].filter((name) => !declared[LAYOUT_FIELDS[name]]);
   const members = Object.create(unknownMembers('record', reads, []), Object.getOwnPropertyDescriptors(KeyRecord));
@@ -241,6 +251,7 @@ export function aggregator(options) {
   const declared = [...fields, ...(readsMore ? ['value'] : []), ...(readsPlace ? ['place'] : [])];
   const ownOptions = ['zero', 'add', 'value', 'merge', 'remove', 'load', 'save', ...STATE_OPTIONS];
   const { module, run } = createModule(options, declared, ownOptions);
+  [options.add, options.remove].forEach((step, at) => warnOfHeaderMistake(step, reads[at], 'bytes'));
   const [add, remove] = [options.add, options.remove].map((step, at) => step && withWholeArguments(step, options.fields, reads[at]));
   const allReads = { names: new Set(reads.flatMap(({ names }) => [...names])), isOpen: reads.some(({ isOpen }) => isOpen) };
   const unknown = unknownMembers('record', allReads, []);
@@ -290,19 +301,34 @@ export function stateful(options) {
   const Record = recordPrototype(fields, reads, (name) => (isRawField(JSON_FIELDS[name]) ? onlyJson() : undefined));
   const eventReads = findReads(options.handle);
   const Event = [...eventReads.names].some((name) => !EVENT_MEMBERS.includes(name)) && unknownMembers('event', eventReads, EVENT_MEMBERS);
-  const lacksValue = (record) => fields.includes('value') && !Object.hasOwn(record, 'value');
+  warnOfHeaderMistake(options.handle, reads, 'text');
+  const readsValue = fields.includes('value');
+  const lacksValue = (record) => readsValue && !Object.hasOwn(record, 'value');
+  const checkedParts = changeableParts(fields, reads);
+  let eventsToCheck = reads.isOpen || CHANGE.test(options.handle) ? CHECKED_RECORDS : 0;
+  let tombstonesToCheck = readsValue ? CHECKED_RECORDS : 0;
   const handle = (json, timeMs, seed) =>
     run('handle', (config) => {
       const call = callOf(timeMs, seed);
       const events = eventsFromJson(json);
       const reactions = [];
+      const readStored = () => recordsOf(eventsFromJson(json));
+      const checkUnchanged = eventsToCheck > 0 ? changeCheck(readStored, recordsOf(events), checkedParts, options.handle) : undefined;
+      if (checkUnchanged) eventsToCheck -= events.length;
       for (let index = 0; index < events.length; index++) {
         const event = events[current = index];
         const { record } = event;
         if (record?.unreadable) markUnreadable(record);
         if (Record && record) Object.setPrototypeOf(record, Record);
         if (Event) Object.setPrototypeOf(event, Event);
-        reactions[index] = reactionJson(options.handle(event, config, call), record, lacksValue);
+        const reaction = options.handle(event, config, call);
+        reactions[index] = reactionJson(reaction, record, lacksValue);
+        if (!record) continue;
+        checkUnchanged?.(index, reaction?.emit);
+        if (tombstonesToCheck > 0 && record.value === undefined) {
+          tombstonesToCheck--;
+          if (losesTombstone(reaction?.state, record)) warn(failure(LOST_TOMBSTONE, options.handle));
+        }
       }
       return `[${reactions.join()}]`;
     }, String(seed), json);
@@ -318,6 +344,11 @@ export function stateful(options) {
       return `[${states.join()}]`;
     }, json);
   return { module, stateful: { handle, migrate } };
+}
+
+/** @param {{ record?: object }[]} events */
+function recordsOf(events) {
+  return events.map(({ record }) => record);
 }
 
 // The 32-bit MurmurHash2 of Kafka's clients, for bytes or a text. They choose this partition for a key:
@@ -360,6 +391,16 @@ function warnOfPartialCopy(fields, all) {
 }
 
 /**
+ * @param {Function} reader
+ * @param {{ names: Set<string>, isOpen: boolean }} reads
+ * @param {'text' | 'bytes'} form of the values in `headers`
+ */
+function warnOfHeaderMistake(reader, reads, form) {
+  const mistake = findHeaderMistake(reader, reads, 'headers', form) ?? findHeaderMistake(reader, reads, 'textHeaders', 'text');
+  if (mistake) warn(failure(`${mistake}; write new Map(textHeaders).get(name)`, reader));
+}
+
+/**
  * Returns the fields of an open function in the JSON form. Only a script gets keys and headers that are not UTF-8. For a built module,
  * the broker fails such a record, so the module asks for these `risky` parts only if it seems to use them.
  * @param {Function} reader
@@ -398,14 +439,31 @@ function unknownMembers(subject, { names }, optional) {
   return new Proxy({}, {
     get(target, name, receiver) {
       if (typeof name !== 'string' || name in target || settled.has(name)) return Reflect.get(target, name, receiver);
-      const value = subject === 'record' ? unlessInvalid((record) => record.value, receiver) : undefined;
-      if (!names.has(name) && !(typeof value === 'object' && value !== null && Object.hasOwn(value, name))) return undefined;
+      if (subject === 'event' && !names.has(name)) return undefined;
+      const value = unlessInvalid((record) => record.value, subject === 'record' ? receiver : receiver.record);
+      const isInValue = typeof value === 'object' && value !== null && Object.hasOwn(value, name);
+      if (!names.has(name) && !isInValue) return undefined;
       settled.add(name);
-      const meant = subject === 'record' ? `value.${name}` : name in JSON_FIELDS ? `record.${name}` : `record.value.${name}`;
+      const members = subject === 'record' ? COPIED_MEMBERS : EVENT_MEMBERS;
+      const similar = isInValue ? undefined : members.find((member) => differsByOneEdit(name, member));
+      const meant = similar ?? (subject === 'record' ? `value.${name}` : name in JSON_FIELDS ? `record.${name}` : `record.value.${name}`);
       warn(failure(new Error(`the ${subject} has no member ${name}, so it is always undefined; did you mean ${meant}?`)));
       return undefined;
     },
   });
+}
+
+/**
+ * Whether one character is added, missing or replaced, or two neighbours are swapped.
+ * @param {string} name
+ * @param {string} other
+ */
+function differsByOneEdit(name, other) {
+  let at = 0;
+  while (at < name.length && name[at] === other[at]) at++;
+  const isSwapped = name[at] === other[at + 1] && name[at + 1] === other[at];
+  const skipped = isSwapped ? [[2, 2], [1, 0], [0, 1]] : [[1, 1], [1, 0], [0, 1]];
+  return skipped.some(([inName, inOther]) => name.slice(at + inName) === other.slice(at + inOther));
 }
 
 /**
@@ -521,7 +579,7 @@ function accumulatorForm(options) {
   return {
     options,
     keepsObjects: true,
-    recordsToCheck: CHECKED_RECORDS,
+    isCheckDue: checkSchedule(),
     load(stored, config) {
       const accumulator = options.load(stored, config);
       if (accumulator === undefined) throw new Reason(reasonOf(new Misfit(accumulator, 'expected the accumulator'), 'load', options));
@@ -534,6 +592,25 @@ function accumulatorForm(options) {
         throw new Reason(reasonOf(error, 'save', options));
       }
     },
+  };
+}
+
+/**
+ * Returns a function that gets each group of an instance, and decides whether to check `load` and `save` with it.
+ * @returns {(recordCount: number, savedLength: number) => boolean}
+ */
+function checkSchedule() {
+  let recordsToCheck = CHECKED_RECORDS;
+  let groups = 0;
+  let nextGroup = 0;
+  let lengthMax = 0;
+  return (recordCount, savedLength) => {
+    groups++;
+    if (savedLength > lengthMax) lengthMax = savedLength;
+    if (recordsToCheck <= 0 && (groups <= nextGroup || savedLength < CHECKED_LENGTH_SHARE * lengthMax)) return false;
+    recordsToCheck -= Math.max(recordCount, CHECKED_GROUP_RECORDS_MIN, savedLength / CHECKED_RECORD_LENGTH);
+    nextGroup = groups + UNCHECKED_GROUPS_MIN + UNCHECKED_GROUPS_SHARE * groups;
+    return true;
   };
 }
 
@@ -605,7 +682,10 @@ function transformModule(options, name, judge) {
   const Record = recordPrototype(fields, reads, (part) => hostRecords && LATE_PARTS[part]?.());
   // The broker accepts any value if the module declares none.
   const isDeclared = (field) => !isRawField(field) && !(isRaw && field === 'value') && !(asksForKeys && field === 'key');
-  const { module, run } = createModule(options, fields.filter(isDeclared), [name]);
+  const declared = fields.filter(isDeclared);
+  const { module, run } = createModule(options, declared, [name]);
+  warnOfHeaderMistake(options[name], reads, 'text');
+  const checkedParts = changeableParts(declared, reads);
   let recordsToCheck = !isRaw && (reads.isOpen || CHANGE.test(options[name])) ? CHECKED_RECORDS : 0;
   const transformJson = (json, timeMs, seed) =>
     run(name, (config) => {
@@ -614,7 +694,7 @@ function transformModule(options, name, judge) {
       if (isRaw) addRawParts(records, fields);
       if (asksForKeys) for (let index = 0; index < records.length; index++) records[index].key = keyOf(index);
       if (Record) for (let index = 0; index < records.length; index++) Object.setPrototypeOf(records[index], Record);
-      const checkUnchanged = recordsToCheck > 0 ? changeCheck(json, records, options[name]) : undefined;
+      const checkUnchanged = recordsToCheck > 0 ? changeCheck(() => fromJson(json), records, checkedParts, options[name]) : undefined;
       if (checkUnchanged) recordsToCheck -= records.length;
       return judge(records, config, callOf(timeMs, seed), checkUnchanged);
     }, String(seed), json);
@@ -622,20 +702,35 @@ function transformModule(options, name, judge) {
 }
 
 /**
- * Returns a function that warns if the module has changed the value of a record that passes.
- * @param {string} json of the records
- * @param {Record<string, unknown>[]} records
- * @param {Function} origin the module's function
- * @returns {(index: number) => void}
+ * Returns the parts in which to look for changes. Each costs time, so these are only the value and those that the function names.
+ * @param {string[]} fields those that the broker sends
+ * @param {{ names: Set<string> }} reads
  */
-function changeCheck(json, records, origin) {
+function changeableParts(fields, { names }) {
+  return COPIED_PARTS.filter((part) => fields.includes(part) && (part === 'value' || names.has(part)));
+}
+
+/**
+ * Returns a function that warns if the module has changed a part of a record in place, and none of the emitted records has that part.
+ * @param {() => Record<string, unknown>[]} readStored parses the records again
+ * @param {Record<string, unknown>[]} records
+ * @param {string[]} parts
+ * @param {Function} origin the module's function
+ * @returns {(index: number, emitted?: object[]) => void}
+ */
+function changeCheck(readStored, records, parts, origin) {
   let stored;
-  return (index) => {
-    stored ??= fromJson(json);
-    const [before, after] = [stored[index], records[index]].map((record) => unlessInvalid(({ value }) => JSON.stringify(value), record));
-    if (before === after) return;
-    const problem = 'the function has changed the value of a record that passes, but such a record keeps its stored bytes';
-    warn(failure(`${problem}; to write the change, let a transform return { emit: [{ value }] }`, origin));
+  return (index, emitted) => {
+    if (!emitted?.length) return;
+    for (const part of parts) {
+      if (emitted.some((record) => hasPart(record, part))) continue;
+      stored ??= readStored();
+      if (stored[index].unreadable?.includes(part)) continue;
+      const [before, after] = [stored[index], records[index]].map((record) => unlessInvalid(() => JSON.stringify(record[part]), record));
+      if (before === after) continue;
+      const problem = `the function has changed the ${part} of a record in place, but a part that is not emitted keeps its stored bytes`;
+      warn(failure(`${problem}; to write the change, let a transform or a stateful module emit { ${part} }`, origin));
+    }
   };
 }
 
@@ -1083,7 +1178,6 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
   // Warns if the group's row depends on where calls end. `result` is its accumulator after this call.
   function checkLoadAndSave(result, json, group, from, end) {
     const count = (end - from) / 4;
-    form.recordsToCheck -= Math.max(count, CHECKED_GROUP_RECORDS_MIN, answers.at(-1).length / CHECKED_RECORD_LENGTH);
     const middle = from + 4 * (count >> 1);
     const reloaded = (state) => restore(form.json(state, config));
     const inOneCall = rowText(() => result, group, options, config);
@@ -1092,7 +1186,7 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       return reloaded(addRecords(half, group, middle, end, false));
     }, group, options, config);
     if (inOneCall === inTwoCalls) return;
-    form.recordsToCheck = 0;
+    form.isCheckDue = () => false;
     const problem = 'load(save(x)) does not behave like x, so the results depend on how the records are batched';
     warn(failure(`${problem}; let save keep everything that add and value use`, options.save));
   }
@@ -1119,7 +1213,7 @@ function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Reco
       continue;
     }
     if (!eachRecord && (keepsObjects || from === at)) answers.push(form.json(state, config));
-    if (keepsObjects && form.recordsToCheck > 0 && from < at) {
+    if (keepsObjects && from < at && form.isCheckDue((at - from) / 4, answers[answers.length - 1].length)) {
       checkLoadAndSave(state, stored ? textAt(stored, storedEnd) : undefined, group, from, at);
     }
   }

@@ -32,6 +32,39 @@ test('a record from the state can be emitted later, without its place', () => {
   assert.throws(() => resultOf({ emit: [{ value: 1, topic: 't', partition: 0 }] }), failure(/ as emit\[0\]\.topic: a record has/));
 });
 
+test('a stored tombstone is emitted as a tombstone', () => {
+  const place = { topic: 't', partition: 0, offset: 7 };
+  const next = { ...place, offset: 8, value: 3 };
+  const emitted = (options, state, record) => handle(started(options), [{ key: 'a', time: 2, state, record }])[0].emit;
+  const flush = { handle: ({ state, record }) => ({ state: record, emit: [state, { ...state, to: 'other' }, { ...state, text: 'a' }] }) };
+  const expected = [{ key: 'k', tombstone: true }, { key: 'k', tombstone: true, to: 'other' }, { key: 'k', text: 'a' }];
+  for (const record of [next, undefined]) assert.deepEqual(emitted(flush, { ...place, key: 'k' }, record), expected);
+  const withoutValue = { handle: ({ record }) => ({ emit: [Object.fromEntries(Object.entries(record).slice(0, 3))] }) };
+  assert.deepEqual(emitted(withoutValue, undefined, next), [{}], 'a copy of the input keeps its value');
+  assert.deepEqual(emitted({ fields: ['place'], handle: ({ state }) => ({ emit: [state] }) }, place, { ...place, offset: 8 }), [{}]);
+});
+
+test('a tombstone that the state cannot tell from a record without parts warns', (context) => {
+  const { mock } = context.mock.method(console, 'warn', () => {});
+  const placed = { key: 'k', topic: 't', partition: 0, offset: 7 };
+  const cases = [
+    [{ handle: ({ record }) => ({ state: [record] }) }, placed, false],
+    [{ handle: ({ record: { value } }) => ({ state: { value, tombstone: value === undefined } }) }, {}, false],
+    [{ handle: ({ record: { value } }) => ({ state: { value, count: 1 } }) }, {}, false],
+    [{ fields: ['value'], handle: ({ record }) => ({ state: [record] }) }, { value: 1 }, false],
+    [{ fields: ['value'], handle: ({ record }) => ({ state: [record] }) }, {}, true],
+    [{ handle: ({ record: { key, value } }) => ({ state: { buffer: [{ key, value }] } }) }, { key: 'k' }, true],
+  ];
+  for (const [index, [options, record, warns]] of cases.entries()) {
+    // The SDK writes each message once, and tells them apart by the line of the function.
+    Object.assign(options.handle, { fileName: 'case.js', lineNumber: index, columnNumber: 1 });
+    const module = started(options);
+    mock.resetCalls();
+    handle(module, [{ key: 'a', time: 1, record }]);
+    assert.equal(mock.calls.some((call) => /the state has a tombstone/.test(call.arguments[0])), warns, String(options.handle));
+  }
+});
+
 test('undefined keeps, and null removes', () => {
   for (const nothing of [undefined, null, {}, { state: undefined, timer: undefined }]) assert.deepEqual(resultOf(nothing), {});
   for (const result of [{ state: null, timer: null }, { state: false, timer: 0 }, { emit: [{}, { to: 'other', tombstone: true }] }]) {

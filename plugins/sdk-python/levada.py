@@ -462,7 +462,9 @@ def stateful(
 
     Optional: `migrate(from_version, state, config)` returns the state in the form of `state_version`."""
     Module, run = _create_module(state_version=state_version, **options)
-    JsonRecord = _record_class(options.get("fields", ["value"]))
+    fields = options.get("fields", ["value"])
+    JsonRecord = _record_class(fields)
+    checks_tombstones = "value" in fields
     types = _StateTypes("state")
     # A module may store the record that it gets.
     types.known.add(JsonRecord)
@@ -473,11 +475,21 @@ def stateful(
             for state in states:
                 types.warn_of_lost_types(state, function)
 
+    def check_tombstone(tombstone: dict[str, Any], state: Any) -> None:
+        nonlocal checks_tombstones
+        if "tombstone" not in tombstone and any(part is tombstone for _, part, _ in _walk(state, None, "state", lambda _: False)):
+            checks_tombstones = False
+            fault = "a state with a tombstone as a record without a value, which gets the value of another record if it is emitted later"
+            log("warn", _InvalidResult(handle, f"{fault}: store {{**record, 'tombstone': 'value' not in record}}"))
+
     def handled(events: str, config: Any, call: Call) -> str:
         results = []
+        tombstones = []
         for event in _random.each(json.loads(events)):
             if "record" in event:
-                event["record"] = JsonRecord(event["record"])
+                record = event["record"] = JsonRecord(event["record"])
+                if checks_tombstones and "value" not in record:
+                    tombstones.append((len(results), record))
             result = handle(event, config, call)
             if result is None:
                 result = {}
@@ -487,6 +499,9 @@ def stateful(
             results.append(result)
         text = _to_json(results, handle)
         check_states(text, [result.get("state") for result in results], handle)
+        for index, tombstone in tombstones:
+            if checks_tombstones:
+                check_tombstone(tombstone, results[index].get("state"))
         return text
 
     def migrated(from_version: int, states: str, config: Any) -> str:

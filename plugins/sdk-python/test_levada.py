@@ -332,6 +332,18 @@ class StateTypesTest(unittest.TestCase):
         self.assertEqual(len(log), 1, log)
         self.assertIn("Counter as state['counts'], which comes back as a plain dict", log[0])
 
+    def test_a_stored_tombstone_warns_once_unless_it_is_marked(self) -> None:
+        for store, record, count in [
+            (lambda record: record, {}, 1),
+            (lambda record: record, {"value": 1}, 0),
+            (lambda record: {**record, "tombstone": "value" not in record}, {}, 0),
+        ]:
+            made = started(lambda event, *_, store=store: {"state": {"buffer": [store(event["record"])]}})
+            with logged() as log:
+                for time in range(2):
+                    handled(made, {"key": "a", "time": time, "record": record})
+            self.assertEqual(["a state with a tombstone" in line for line in log], [True] * count)
+
     def test_nan_fails_its_record_unless_zero_has_it_in_that_place(self) -> None:
         for zero, add, path in [
             (float, lambda total, value: total + float(value), "accumulator"),
