@@ -9,13 +9,13 @@ mod stateful;
 mod transform;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Once, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_extension::{
     Aggregator, Assignor, Fields, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
     ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits, ModuleVersion, ModuleWork,
-    ModuleWorld, Partitioner, Script, Stateful, StopCause, Transform,
+    ModuleWorld, Partitioner, Restoration, Script, Stateful, StopCause, Transform,
 };
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST};
 
@@ -47,6 +47,7 @@ pub(crate) struct Version {
     first_records: AtomicUsize,
     /// Of a dry run that has ended: the error of all further calls.
     ended: OnceLock<ModuleCallError>,
+    digits_warning: Once,
 }
 
 /// The interfaces for transforms that a module exports.
@@ -84,6 +85,7 @@ impl Version {
             start_ms: limits.start_ms.into(),
             first_records: MODULE_SLICE_RECORDS_FIRST.into(),
             ended: OnceLock::new(),
+            digits_warning: Once::new(),
         })
     }
 
@@ -150,6 +152,16 @@ impl Version {
     fn warn_if_near(&self, what: &str, used: Duration, limit: Duration, setting: &str) {
         if self.is_dry_run() && self.time_rules().is_critical(used, limit) {
             self.template.telemetry.add_line(LogLevel::Warn, near_limit_warning(what, used, limit, setting));
+        }
+    }
+
+    /// Warns once if a result may have the digits of the wrong number.
+    fn warn_if_guessed(&self, restoration: Restoration) {
+        const WARNING: &str = "a number in a result may have the last digits of another number: the input has a \
+                               number with more digits than a double holds, and the broker cannot tell where the \
+                               module has put it; produce such numbers as strings";
+        if restoration == Restoration::Guessed {
+            self.digits_warning.call_once(|| self.template.telemetry.add_line(LogLevel::Warn, WARNING.to_owned()));
         }
     }
 

@@ -27,15 +27,32 @@ pub enum NumberTypes {
     IntegersAndDoubles,
 }
 
+/// Whether restored digits can be trusted. The broker sees only doubles, so it cannot follow a number through a module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restoration {
+    /// Each number has kept its value, or has got that of the only input number that it can stem from.
+    Clear,
+    /// A number may have got the exact value of another one. Either the input has different numbers that are the same
+    /// double, or a number so short that the module may have made it has got more digits from another path.
+    Guessed,
+}
+
 /// Restores the digits in the result of one call.
 struct Restorer {
     types: NumberTypes,
+    restoration: Restoration,
     /// How much the result may still grow. A module can repeat a short form of a very long number.
     bytes_left: usize,
 }
 
-/// The numbers of one input, by a place and the bits of their double.
-type Originals<'a> = HashMap<(Place, u64), VecDeque<&'a str>>;
+/// The numbers of one input.
+#[derive(Default)]
+struct Originals<'a> {
+    /// By a place and the bits of their double.
+    texts: HashMap<(Place, u64), VecDeque<&'a str>>,
+    /// The doubles that stand for several exact values.
+    ambiguous: HashSet<u64>,
+}
 
 /// Where a number is. Paths and names are hashes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -77,30 +94,31 @@ impl NumberTypes {
     ///
     /// # Errors
     /// If the result becomes too large.
-    pub fn restore_verdicts(self, batch: &CallBatch, verdicts: &mut [Verdict]) -> Result<(), ModuleResultError> {
+    pub fn restore_verdicts(self, batch: &CallBatch, verdicts: &mut [Verdict]) -> Result<Restoration, ModuleResultError> {
         let emitting = verdicts.iter().rposition(|verdict| matches!(verdict, Verdict::Emit(_)));
-        let Some(last) = emitting else { return Ok(()) };
+        let Some(last) = emitting else { return Ok(Restoration::Clear) };
         let mut restorer = Restorer::new(self);
         for (verdict, record) in verdicts[..=last].iter_mut().zip(batch.records().flatten()) {
             if let Verdict::Emit(emitted) = verdict {
                 restorer.restore(&[record.value], emitted.iter_mut().filter_map(given_value))?;
             }
         }
-        Ok(())
+        Ok(restorer.restoration)
     }
 
     /// The same for the states and the records of a stateful module.
     ///
     /// # Errors
     /// If the result or a state becomes too large.
-    pub fn restore_reactions(self, events: &Events<'_>, reactions: &mut [Reaction]) -> Result<(), ModuleResultError> {
+    pub fn restore_reactions(self, events: &Events<'_>, reactions: &mut [Reaction]) -> Result<Restoration, ModuleResultError> {
         let mut restorer = Restorer::new(self);
         for (event, Reaction { state, emit, .. }) in events.events.iter().zip(&mut *reactions) {
             let state = if let Update::Set(state) = state { Some(state) } else { None };
             let values = emit.iter_mut().filter_map(|(_, record)| given_value(record));
             restorer.restore(&[event.record.and_then(|record| record.value), event.state], values.chain(state))?;
         }
-        check_reactions(events, reactions)
+        check_reactions(events, reactions)?;
+        Ok(restorer.restoration)
     }
 
     /// Whether a module writes `written` for an `original` that it has not touched. Both are the same double.
@@ -116,7 +134,7 @@ impl NumberTypes {
 
 impl Restorer {
     fn new(types: NumberTypes) -> Self {
-        Self { types, bytes_left: MODULE_ANSWER_BYTES_MAX }
+        Self { types, restoration: Restoration::Clear, bytes_left: MODULE_ANSWER_BYTES_MAX }
     }
 
     fn restore<'a>(
@@ -126,15 +144,20 @@ impl Restorer {
     ) -> Result<(), ModuleResultError> {
         let inputs = inputs.iter().flatten().copied();
         let changing = inputs.clone().flat_map(number_texts).filter(|text| may_change(text));
-        let changing: HashSet<_> = changing.filter_map(double_bits).collect();
+        let changing: HashMap<_, _> = changing.filter_map(|text| Some((double_bits(text)?, text))).collect();
         if changing.is_empty() {
             return Ok(());
         }
-        let mut originals = Originals::new();
-        for number in inputs.flat_map(numbers).filter(|number| changing.contains(&number.bits)) {
+        let mut originals = Originals::default();
+        for number in inputs.flat_map(numbers) {
+            let Some(other) = changing.get(&number.bits) else { continue };
+            // Each SDK keeps integers apart by itself.
+            if has_other_value(number.text, other) && !(is_integer(number.text) && is_integer(other)) {
+                originals.ambiguous.insert(number.bits);
+            }
             let is_rare = number.text.len() > EXACT_DIGITS;
             for place in number.places.into_iter().filter(|place| is_rare || *place != Place::Anywhere) {
-                originals.entry((place, number.bits)).or_default().push_back(number.text);
+                originals.texts.entry((place, number.bits)).or_default().push_back(number.text);
             }
         }
         for output in outputs {
@@ -148,13 +171,24 @@ impl Restorer {
         let mut copied = 0;
         for number in numbers(output) {
             let original = number.places.iter().find_map(|place| {
-                let texts = originals.get_mut(&(*place, number.bits))?;
+                let texts = originals.texts.get_mut(&(*place, number.bits))?;
                 texts.rotate_left(1);
-                texts.back().copied()
+                Some((*place, *texts.back()?))
             });
-            let Some(original) = original.filter(|original| self.types.may_write(original, number.text)) else {
+            let Some((place, original)) = original else { continue };
+            if originals.ambiguous.contains(&number.bits) {
+                if number.is_longer_than_its_double() {
+                    continue;
+                }
+                self.restoration = Restoration::Guessed;
+            }
+            if !self.types.may_write(original, number.text) {
                 continue;
-            };
+            }
+            let has_moved = !matches!(place, Place::Path(_));
+            if has_moved && number.text.len() <= EXACT_DIGITS && has_other_value(number.text, original) {
+                self.restoration = Restoration::Guessed;
+            }
             let growth = original.len().saturating_sub(number.text.len());
             self.bytes_left = self.bytes_left.checked_sub(growth).ok_or(ModuleResultError::TooLarge {
                 bytes: MODULE_ANSWER_BYTES_MAX - self.bytes_left + growth,
@@ -166,6 +200,14 @@ impl Restorer {
         }
         restored.extend_from_slice(&output[copied..]);
         Ok(restored)
+    }
+}
+
+impl Number<'_> {
+    /// Whether it has more digits than a language writes for a double. The module has then kept them by itself.
+    fn is_longer_than_its_double(&self) -> bool {
+        let shortest = format!("{:e}", f64::from_bits(self.bits));
+        significant_digits(self.text).count() > significant_digits(&shortest).count()
     }
 }
 
@@ -188,6 +230,16 @@ fn may_change(number: &str) -> bool {
     number.len() > EXACT_DIGITS
         || number == "-0"
         || !is_integer(number) && (number.ends_with('0') || number.contains(['e', 'E']) || number.contains(".0000"))
+}
+
+/// Whether two numbers that are the same double have different exact values. `1.50` and `15e-1` do not.
+fn has_other_value(number: &str, other: &str) -> bool {
+    number != other && significant_digits(number).ne(significant_digits(other))
+}
+
+fn significant_digits(number: &str) -> impl Iterator<Item = u8> {
+    let mantissa = number.split_once(['e', 'E']).map_or(number, |(mantissa, _)| mantissa);
+    mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit)
 }
 
 /// Both zeros have the same bits here, because JavaScript writes both as 0.

@@ -29,7 +29,7 @@ pub use call::{
     CallBatch, CallHeader, CallRecord, CallRecords, CallSection, Fields, MalformedRecord, ModuleCallError, Moment,
     SectionWriter, StopCause,
 };
-pub use digits::{NumberTypes, has_large_number};
+pub use digits::{NumberTypes, Restoration, has_large_number};
 pub use exception::{Exception, WithExceptions};
 pub use layout::{
     JsonFormError, KeyRecord, Keys, LAYOUT_VERSION, ModuleResultError, ModuleResultLimits, check_verdicts,

@@ -46,7 +46,7 @@ impl Stateful for StatefulModule {
             |result| {
                 let mut reactions = decode_reactions(result?, events)?;
                 if let Some(types) = records.number_types() {
-                    types.restore_reactions(events, &mut reactions)?;
+                    self.extension.version.warn_if_guessed(types.restore_reactions(events, &mut reactions)?);
                 }
                 Ok(reactions)
             },

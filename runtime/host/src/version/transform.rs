@@ -49,7 +49,7 @@ impl Transform for ModuleTransform {
             subjects.find(|(index, _)| *index == failed).map_or_else(String::new, |(_, subject)| subject.to_string())
         });
         if let (Some(types), Verdicts::Each(each)) = (records.number_types(), &mut verdicts.results) {
-            types.restore_verdicts(batch, each)?;
+            self.extension.version.warn_if_guessed(types.restore_verdicts(batch, each)?);
         }
         Ok(verdicts)
     }

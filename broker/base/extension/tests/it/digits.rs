@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use levada_extension::NumberTypes::{self, Doubles, IntegersAndDoubles};
+use levada_extension::Restoration::{self, Clear, Guessed};
 use levada_extension::{EmittedRecord, ModuleResultError, Part, Verdict, has_large_number};
 use levada_model::{Record, Timestamp};
 
@@ -13,11 +14,11 @@ fn emitting(lines: &str) -> [Verdict; 1] {
     [Verdict::Emit(values.map(|value| EmittedRecord { value, ..EmittedRecord::default() }).collect())]
 }
 
-fn restored(types: NumberTypes, input: &str, written: &str) -> Result<[Verdict; 1], ModuleResultError> {
+fn restored(types: NumberTypes, input: &str, written: &str) -> Result<([Verdict; 1], Restoration), ModuleResultError> {
     let record = Record { value: Some(input.to_owned().into()), ..Record::default() };
     let mut verdicts = emitting(written);
-    types.restore_verdicts(&batch_of(&[(Timestamp(0), record)]), &mut verdicts)?;
-    Ok(verdicts)
+    let restoration = types.restore_verdicts(&batch_of(&[(Timestamp(0), record)]), &mut verdicts)?;
+    Ok((verdicts, restoration))
 }
 
 #[test]
@@ -35,8 +36,34 @@ fn untouched_numbers_get_their_digits_and_all_others_stay() {
         (IntegersAndDoubles, "[5.0,5.00,5]", "[5,5.0,5.0]", "[5,5.00,5.0]"),
         (IntegersAndDoubles, "100000000000000000000001", "1.0000000000000001e23", "100000000000000000000001"),
     ] {
-        assert_eq!(restored(types, input, written), Ok(emitting(expected)), "{input}");
+        let (verdicts, _) = restored(types, input, written).expect("it is small");
+        assert_eq!(verdicts, emitting(expected), "{input}");
     }
+}
+
+#[test]
+fn digits_that_may_be_those_of_another_number_are_reported() {
+    for (input, written, expected) in [
+        (r#"{"a":1.000000000000000001}"#, r#"{"a":1}"#, Clear),
+        (r#"{"a":1.000000000000000001}"#, r#"{"a":1,"version":1}"#, Guessed),
+        (r#"{"a":1.000000000000000000}"#, r#"{"a":1,"version":1}"#, Clear),
+        (r#"{"a":12345678901234567.81}"#, r#"{"moved":12345678901234568}"#, Clear),
+        ("[12345678901234567.81,12345678901234567.82]", "[12345678901234568]", Guessed),
+        ("[1,1.000000000000000001]", "[1]", Guessed),
+        ("[1.000000000000000001,1.000000000000000002,7]", "[7]", Clear),
+        ("[100,100.0,1E2,0.010e4]", "[100]", Clear),
+        ("[820000000000000123,820000000000000124]", "[820000000000000124,820000000000000123]", Clear),
+    ] {
+        let (_, restoration) = restored(Doubles, input, written).expect("it is small");
+        assert_eq!(restoration, expected, "{input} to {written}");
+    }
+}
+
+#[test]
+fn digits_that_a_module_has_kept_by_itself_stay() {
+    let reversed = "[1.000000000000000002,1.000000000000000001]";
+    let result = restored(IntegersAndDoubles, "[1.000000000000000001,1.000000000000000002]", reversed);
+    assert_eq!(result, Ok((emitting(reversed), Clear)));
 }
 
 #[test]
