@@ -94,7 +94,11 @@ impl NumberTypes {
     ///
     /// # Errors
     /// If the result becomes too large.
-    pub fn restore_verdicts(self, batch: &CallBatch, verdicts: &mut [Verdict]) -> Result<Restoration, ModuleResultError> {
+    pub fn restore_verdicts(
+        self,
+        batch: &CallBatch,
+        verdicts: &mut [Verdict],
+    ) -> Result<Restoration, ModuleResultError> {
         let emitting = verdicts.iter().rposition(|verdict| matches!(verdict, Verdict::Emit(_)));
         let Some(last) = emitting else { return Ok(Restoration::Clear) };
         let mut restorer = Restorer::new(self);
@@ -110,7 +114,11 @@ impl NumberTypes {
     ///
     /// # Errors
     /// If the result or a state becomes too large.
-    pub fn restore_reactions(self, events: &Events<'_>, reactions: &mut [Reaction]) -> Result<Restoration, ModuleResultError> {
+    pub fn restore_reactions(
+        self,
+        events: &Events<'_>,
+        reactions: &mut [Reaction],
+    ) -> Result<Restoration, ModuleResultError> {
         let mut restorer = Restorer::new(self);
         for (event, Reaction { state, emit, .. }) in events.events.iter().zip(&mut *reactions) {
             let state = if let Update::Set(state) = state { Some(state) } else { None };

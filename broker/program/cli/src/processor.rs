@@ -208,7 +208,9 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
     })?;
     if report.truncated {
         let or_earlier = if command.until.is_some() { ", or an earlier --until" } else { "" };
-        note(format!("the output is not complete, because it is too large; try fewer records with --max{or_earlier}"));
+        note(format!(
+            "the output is not complete, because the dry run reached a limit; try a smaller --max{or_earlier}"
+        ));
     }
     Ok(())
 }

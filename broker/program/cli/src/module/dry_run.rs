@@ -289,9 +289,7 @@ fn print(report: &ModuleDryRun, printer: &mut Printer) -> anyhow::Result<ExitCod
         report.elapsed_us
     ));
     match &report.fault {
-        Some(_) if !report.failed.is_empty() => {
-            note(format!("the module failed on {} of {}", report.failed.len(), counted(report.inputs, "record")));
-        }
+        Some(_) if !report.failed.is_empty() => note_failures(report),
         Some(fault) => note(format!("the module failed: {}", one_line(fault.as_bytes()))),
         None => {}
     }
@@ -308,6 +306,18 @@ fn print(report: &ModuleDryRun, printer: &mut Printer) -> anyhow::Result<ExitCod
     }
     let is_ok = report.fault.is_none() && report.differences.is_empty();
     Ok(if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Counts the records on which the module has failed, and apart from them those that the dry run has not reached.
+fn note_failures(report: &ModuleDryRun) {
+    let records = counted(report.inputs, "record");
+    let stops: Vec<_> = report.failed.iter().filter_map(|fault| fault.stopped_by.as_ref()).collect();
+    if let failed @ 1.. = report.failed.len() - stops.len() {
+        note(format!("the module failed on {failed} of {records}"));
+    }
+    if let Some(cause) = stops.first() {
+        note(format!("the dry run ended early, without {} of {records}: {}", stops.len(), one_line(cause.as_bytes())));
+    }
 }
 
 /// A line for each output, and for each record that was rejected or failed.

@@ -16,7 +16,7 @@ use super::history::History;
 use super::report::Report;
 use super::rules::Documents;
 use super::stored_rows::convert_rows;
-use super::types::ProcessorDryRun;
+use super::types::{DryRunLimit, ProcessorDryRun};
 use crate::error::ProcessorError;
 use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
 use crate::kinds::properties::OperatorInput;
@@ -72,7 +72,7 @@ pub(crate) async fn dry_run_processor(
             return Ok(ProcessorDryRun { truncated, ..compared });
         }
         // Fewer records may cause as many timers, and each try would take as long.
-        if report.has_many_events || other.has_many_events {
+        if [report.limit, other.limit].contains(&Some(DryRunLimit::Events)) {
             let reason = format!(
                 "a comparison has at most {DRY_RUN_EVENTS_MAX} records and timers for each definition; use an earlier until, or \
                  fewer records"
@@ -179,11 +179,8 @@ async fn run_document(
             }
             Ok(RunStep::Gave(records)) => {
                 report.add(records, &mut run.tally(), &|input| (inputs[input].0, &histories[inputs[input].0]));
-                let stats = run.aggregator_stats().unwrap_or_default();
-                report.has_many_events = has_events && stats.records > DRY_RUN_EVENTS_MAX;
-                report.result.truncated |= report.has_many_events
-                    || run.state_bytes() > DRY_RUN_STATE_BYTES_MAX
-                    || stats.instructions > Some(DRY_RUN_INSTRUCTIONS_MAX);
+                report.limit = exceeded_limit(&run, &report, has_events);
+                report.result.truncated = report.limit.is_some();
             }
             Ok(RunStep::Ended) => break,
             Err(RunError::Processor(error)) => return Err(error),
@@ -208,10 +205,28 @@ async fn run_document(
     report.result.stream_time = run.stream_time();
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
-    let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());
+    let cut_warning = match report.limit {
+        Some(limit) => {
+            Some(format!("the dry run ended early, and may not have used all records that it read: {limit}"))
+        }
+        None => cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some()),
+    };
     let of_run = cut_warning.into_iter().chain(waiting_warning).map(Warning::advice).chain(format_warnings);
     report.result.warning = Warning::join(&of_run.chain(counts.warnings(DRY_RUN_MOMENT.time)).collect::<Vec<_>>());
     Ok(report)
+}
+
+fn exceeded_limit(run: &MemoryRun, report: &Report, has_events: bool) -> Option<DryRunLimit> {
+    let stats = run.aggregator_stats().unwrap_or_default();
+    if has_events && stats.records > DRY_RUN_EVENTS_MAX {
+        Some(DryRunLimit::Events)
+    } else if run.state_bytes() > DRY_RUN_STATE_BYTES_MAX {
+        Some(DryRunLimit::State)
+    } else if stats.instructions > Some(DRY_RUN_INSTRUCTIONS_MAX) {
+        Some(DryRunLimit::Instructions)
+    } else {
+        report.result.truncated.then_some(DryRunLimit::Output)
+    }
 }
 
 /// What the records that a dry run has not read mean for its stream time.

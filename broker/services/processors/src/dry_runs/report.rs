@@ -9,7 +9,7 @@ use levada_metadata::ProcessorSpec;
 use levada_model::{ModuleName, Offset, Timestamp, limits};
 
 use super::history::History;
-use super::types::{DryRunRow, ProcessorDryRun};
+use super::types::{DryRunLimit, DryRunRow, ProcessorDryRun};
 use crate::in_memory::{Cause, Failure, LateRecord, SinkRecord, Subject, Tally};
 use crate::operator::emitted::output_topic;
 
@@ -21,8 +21,8 @@ pub(super) struct Report {
     pub(super) result: ProcessorDryRun,
     /// Whether stream time has an effect on the document.
     pub(super) has_stream_time: bool,
-    /// Whether it has ended at [`limits::DRY_RUN_EVENTS_MAX`].
-    pub(super) has_many_events: bool,
+    /// The limit at which the run has ended, if it has left records or timers.
+    pub(super) limit: Option<DryRunLimit>,
     spec: ProcessorSpec,
     ids: Vec<RowId>,
     bytes: usize,
@@ -43,7 +43,7 @@ impl Report {
         Self {
             result: ProcessorDryRun::default(),
             has_stream_time,
-            has_many_events: false,
+            limit: None,
             spec: spec.clone(),
             ids: Vec::new(),
             bytes: 0,

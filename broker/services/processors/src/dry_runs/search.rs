@@ -4,8 +4,10 @@
 use std::ops::Range;
 
 use levada_engine::in_parts;
-use levada_extension::{ModuleCallError, ModuleVersion, StopCause, WithExceptions};
+use levada_extension::{ModuleCallError, ModuleVersion, WithExceptions};
 use levada_model::limits;
+
+use super::types::DryRunLimit;
 
 /// After a call was too slow, calls have so many times fewer records. With halves, each step would cost another such
 /// call.
@@ -75,10 +77,9 @@ pub(super) fn collect<R>(
 /// Checks that a dry run may continue. Each call has its own limit, but many calls may stay just below it.
 fn check_budget(version: &dyn ModuleVersion) -> Result<(), ModuleCallError> {
     match version.stats().instructions {
-        Some(used) if used > limits::DRY_RUN_INSTRUCTIONS_MAX => Err(ModuleCallError::Stopped {
-            cause: StopCause::Deadline,
-            reason: format!("not called: the dry run took more than {} instructions", limits::DRY_RUN_INSTRUCTIONS_MAX),
-        }),
+        Some(used) if used > limits::DRY_RUN_INSTRUCTIONS_MAX => {
+            Err(ModuleCallError::DryRunEnded(DryRunLimit::Instructions.to_string()))
+        }
         _ => Ok(()),
     }
 }

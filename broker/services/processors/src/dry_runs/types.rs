@@ -7,6 +7,9 @@ use bytes::Bytes;
 use levada_api::{DryRunFailure, DryRunLateRecord, ExplainedRecord, RulesByTopic};
 use levada_extension::{LogLevel, LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
+use levada_model::limits::{
+    DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_STATE_BYTES_MAX,
+};
 use levada_model::{
     InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, SchemaId, Timestamp,
     TopicName,
@@ -131,6 +134,26 @@ pub enum DryRunOutput {
     Partitions(Vec<PartitionIndex>),
     /// Of an aggregator: the value of all records with the same key, by key.
     Values(Vec<(Option<Bytes>, Option<Bytes>)>),
+}
+
+/// A limit at which a dry run ends early. Its text has the remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum DryRunLimit {
+    #[error("the output exceeds a dry run's limit of {} bytes; try fewer records", DRY_RUN_OUTPUT_BYTES_MAX)]
+    Output,
+    #[error("the state exceeds a dry run's limit of {} bytes; try fewer records", DRY_RUN_STATE_BYTES_MAX)]
+    State,
+    #[error(
+        "the records and timers exceed a dry run's limit of {}; try fewer records, or an earlier until",
+        DRY_RUN_EVENTS_MAX
+    )]
+    Events,
+    #[error(
+        "the module's calls together exceed a dry run's limit of {} instructions, which applies only to dry runs; \
+         try fewer records",
+        DRY_RUN_INSTRUCTIONS_MAX
+    )]
+    Instructions,
 }
 
 /// The result of a dry run of a processor.

@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_engine::StartPosition;
+use levada_extension::ModuleWorld;
 use levada_fake_host::module;
 use levada_harness::{create, modules, produce, to};
 use levada_model::Offset;
-use levada_processors::ProcessorDryRun;
+use levada_model::limits::DRY_RUN_INSTRUCTIONS_MAX;
+use levada_processors::{DryRun, DryRunInput, ProcessorDryRun};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -74,6 +76,7 @@ async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
         .expect("tried");
     let bytes: usize = tried.rows.iter().map(|row| row.record.size_bytes()).sum();
     assert!(tried.truncated);
+    assert!(tried.warning.as_deref().is_some_and(|text| text.contains("the output exceeds")), "{:?}", tried.warning);
     assert!(bytes > 16 << 20 && bytes <= levada_model::limits::DRY_RUN_OUTPUT_BYTES_MAX, "{bytes}");
     let few = engine
         .processors
@@ -81,6 +84,22 @@ async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
         .await
         .expect("tried");
     assert_eq!((few.rows.len(), few.truncated), (4, false));
+}
+
+#[tokio::test]
+async fn a_module_is_not_blamed_for_the_records_after_the_limit_of_instructions() {
+    let (engine, _) = modules::engine();
+    let document = json!({"instructions_a_record": DRY_RUN_INSTRUCTIONS_MAX, "deadline_above": 1});
+    modules::put(&engine, "f", module(&["transform"], document)).await;
+    let input = DryRunInput::Records(vec![(levada_harness::START, to(0, "a").record); 3]);
+    let config = "{}".to_owned();
+    let world = ModuleWorld::Transform;
+    let request = DryRun { world, version: None, config, input, compare_with: None, partition_count: None };
+    let report = engine.processors.dry_run_module(&me(), &modules::named("f"), request).await.expect("tried");
+    assert_eq!(report.tried.faults.len(), 3);
+    for (_, fault) in report.tried.faults {
+        assert!(fault.stopped_by().is_some_and(|cause| cause.contains("instructions")), "{fault}");
+    }
 }
 
 #[tokio::test]

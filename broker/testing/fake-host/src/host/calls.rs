@@ -39,7 +39,9 @@ impl Configured {
             if let Some(name) = self.document["counter"].as_str() {
                 *journal.stats.counters.entry(name.to_owned()).or_default() += records as u64;
             }
-            journal.stats.instructions = journal.stats.instructions.map(|count| count + 10 * records as u64);
+            // The config `instructions_a_record` sets what a dry run counts.
+            let instructions = self.document["instructions_a_record"].as_u64().unwrap_or(10) * records as u64;
+            journal.stats.instructions = journal.stats.instructions.map(|count| count + instructions);
             let number = journal.lines.len() as u64;
             let message = format!("called with {records}");
             journal.lines.push(LogLine { number, time: Timestamp(0), level: LogLevel::Info, message });

@@ -40,9 +40,7 @@
       <span><b>{formatCount(run.dropped_late)}</b> late</span>
       <span><b>{formatCount(run.skipped)}</b> skipped</span>
       <span><b>{formatCount(run.failed.length)}</b> failed</span>
-      {#if run.truncated}<span class="wait">
-          The dry run ended early, because its rows are too large.
-        </span>{/if}
+      {#if run.truncated}<span class="wait">The dry run ended early, at a limit.</span>{/if}
     </div>
   </div>
   <Warnings causes={causesOf(run)} />

@@ -12,7 +12,7 @@ use levada_extension::{EmittedRecord, Event, Events, ModuleCallError, Moment, Pa
 use levada_fake_host::stateful_module;
 use levada_harness::processors::parsed;
 use levada_harness::{START, fetch, p, record};
-use levada_model::limits::DRY_RUN_EVENTS_MAX;
+use levada_model::limits::{DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX};
 use levada_model::{Record, Timestamp};
 use levada_processors::CompareWith;
 use levada_soak::quick_or_full;
@@ -264,6 +264,16 @@ async fn timers_without_end_fail_or_end_the_run_at_its_limit() {
         // The run ends with a slice of work, whose length depends on the machine.
         assert!(DRY_RUN_EVENTS_MAX.abs_diff(near.rows.len() as u64) < DRY_RUN_EVENTS_MAX / 2, "{}", near.rows.len());
     }
+}
+
+#[tokio::test]
+async fn a_run_that_ends_at_the_limit_of_instructions_names_it() {
+    let engine = history("x@1 y@2", "").await;
+    let document = json!({"instructions_a_record": DRY_RUN_INSTRUCTIONS_MAX + 1});
+    modules::put(&engine, "m", stateful_module(document, |config| Arc::new(Reminder(config.clone())))).await;
+    let tried = try_all(&engine, reminder(json!({})), Some(9)).await;
+    let warning = tried.warning.expect("a warning");
+    assert!(tried.truncated && warning.contains("instructions") && warning.contains("try fewer records"), "{warning}");
 }
 
 #[tokio::test]
