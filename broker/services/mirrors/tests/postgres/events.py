@@ -184,7 +184,19 @@ EVENTS = [
         "ALTER TABLE orders DROP extra, ADD extra int DEFAULT -{n}",
         "ALTER TABLE orders DROP extra",
     ),
-    migration("a column of NULLs is added and dropped", "ALTER TABLE items ADD extra text", "ALTER TABLE items DROP extra", is_slow=True),
+    migration(
+        "a column of NULLs is added, widened and dropped",
+        "ALTER TABLE items ADD extra varchar(8)",
+        "UPDATE items SET extra = '{n}' WHERE line = 1",
+        "ALTER TABLE items ALTER extra TYPE varchar(20); UPDATE items SET extra = 'a longer text {n}' WHERE line = 2",
+        "ALTER TABLE items DROP extra",
+    ),
+    migration(
+        "a column is added as Django does",
+        "ALTER TABLE visits ADD extra int DEFAULT {n}; ALTER TABLE visits ALTER extra DROP DEFAULT",
+        "ALTER TABLE visits DROP extra",
+        is_slow=True,
+    ),
     migration(
         "a column is renamed",
         "ALTER TABLE visits ADD first int DEFAULT {n}",
@@ -214,6 +226,22 @@ EVENTS = [
         "a partition comes and goes",
         "CREATE TABLE visits_c PARTITION OF visits FOR VALUES FROM (MINVALUE) TO (0); INSERT INTO visits VALUES (-1, '/{n}')",
         "DROP TABLE visits_c",
+        is_slow=True,
+    ),
+    migration(
+        "an empty partition is created, and then gets rows",
+        "CREATE TABLE visits_c PARTITION OF visits FOR VALUES FROM (MINVALUE) TO (0)",
+        "INSERT INTO visits VALUES (-1, '/{n}')",
+        "DROP TABLE visits_c",
+        is_slow=True,
+    ),
+    migration(
+        "an empty and a filled table are attached",
+        """CREATE TABLE visits_c (LIKE visits INCLUDING ALL); CREATE TABLE visits_d (LIKE visits INCLUDING ALL);
+        INSERT INTO visits_d VALUES (-11, '/{n}'); ALTER TABLE visits ATTACH PARTITION visits_c FOR VALUES FROM (-10) TO (0)""",
+        "INSERT INTO visits VALUES (-1, '/{n}')",
+        "ALTER TABLE visits ATTACH PARTITION visits_d FOR VALUES FROM (-20) TO (-10)",
+        "DROP TABLE visits_c, visits_d",
         is_slow=True,
     ),
     migration(

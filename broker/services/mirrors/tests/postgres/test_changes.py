@@ -156,12 +156,15 @@ def test_an_update_keeps_a_large_value_that_the_stream_omits(mirror: Mirror) -> 
         "UPDATE notes SET n = 1",
         "UPDATE notes SET body = reverse(body) WHERE id = 1; UPDATE notes SET n = 2",
         "UPDATE notes SET id = 4 WHERE id = 2; UPDATE notes SET n = 3",
+        # These rows fill several batches.
+        "INSERT INTO notes SELECT id, 0, repeat(md5(id::text), 100) FROM generate_series(10, 120) id; UPDATE notes SET n = 4 WHERE id < 60",
+        "UPDATE notes SET n = 5 WHERE id % 7 = 0; UPDATE notes SET n = 6",
     ]:
         mirror.database.run(statement)
         mirror.assert_equal("notes")
     assert mirror.status()["copy"] == copy
     mirror.broker.kill()
-    mirror.database.run("UPDATE notes SET n = 4")
+    mirror.database.run("UPDATE notes SET n = 7")
     mirror.broker.start()
     mirror.assert_equal("notes")
 
