@@ -62,12 +62,14 @@ struct Output {
     is_in_transaction: bool,
 }
 
+#[derive(Default)]
 struct Unsent {
     builders: Vec<BatchBuilder>,
-    /// Of the large rows in the last builder.
-    large_bytes: usize,
-    first: Offset,
     bytes: usize,
+    /// The first offset of the last batch, which the result of the append must name.
+    batch_start: Offset,
+    /// The size of the large rows in the last batch.
+    large_bytes: usize,
 }
 
 impl Writer {
@@ -121,16 +123,12 @@ impl Writer {
         }
         let output = &mut self.outputs[table];
         let offset = output.next;
-        let unsent = output.unsent.get_or_insert_with(|| Unsent {
-            builders: Vec::new(),
-            large_bytes: 0,
-            first: offset,
-            bytes: 0,
-        });
+        let unsent = output.unsent.get_or_insert_default();
         if unsent.builders.is_empty() || unsent.large_bytes >= LARGE_BATCH_BYTES {
             let producer = Some((self.producer.id, self.producer.epoch, Sequence(0)));
             let new = NewBatch { producer, transactional: true, ..NewBatch::default() };
             unsent.builders.push(BatchBuilder::new(new, 0));
+            unsent.batch_start = offset;
             unsent.large_bytes = 0;
         }
         unsent.builders.last_mut().expect("it has one").push_parts(self.now, Some(key), value, &[]);
@@ -260,13 +258,13 @@ impl Writer {
             engine.transactions().add_partitions(transaction, &added).await?;
         }
         for output in &mut self.outputs {
-            let Some(Unsent { builders, first, bytes, .. }) = output.unsent.take() else { continue };
+            let Some(Unsent { builders, bytes, batch_start, .. }) = output.unsent.take() else { continue };
             output.is_in_transaction = true;
             let is_table = !output.topic.name().is_internal();
             let batches = builders.into_iter().map(|builder| builder.finish().expect("it is not compressed"));
             let new = NewAppend::new(batches.collect(), SequenceCheck::Assigned);
             let append = output.partition.push(NewAppend { waits_for_next: is_last && is_table, ..new })?;
-            self.pending.push_back((append, first, bytes));
+            self.pending.push_back((append, batch_start, bytes));
             self.pending_bytes += bytes;
             if is_table {
                 engine.charge_write(owner, bytes);
