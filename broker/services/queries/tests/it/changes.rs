@@ -195,6 +195,9 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
                 (&Value::Null, "COALESCE(data, '{}') || ?", json!([{"a": 1}]), &object),
                 (&json!([1]), "data || '2' || TO_JSON('[3]')", json!([]), &json!([1, 2, "[3]"])),
                 (&json!("x"), "data || ' ' || data", json!([]), &json!("x x")),
+                (&json!([1]), "data || ARRAY['x']", json!([]), &json!([1, "x"])),
+                (&object, r#"data + '{"z":1}'"#, json!([]), &merged),
+                (&object, r#"COALESCE(TRY_CAST('x' AS JSON), TRY_CAST('{"a":1}' AS JSON))"#, json!([]), &object),
                 (&object, "?", json!(["[1]"]), &json!("[1]")),
             ] {
                 assert_eq!(assigned(&node, old, value, &params).await.expect(value), *new, "{value}");

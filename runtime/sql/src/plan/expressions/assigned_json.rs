@@ -11,7 +11,7 @@ use levada_model::json;
 use super::names::Names;
 use super::{meanings, trees};
 use crate::functions::{Evaluates, Means, built_in};
-use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem, SubqueryKind};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem, SubqueryKind, parse_type};
 use crate::types::Type;
 
 const PARSE: &str = "PARSE_JSON";
@@ -57,10 +57,20 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
     expr.children_mut().into_iter().for_each(|child| write_out(child, names));
     match &mut expr.kind {
         ExprKind::String(_) if is_column => parse_literal(expr),
-        ExprKind::Binary { operator: Operator::Concat, left, right } => {
-            let operands = [(**left).clone(), (**right).clone()];
-            if let Some((function, arguments)) = concatenation(operands, is_column, names) {
-                *expr = Expr::call(function, arguments, expr.span);
+        ExprKind::Binary { operator: operator @ (Operator::Concat | Operator::Add), left, right } => {
+            let [Some(left_type), Some(right_type)] = [type_of(left, names), type_of(right, names)] else { return };
+            match (*operator, &left_type, &right_type) {
+                // The arrays are concatenated as in a query, but the elements of the JSON array keep their types.
+                (Operator::Concat, Type::Json, Type::Array(_)) => **right = with_json_elements(right),
+                (Operator::Concat, Type::Array(_), Type::Json) => **left = with_json_elements(left),
+                // Beside a string, `+` is `||`.
+                (Operator::Concat, ..) | (_, Type::Json, Type::String) | (_, Type::String, Type::Json) => {
+                    let operands = [(**left).clone(), (**right).clone()];
+                    if let Some((function, arguments)) = concatenation(operands, &[left_type, right_type], is_column) {
+                        *expr = Expr::call(function, arguments, expr.span);
+                    }
+                }
+                _ => (),
             }
         }
         ExprKind::Cast { value, to: Type::Json } => {
@@ -76,6 +86,15 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
         ExprKind::Call { name, .. } if name.text.eq_ignore_ascii_case("JSON_CONCAT") => {
             *expr = Expr::call(PARSE, vec![expr.clone()], expr.span);
         }
+        ExprKind::Call { name, arguments, .. } if name.text.eq_ignore_ascii_case("TRY_CAST") => {
+            if let [value, Expr { kind: ExprKind::String(to), .. }] = &arguments[..]
+                && parse_type(to).is_ok_and(|to| to == Type::Json)
+                && type_of(value, names) == Some(Type::String)
+            {
+                let is_json = Expr::call("IS_JSON_STRING", vec![value.clone()], expr.span);
+                *expr = Expr::call(PARSE, vec![trees::only_if(is_json, value.clone())], expr.span);
+            }
+        }
         _ => unify_as_json(choices(expr), names),
     }
 }
@@ -87,13 +106,12 @@ fn mark_operand(operand: &mut Expr, target: JsonTarget) {
 }
 
 /// The call for `||`. None if no operand is JSON, or if the operator concatenates arrays.
-fn concatenation(operands: [Expr; 2], is_column: bool, names: &Names<'_>) -> Option<(&'static str, Vec<Expr>)> {
-    let types = [type_of(&operands[0], names)?, type_of(&operands[1], names)?];
+fn concatenation(operands: [Expr; 2], types: &[Type; 2], is_column: bool) -> Option<(&'static str, Vec<Expr>)> {
     let has_json = types.iter().any(|sql_type| matches!(sql_type, Type::Json | Type::Struct(_) | Type::Map(_)));
     if !has_json || types.iter().any(|sql_type| matches!(sql_type, Type::Array(_))) {
         return None;
     }
-    let has_text = operands.iter().zip(&types).any(|(operand, sql_type)| match &operand.kind {
+    let has_text = operands.iter().zip(types).any(|(operand, sql_type)| match &operand.kind {
         ExprKind::String(text) => json::check(text.as_bytes()).is_err(),
         _ => *sql_type == Type::String || is_call(operand, CONCAT_VALUES),
     });
@@ -106,6 +124,10 @@ fn concatenation(operands: [Expr; 2], is_column: bool, names: &Names<'_>) -> Opt
         _ => operand,
     });
     Some(("JSONB_CONCAT", arguments.collect()))
+}
+
+fn with_json_elements(array: &Expr) -> Expr {
+    trees::cast(array.clone(), &Type::Array(Type::Json.into()))
 }
 
 /// Otherwise JSON would take the type of the other choices, so `COALESCE(data, '{}')` would be the text of `data`.
