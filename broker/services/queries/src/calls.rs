@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_api::{ApplySql, DryRunSchema, SchemaDryRun, SqlPlan, SqlRequest};
-use levada_engine::{FetchError, Topic};
+use levada_engine::FetchError;
 use levada_metadata::MirrorImage;
-use levada_model::{DenialCause, Denied, Offset, Operation, Principal, Resource, Subject, TopicName, Warning};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName, Warning};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::Plan;
 use levada_sql::syntax::{Statement, parse_request, parse_statements};
@@ -17,8 +17,7 @@ use levada_threads::{CpuWork, boxed, run_for};
 use crate::changes::Returning;
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
-use crate::lookup::{LookedUp, look_up, stored_value};
-use crate::mirrors::until_stable;
+use crate::lookup::{LookedUp, look_up};
 use crate::query::Outset;
 use crate::request_context::{RequestContext, check_fields, check_order};
 use crate::service::QueryService;
@@ -99,23 +98,6 @@ impl QueryService {
         // The waits can be long, and no result outlives the permission.
         self.engine.readable_topic(who, topic.name()).await.map_err(QueryCause::from)?;
         Ok(found)
-    }
-
-    /// For the task of a mirror: the last committed value of a key in one of its tables, which ends at `end` by the
-    /// last commit. It checks no permission, and waits for the build of the key index.
-    ///
-    /// # Errors
-    /// See [`QueryCause`].
-    #[boxed]
-    pub async fn stored_value(
-        &self,
-        who: &Principal,
-        topic: &Arc<Topic>,
-        end: Offset,
-        key: &[u8],
-    ) -> Result<Option<Bytes>, QueryError> {
-        until_stable(topic, end).await?;
-        Ok(stored_value(self, who, topic, key).await?)
     }
 
     /// For the task of a mirror that has fenced its predecessor: the last committed value of a key in its internal

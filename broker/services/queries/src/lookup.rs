@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
 use levada_model::{Offset, Principal, RecordPart, Warning, json};
@@ -77,21 +76,6 @@ pub(crate) async fn look_up(
         found.warnings.clear();
     }
     Ok(found)
-}
-
-/// The last value of a key, for the only writer of a topic. So no later record can replace it meanwhile.
-pub(crate) async fn stored_value(
-    service: &QueryService,
-    who: &Principal,
-    topic: &Arc<Topic>,
-    key: &[u8],
-) -> Result<Option<Bytes>, QueryCause> {
-    let keys = [service.indexes.hasher.hash(key)];
-    let form = IndexForm::of_keys(KeyForm::default());
-    let mut found = service.indexes.find(who, topic, &form, WantedRows::Keys(&keys)).await?;
-    let Some(place) = found.places.rows.pop() else { return Ok(None) };
-    let Some(fetched) = read(service, who, topic, place, form.keys, key.to_vec()).await? else { return Ok(None) };
-    Ok(run_schema_work(who, fetched.unpacking_bytes(), move || fetched.records().next()?.ok()?.record.value).await)
 }
 
 async fn find(

@@ -16,7 +16,7 @@ use levada_engine::{Idempotence, ProduceRequest, TransactionHandle, TransactionO
 use levada_harness::{LONG, me, name, pass, record, request, simulate};
 use levada_history::Dice;
 use levada_metadata::MirrorChange;
-use levada_model::{Operation, Principal, ResourceKind, TransactionalId};
+use levada_model::{Offset, Operation, Principal, ResourceKind, TransactionalId};
 use levada_queries::{CommitRecord, QueryCause};
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
@@ -328,9 +328,9 @@ fn the_task_of_a_mirror_reads_its_last_committed_records() {
         assert_eq!(tables, *mirror.tables.lock());
         assert_eq!(node.queries.last_mirror_record(&stored, b"missing").await.unwrap(), None);
         let topic = engine.topic(&name("t")).unwrap();
-        for (key, value) in [(b"1", Some(&br#"{"n":2}"#[..])), (b"2", None)] {
-            let found = node.queries.stored_value(&me(), &topic, tables[&name("t")].end, key).await.unwrap();
-            assert_eq!(found.as_deref(), value);
+        for (key, offset) in [(b"1", Some(Offset(2))), (b"2", None)] {
+            let found = node.queries.stored_offset(&me(), &topic, tables[&name("t")].end, key).await.unwrap();
+            assert_eq!(found, offset);
         }
     });
 }
