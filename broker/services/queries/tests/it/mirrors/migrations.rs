@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_api::{ApplySql, ChangeAction, SqlFile};
 use levada_engine::TransactionOutcome;
-use levada_harness::{me, name, pass, simulate};
+use levada_harness::{all, me, name, pass, simulate};
 use levada_metadata::{MigrationStep, MirrorChange};
 use levada_sql::Type;
 use serde_json::{Value, json};
@@ -200,5 +200,21 @@ fn a_join_that_reads_the_history_again_warns_that_a_migration_has_cut_it() {
                 assert_eq!(text.contains("begins at its last migration"), warns, "{query}: {text}");
             }
         }
+    });
+}
+
+#[test]
+fn an_erasure_removes_the_replaced_records_as_soon_as_compaction_may() {
+    simulate(1, async {
+        let (cluster, node, mirror) = start(1).await;
+        migrate(&mirror, "amount", CENTS, json!(1)).await;
+        let end = mirror.tables.lock()[&name("t")].end;
+        mirror.change(MirrorChange::Migrate { table: name("t"), step: MigrationStep::Erase(end) }).await;
+        for (wait_ms, is_kept) in [(1_000, true), (61_000, false)] {
+            cluster.pass_on_all_clocks(wait_ms).await;
+            node.run_compaction();
+            assert_eq!(all(&node, "t", 0, 0).await.iter().any(|(_, value)| value.contains("total")), is_kept);
+        }
+        assert_eq!(node.rows("SELECT id FROM t").await, [json!({"id": 1})]);
     });
 }
