@@ -97,6 +97,8 @@ enum Form {
 /// rows, followed by the lines of the result, from `columns` to `end` or `problem`. A push query (`EMIT CHANGES`) runs
 /// until it reaches its `LIMIT`, or until the client closes the connection.
 ///
+/// A statement with `RETURNING` has a `done` line, followed by the changed rows as a result.
+///
 /// By default, the lines are sent as NDJSON. With `Accept: application/json`, they are collected in one object.
 /// `Accept: text/event-stream` and `Accept: text/csv` work as for `GET /v1/sql`.
 ///
@@ -110,11 +112,12 @@ enum Form {
         CsvParams,
         ("Idempotency-Key" = Option<String>, Header, description = "Apply each `INSERT … VALUES`, `UPDATE` and \
             `DELETE` only once, even if the request is retried. An `UPDATE` must select at most one row, and be the \
-            request's only change. A `DELETE` that does not name its keys must be the last change", min_length = 1,
+            request's only change. A `DELETE` that does not name its keys, and an `INSERT` with `ON CONFLICT`, must be \
+            the last change. Not with `DELETE … RETURNING`", min_length = 1,
             max_length = 255),
         ("Transaction" = Option<String>, Header, description = "Store the rows of `INSERT … VALUES`, and the \
-            tombstones of a `DELETE` that names its keys, in this transaction. Any other change is rejected. Not with \
-            `Idempotency-Key`"),
+            tombstones of a `DELETE` that names its keys, in this transaction. Any other change is rejected, as is \
+            `ON CONFLICT`. Not with `Idempotency-Key`"),
         ("Expected-Offset" = Option<u64>, Header, description = "Run one `INSERT … VALUES`, or one `DELETE` that names \
             its keys, only if this is the next offset of the topic's only partition. Any other change is rejected"),
     ),

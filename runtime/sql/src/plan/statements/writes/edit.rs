@@ -92,7 +92,7 @@ impl RowEdit {
         let layout = ValueLayout::new(self.format, self.columns.as_deref()).map_err(|error| error.detail)?;
         let values = self.assignments.iter().map(|assignment| assignment.value(row));
         let values: Vec<_> = values.collect::<Result<_, _>>()?;
-        let first = &self.assignments[0];
+        let Some(first) = self.assignments.first() else { return Ok(old.to_vec()) };
         let mut out = Vec::new();
         match (layout, &first.slot) {
             (ValueLayout::Delimited(delimiter), _) => {
