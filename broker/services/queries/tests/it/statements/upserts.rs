@@ -80,6 +80,9 @@ fn the_rows_are_those_of_postgres() {
             DELETE FROM t WHERE id IN ('b', 'missing') RETURNING *; -- rows: [{"id":"b","n":240,"note":"old"}]
             DELETE FROM t x WHERE n = 30 RETURNING x.id AS v; -- rows: ["c"]
             INSERT INTO t VALUES ('b', 0, 'again') ON CONFLICT (id) DO UPDATE SET n = 1 RETURNING n AS v; -- rows: [0]
+            INSERT INTO t VALUES ('d', 0, '') ON CONFLICT (id) DO UPDATE SET id = EXCLUDED.id RETURNING n AS v; -- rows: [40]
+            INSERT INTO t VALUES ('d', 0, 'z') ON CONFLICT (id) DO UPDATE SET id = t.id, note = excluded.note RETURNING note AS v; -- rows: ["z"]
+            INSERT INTO t (id) VALUES ('d') ON CONFLICT (id) DO UPDATE SET id = excluded.note; -- error: it is the key
             INSERT INTO t (id) VALUES ('e'), ('e') ON CONFLICT (id) DO UPDATE SET n = 1; -- error: each row only once
             INSERT INTO t (id) VALUES ('e') ON CONFLICT (n) DO NOTHING; -- error: write ON CONFLICT (id)
             INSERT INTO t (id) VALUES ('e') ON CONFLICT (id) DO UPDATE SET n = n + 1; -- error: write t.n or excluded.n
@@ -239,11 +242,13 @@ fn a_statement_that_would_not_be_atomic_is_refused() {
                 DELETE FROM pairs WHERE a = 'a' AND b = 'u' RETURNING n AS v; -- rows: [1]
                 INSERT INTO pairs VALUES ('a', 'u', 2) ON CONFLICT DO NOTHING RETURNING n AS v; -- rows: [2]
                 {VOTE}; -- error: in two partitions
-                UPDATE t SET n = 5 RETURNING n; -- error: in two partitions
-                INSERT INTO t (id, ROWTIME) VALUES ('b', 9000000000000) ON CONFLICT DO NOTHING; -- error: timestamp"
+                UPDATE t SET n = 5 RETURNING n; -- error: in two partitions"
             ),
         )
         .await;
+        let far_ahead =
+            node.error("INSERT INTO t (id, ROWTIME) VALUES ('b', 9000000000000) ON CONFLICT DO NOTHING").await;
+        assert!(matches!(far_ahead.cause, QueryCause::Produce(_)), "{far_ahead}");
         assert_eq!(number(&node, "SELECT n FROM t").await, 2);
     });
 }

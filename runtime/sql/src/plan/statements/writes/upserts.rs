@@ -12,7 +12,11 @@ use crate::error::{Span, SqlError};
 use crate::plan::catalog::{Catalog, Declaration};
 use crate::plan::expressions::trees;
 use crate::plan::types::{NewRecord, Plan, Settings, WrittenSchemas};
-use crate::syntax::{Expr, ExprKind, Join, JoinCondition, List, Name, Query, Source, Statement, StatementKind};
+use crate::syntax::{
+    Expr, ExprKind, Join, JoinCondition, List, Name, Query, SelectItem, Source, Statement, StatementKind,
+};
+
+const EXCLUDED: &str = "excluded";
 
 /// The rows after `VALUES`.
 #[derive(Clone, Debug)]
@@ -48,13 +52,18 @@ pub(in crate::plan) fn upsert(
         }
     }
     let mut query = Query::clone(query);
+    let table = query.from.as_ref().and_then(|source| source.alias.clone()).unwrap_or_else(|| name.clone());
     let mut excluded = None;
     if !assigned.is_empty() {
-        query.joins.push(join_excluded(name, &query, &key));
+        query.joins.push(join_excluded(name, &table, &key));
         // The queries in expressions come after the sources of `FROM`.
         excluded = Some(1);
     }
-    let Plan::Change(mut plan) = update(statement, (name, assigned, &query), catalog, settings)? else {
+    let assignments = assigned.iter().cloned().zip(std::mem::take(&mut query.items));
+    let (assigned, items): (Vec<_>, Vec<_>) =
+        assignments.filter(|(column, item)| !keeps_key(column, item, &table, &key)).unzip();
+    query.items = items;
+    let Plan::Change(mut plan) = update(statement, (name, &assigned, &query), catalog, settings)? else {
         unreachable!("an UPDATE reads its rows")
     };
     plan.query.warnings.append(&mut warnings);
@@ -87,11 +96,20 @@ fn conflict_key(name: &Name, named: &[Name], target: &Declaration) -> Result<Vec
     Ok(key)
 }
 
-/// `JOIN table AS excluded FOR CURRENT ROWS ON` the key.
-fn join_excluded(name: &Name, query: &Query, key: &[Name]) -> Join {
+/// Whether an assignment is `id = excluded.id` or `id = table.id` for a key column. That changes nothing, and is the
+/// usual way to make `RETURNING` give an existing row.
+fn keeps_key(column: &Name, item: &SelectItem, table: &Name, key: &[Name]) -> bool {
+    let SelectItem::Value { value, .. } = item else { return false };
+    let ExprKind::Column { source: Some(source), name } = &value.kind else { return false };
+    let [assigned, read] =
+        [column, name].map(|name| name.find(key.iter().map(|part| part.text.as_str())).ok().flatten());
+    assigned.is_some() && assigned == read && matches!(source.find([EXCLUDED, table.text.as_str()]), Ok(Some(_)))
+}
+
+/// `JOIN name AS excluded FOR CURRENT ROWS ON` the key. `table` is the alias of the first source.
+fn join_excluded(name: &Name, table: &Name, key: &[Name]) -> Join {
     let span = name.span;
-    let table = query.from.as_ref().and_then(|source| source.alias.as_ref()).unwrap_or(name);
-    let excluded = Name { span, ..Name::exact("excluded") };
+    let excluded = Name { span, ..Name::exact(EXCLUDED) };
     let equalities =
         key.iter().map(|part| trees::equal(column_of(table, part, span), column_of(&excluded, part, span)));
     let condition = JoinCondition::On(trees::all(equalities.collect()).expect("a table has a key"));
