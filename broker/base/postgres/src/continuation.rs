@@ -27,6 +27,9 @@ pub struct Storage {
     /// The names of the columns that were added with a default. Older rows get that value from the catalog, even after
     /// `DROP DEFAULT`.
     filled_columns: BTreeSet<String>,
+    /// Whether other tables inherit from it. Their rows are not its own, so this changes only its declaration.
+    #[serde(default)]
+    pub has_children: bool,
 }
 
 /// New partitions by their ids, each with the id of the transaction or subtransaction that has created it.

@@ -102,6 +102,7 @@ FROM publication p LEFT JOIN LATERAL (
                 )
             ), 0)),
             'column_count', c.relnatts,
+            'has_children', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid),
             'files', ARRAY(
                 SELECT concat_ws(' ', id, link, (SELECT relfilenode FROM pg_class WHERE oid = id))
                 FROM tree WHERE root = c.oid

@@ -376,7 +376,8 @@ pub(crate) fn declaration_of(name: &TopicName, description: &Description) -> Res
         });
     }
     let declaration = Declaration::of_mirror(name.as_str(), &columns).map_err(|error| error.detail)?;
-    Ok(serde_json::to_string(&declaration).expect("plain data has a JSON form"))
+    let has_children = description.storage.as_ref().is_some_and(|storage| storage.has_children);
+    Ok(serde_json::to_string(&declaration.with_children(has_children)).expect("plain data has a JSON form"))
 }
 
 /// Whether a column is gone, even if a new one has its name.
