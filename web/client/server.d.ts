@@ -43,10 +43,7 @@ export interface SqlResult<R = Row> {
   rows: R[];
   /** The `name`, `type` and `key` of each column of these rows. */
   columns: Column[];
-  /**
-   * How many rows all statements without `RETURNING` have inserted, updated or deleted. Undefined if none of them reports
-   * a number. With `RETURNING`, count `rows`.
-   */
+  /** How many rows the statements have inserted, updated or deleted. Undefined if none of them reports a number. */
   changedRows: number | undefined;
   /** The warnings of all statements, each with a stable `code` and a `detail`. */
   warnings: Warning[];

@@ -216,6 +216,7 @@ impl Sources {
         let has_terms = !selection.terms().is_empty();
         let mut keys = scan.keys.clone();
         let mut rows: HashMap<_, _> = scan.rows.iter().map(|place| (place.key, *place)).collect();
+        let first_keys: HashSet<_> = rows.keys().copied().collect();
         let mut moved = HashSet::new();
         let mut doubtful = HashSet::new();
         for partition in topic.state_full().partitions() {
@@ -236,7 +237,8 @@ impl Sources {
                     let offset = record.offset;
                     let is_row = is_selected && record.value.is_some();
                     let enters = is_row && !rows.contains_key(&key);
-                    if (offset >= before && (enters || !is_row)) || (enters && !takes_new_rows) {
+                    let is_too_new = enters && !takes_new_rows && !first_keys.contains(&key);
+                    if is_too_new || (offset >= before && (enters || !is_row)) {
                         moved.insert(key);
                     } else if offset >= before && !has_terms {
                         doubtful.insert(key);
