@@ -483,7 +483,7 @@ def stateful(
             log("warn", _InvalidResult(handle, f"{fault}: store {{**record, 'tombstone': 'value' not in record}}"))
 
     def handled(events: str, config: Any, call: Call) -> str:
-        results = []
+        results: list[dict[str, Any]] = []
         tombstones = []
         for event in _random.each(json.loads(events)):
             if "record" in event:
