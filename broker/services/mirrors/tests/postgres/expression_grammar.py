@@ -166,6 +166,7 @@ text: encode({bytes}, <'hex'¦'base64'¦'escape'>)
 text: md5(<{text}¦{bytes}>)
 bytes: sha256({bytes})
 integer: json_array_length({json})
+json: jsonb_concat({json}, {json})
 boolean: {moment} < <now()¦current_timestamp¦current_date>
 timestamp: to_timestamp({number})
 timestamp: to_timestamp({text}, 'YYYY-MM-DD')
