@@ -148,7 +148,12 @@ impl Faults {
         self.doubt_part("", subject, reason, value);
     }
 
-    /// The same for a part of `subject`, such as "a time in ".
+    /// The same for a value that is what the query asks for.
+    pub(crate) fn advise(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
+        self.count(WarningCode::Advice, subject, reason, value, &|| format!("with {subject} {reason}"));
+    }
+
+    /// A [doubt](Self::doubt) about a part of `subject`, such as "a time in ".
     pub(crate) fn doubt_part(&mut self, part: &str, subject: &str, reason: &str, value: &Value<'_>) {
         self.count(WarningCode::Misread, subject, reason, value, &|| format!("with {part}{subject} {reason}"));
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use levada_model::{Counting, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit};
 
 use crate::faults::Faults;
-use crate::types::Type;
+use crate::types::{ANY_DIGITS_SCALE, Type};
 use crate::value::{Failure, Value};
 
 pub(crate) const NO_DATE: &str = "expected a date like 2026-01-31, or days since 1970";
@@ -58,6 +58,17 @@ impl<'d> Doubts<'d> {
     /// The time that the schema in the record states for a number that is converted to `ty`.
     pub(crate) fn stated_time(&self, number: &Value<'_>, ty: &Type) -> Option<Value<'static>> {
         if let Self::Counted(_, faults) = self { faults.stated_times.get(number, ty) } else { None }
+    }
+
+    /// Counts a record whose column of [`Type::ANY_DIGITS`] has more digits after the point than that type.
+    pub(crate) fn warn_of_lost_digits(&mut self, number: &str) {
+        let lost = number.split_once('.').and_then(|(_, fraction)| fraction.get(usize::from(ANY_DIGITS_SCALE)..));
+        if let Self::Counted(subject @ Subject { role: Role::Column, .. }, faults) = self
+            && lost.is_some_and(|digits| digits.bytes().any(|digit| digit != b'0'))
+        {
+            let reason = format!("rounded to {ANY_DIGITS_SCALE} digits after the point, which is all that SQL keeps");
+            faults.advise(&subject.to_string(), &reason, &Value::Json(number.into()));
+        }
     }
 
     /// The `TIMESTAMP` or the `DATE` of a number or a date.

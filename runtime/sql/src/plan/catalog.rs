@@ -134,6 +134,9 @@ pub struct Selected {
     /// A mirror has made the declaration, and no query.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_mirrored: bool,
+    /// Other tables inherit from the mirrored one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_children: bool,
 }
 
 /// A query from before level 15 that another one has replaced. That one keeps the order of its columns, its state and
@@ -268,7 +271,7 @@ impl Selected {
     /// For the result of a query with these columns, in the order of its select list.
     pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, older: Option<OlderQuery>) -> Self {
         let keys = columns.iter().filter(|column| column.is_key && older.is_none());
-        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older, is_mirrored: false }
+        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older, ..Self::default() }
     }
 }
 

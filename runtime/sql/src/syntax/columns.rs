@@ -125,9 +125,14 @@ impl Parser<'_> {
 
     /// What the next type means in PostgreSQL, beyond the result of [`sql_type`](Self::sql_type).
     pub(super) fn written_type(&self) -> Option<WrittenType> {
-        let has_size = self.ahead(1).is("(") || self.is_at("CHARACTER VARYING (");
+        let opening = 1 + usize::from(self.is_at("CHARACTER VARYING"));
+        let has_size = self.ahead(opening).is("(");
         if self.is_at("NUMERIC") || self.is_at("DECIMAL") {
             (!has_size).then_some(WrittenType::AnyDigits)
+        } else if has_size && (self.is_at("VARCHAR") || self.is_at("CHARACTER VARYING")) {
+            let is_array = self.ahead(opening + 3).is("[");
+            let length = if is_array { None } else { self.ahead(opening + 1).text.parse().ok() };
+            Some(length.map_or(WrittenType::Narrower, WrittenType::Varchar))
         } else if has_size || self.is_at("REAL") || self.is_at("CHAR") {
             Some(WrittenType::Narrower)
         } else if self.is_at("TIMESTAMP") && !self.ahead(1).is("WITH") {

@@ -44,8 +44,10 @@ pub(crate) enum Provenance {
 pub(crate) enum WrittenType {
     /// `NUMERIC` without a precision.
     AnyDigits,
-    /// A type that shortens its values there, such as `VARCHAR(3)` or `REAL`.
+    /// A type that shortens its values there, such as `CHAR(3)` or `REAL`.
     Narrower,
+    /// `VARCHAR` with this length.
+    Varchar(u32),
     /// `TIMESTAMP` without a time zone.
     LocalTime,
     /// A string. Unlike `->>`, the cast keeps the quotes of a JSON string there.

@@ -105,6 +105,7 @@ impl<'a> Select<'a> {
         }
         temporal::reject_first(&query)?;
         query.sources().try_for_each(|source| select.add_source(source))?;
+        meanings::check_sources(&select.names);
         for (clause, next) in query.joins.iter().zip(1..) {
             select.joins.push(JoinClause::new(clause, next, &mut select.names)?);
             temporal::check_time(&query, clause, &mut select.names)?;

@@ -66,6 +66,12 @@ impl Declaration {
         })
     }
 
+    /// Notes whether other tables inherit from the mirrored one. It lacks their rows, so its queries warn.
+    #[must_use]
+    pub fn with_children(self, has_children: bool) -> Self {
+        Self { selected: self.selected.map(|selected| Selected { has_children, ..selected }), ..self }
+    }
+
     /// Whether [`of_mirror`](Self::of_mirror) has made it. It stays so after its mirror is deleted.
     pub fn is_mirrored(&self) -> bool {
         self.selected.as_ref().is_some_and(|selected| selected.is_mirrored)
@@ -86,6 +92,7 @@ impl MirroredColumn {
             "timestamp" if has_only_ms => return Some(Meaning::LocalTime),
             "timestamp" => DatabaseMeaning::FineLocalTime,
             "timestamptz" | "time" if !has_only_ms => DatabaseMeaning::FineTime,
+            "float4" => DatabaseMeaning::Text(name.clone()),
             "text" | "varchar" | "bpchar" | "char" | "name" => return None,
             _ if self.sql_type.contains(|part| *part == Type::String) => DatabaseMeaning::Text(name.clone()),
             _ => return None,

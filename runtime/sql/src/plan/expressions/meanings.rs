@@ -27,7 +27,7 @@ pub(in crate::plan) use self::comparisons::{check_keys, check_order, check_set, 
 pub(in crate::plan) use self::database::DatabaseMeaning;
 use self::database::{read_json_text, read_json_texts};
 use self::operations::Check;
-pub(in crate::plan) use self::operations::database_type;
+pub(in crate::plan) use self::operations::{check_sources, database_type};
 pub(in crate::plan) use self::roles::PostgresType;
 pub(in crate::plan) use self::uses::Rewrite;
 use super::names::Names;

@@ -13,12 +13,11 @@ use crate::error::Span;
 use crate::limits::SQL_DEPTH_MAX;
 use crate::plan::expressions::{ratios, trees};
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType, parse_expression};
-use crate::types::Type;
+use crate::types::{ANY_DIGITS_SCALE, Type};
 
-/// A quotient with so many digits after the point counts as PostgreSQL's. A `numeric` without a precision has no more.
-const DIGITS_MIN: u8 = 10;
+const WIDE_SCALE: u8 = 13;
 /// It has as many digits before the point as a cast to `NUMERIC`.
-const WIDE: Type = Type::Decimal { precision: 28, scale: 13 };
+const WIDE: Type = Type::Decimal { precision: 28, scale: WIDE_SCALE };
 /// A template repeats its operands, so nested ones would grow exponentially.
 const OPERAND_PARTS_MAX: usize = 256;
 
@@ -53,10 +52,30 @@ impl Check<'_> {
         }
     }
 
+    /// Writes out `(a, b) > (x, y)`, because a NULL in a `STRUCT` would count as the largest value. The first term can
+    /// still use an index.
+    pub(super) fn compare_rows_by_fields(&self, expr: &mut Expr) {
+        let ExprKind::Binary { operator, left, right } = &expr.kind else { return };
+        let template = match operator {
+            Operator::Greater | Operator::GreaterOrEqual => "x >= y AND (x > y OR z)",
+            Operator::Less | Operator::LessOrEqual => "x <= y AND (x < y OR z)",
+            _ => return,
+        };
+        let (ExprKind::Struct(own), ExprKind::Struct(others)) = (&left.kind, &right.kind) else { return };
+        let mut pairs = own.iter().zip(others).map(|(own, other)| (&own.1, &other.1)).rev();
+        let last = if own.len() == others.len() { pairs.next() } else { None };
+        let Some((own, other)) = last else { return };
+        let last = trees::binary(*operator, own.clone(), other.clone());
+        match pairs.try_fold(last, |rest, (own, other)| self.fill(template, &[own, other, &rest])) {
+            Some(written) => *expr = written,
+            None => self.warn_of_result(expr, Some("NULL counts as the largest value in a row")),
+        }
+    }
+
     /// Checks a quotient, a product, or a cast to `NUMERIC` without a precision. If it is rounded later, it gets the
     /// digits that it lacks.
     pub(super) fn has_enough_digits(&self, expr: &mut Expr, known: &PostgresType, is_rounded: bool) -> bool {
-        if known.is(BIGINT) || !known.is(DOUBLE) || self.lacks_digits(expr) != Some(true) {
+        if known.is(BIGINT) || !known.is(DOUBLE) || self.lacks_digits(expr, is_rounded) != Some(true) {
             return true;
         }
         let shown = self.names.shown(expr);
@@ -185,7 +204,7 @@ impl Check<'_> {
     }
 
     /// None if that is not known.
-    fn lacks_digits(&self, expr: &Expr) -> Option<bool> {
+    fn lacks_digits(&self, expr: &Expr, is_rounded: bool) -> Option<bool> {
         let (left, right) = match &expr.kind {
             ExprKind::Binary { operator: Operator::Multiply | Operator::Divide, left, right } => (left, right),
             ExprKind::Cast { value, to } => {
@@ -199,10 +218,16 @@ impl Check<'_> {
             }
             _ => return None,
         };
-        let scale = self.scale(expr).filter(|scale| *scale < DIGITS_MIN)?;
+        let scale = self.scale(expr)?;
         let spare = scale.checked_sub(self.scale(left)?)?;
         if matches!(expr.kind, ExprKind::Binary { operator: Operator::Multiply, .. }) {
-            return Some(spare < self.scale(right)?);
+            // A column of `numeric` without a precision has no more digits either.
+            return Some(scale < ANY_DIGITS_SCALE && spare < self.scale(right)?);
+        }
+        // With a cast, the query has chosen the digits of its quotient.
+        let is_chosen = matches!(left.kind, ExprKind::Cast { .. }) && !trees::is_constant(left);
+        if scale >= WIDE_SCALE && (is_rounded || is_chosen) {
+            return Some(false);
         }
         // A divisor such as 100.0 or 8 adds only a few digits.
         let ExprKind::Number(digits) = &right.kind else { return Some(true) };

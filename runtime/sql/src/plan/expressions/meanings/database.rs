@@ -21,7 +21,7 @@ pub(in crate::plan) enum DatabaseMeaning {
     Uuid,
     /// `char(n)`, with its length.
     Padded(usize),
-    /// The text of another type with this name, such as `interval`.
+    /// Another type with this name. SQL has its text, as for `interval`, or a `DOUBLE` for `float4`.
     Text(String),
     /// A moment or a time of day, with microseconds.
     FineTime,

@@ -16,7 +16,7 @@ use crate::functions::{Compares, FunctionInfo, Means};
 use crate::intervals::is_comparison;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
-use crate::syntax::{Expr, ExprKind, Operator, Provenance, SubqueryKind, WrittenType};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SubqueryKind, WrittenType};
 use crate::types::Type;
 
 /// One walk over a resolved expression, from the inside.
@@ -37,6 +37,19 @@ pub(super) type Known = Option<PostgresType>;
 /// The type that a resolved expression has in PostgreSQL.
 pub(in crate::plan) fn database_type(expr: &Expr, names: &Names<'_>) -> Option<PostgresType> {
     Check::new(names)?.value(expr).known
+}
+
+/// PostgreSQL's query of a table also reads the tables that inherit from it.
+pub(in crate::plan) fn check_sources(names: &Names<'_>) {
+    for declaration in names.sources.iter().filter_map(|source| Some(&source.stored.as_ref()?.declaration)) {
+        if declaration.selected.as_ref().is_some_and(|selected| selected.has_children) {
+            names.planner.notes.add_slip(format!(
+                "{} lacks the rows of the tables that inherit from it, as with FROM ONLY in PostgreSQL: publish these \
+                 tables, and add them with UNION ALL",
+                Name::exact(&declaration.name)
+            ));
+        }
+    }
 }
 
 impl Value<'_> {
@@ -136,6 +149,7 @@ impl<'a> Check<'a> {
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
                 self.compare(usage, &values(expr, &types));
+                self.compare_rows_by_fields(expr);
                 boolean
             }
             ExprKind::Binary { operator: Operator::Concat, .. }
@@ -303,7 +317,14 @@ impl<'a> Check<'a> {
                 );
                 return None;
             }
+            Type::String if let Some(WrittenType::Varchar(length)) = written => {
+                return self.cast_to_varchar(expr, from, length);
+            }
             Type::String if is_literal(expr) => return Some(from),
+            Type::Boolean if let Some(truth) = text_of(value).and_then(truth_of) => {
+                *expr = value.replaced_by(ExprKind::Boolean(truth));
+                return Some(PostgresType::new(BOOLEAN));
+            }
             // The operator `->>`.
             Type::String if written.is_none() && from.is(JSON) => return Some(PostgresType::new(TEXT)),
             Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
@@ -347,6 +368,17 @@ impl<'a> Check<'a> {
             self.apply(name, expr, &[Some(from)])?;
         }
         Some(known)
+    }
+
+    /// The cast keeps only so many characters.
+    fn cast_to_varchar(&self, expr: &mut Expr, from: PostgresType, length: u32) -> Known {
+        if text_of(expr.children()[0]).is_some_and(|text| text.chars().count() <= length as usize) {
+            return Some(from);
+        }
+        self.apply("::TEXT", expr, &[Some(from)])?;
+        let length = Expr::new(ExprKind::Number(length.to_string()), expr.span);
+        *expr = Expr::call("LEFT", vec![expr.clone().with(Provenance::Plain), length], expr.span);
+        Some(PostgresType::new(TEXT))
     }
 
     /// Applies the rule for the operation with this name, or warns that there is none.
@@ -404,6 +436,15 @@ impl<'a> Check<'a> {
     fn of_meaning(&self, expr: &Expr, meaning: Option<Meaning>) -> Known {
         let meaning = meaning.filter(Meaning::is_of_database)?;
         Some(PostgresType::of_sql(&self.names.result_type(expr).ok()?, Some(&meaning)))
+    }
+}
+
+/// PostgreSQL's spellings of a boolean.
+fn truth_of(text: &str) -> Option<bool> {
+    match &*text.trim().to_ascii_lowercase() {
+        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        _ => None,
     }
 }
 

@@ -68,8 +68,6 @@ pub(super) const TYPES: Roles = with_arrays(PRINTED - 1);
 pub(super) const ZONED: Roles = MOMENT | SERIALIZED;
 
 const ELEMENT_SHIFT: u32 = 32;
-/// The type of a `numeric` column whose digits are unlimited, or too many.
-const ANY_DIGITS: Type = Type::Decimal { precision: 28, scale: 10 };
 /// A value with one of the roles on the left also has those on the right. A row can extend an earlier one.
 const IMPLIED: [(Roles, Roles); 15] = [
     (TEXT, ZONE),
@@ -123,7 +121,7 @@ impl PostgresType {
             (Type::Boolean, _) => BOOLEAN,
             (Type::Int, _) => INT,
             (Type::BigInt, _) => BIGINT,
-            (Type::Decimal { .. }, _) if *sql_type == ANY_DIGITS => NUMERIC,
+            (Type::Decimal { .. }, _) if *sql_type == Type::ANY_DIGITS => NUMERIC,
             (Type::Decimal { .. }, _) => NUMERIC | PRINTED,
             (Type::Double, _) => DOUBLE,
             (Type::Bytes, _) => BYTES,

@@ -21,6 +21,10 @@ const PARTS_OF_DATE: &str = "decade year isoyear quarter month week day doy dow 
 const ROUND_AWAY: &str = "CASE WHEN x < 0 THEN -ROUND(-x) ELSE ROUND(x) END";
 const ROUND_AWAY_TO: &str = "CASE WHEN x < 0 THEN -ROUND(-x, y) ELSE ROUND(x, y) END";
 const ROUND_TO_EVEN: &str = "CASE WHEN x % 2 IN (0.5, -1.5) THEN ROUND(x) - 1 ELSE ROUND(x) END";
+/// For a negative length or an empty string, Levada gives NULL, or finds that string between all characters.
+const PAD_LEFT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE LPAD(x, y, z) END";
+const PAD_RIGHT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE RPAD(x, y, z) END";
+const SPLIT_OR_WHOLE: &str = "CASE WHEN y = '' THEN REPEAT(x, 2 - ABS(z)) ELSE SPLIT_PART(x, y, z) END";
 
 /// The first matching row applies. Casts begin with `::`, and the parts of `EXTRACT` are in lower case.
 const RULES: &[Rule] = &[
@@ -66,6 +70,8 @@ const RULES: &[Rule] = &[
     corrected("SUBSTRING", &[CHARS, NATURAL, INT], TEXT, "SUBSTR(x, y, z)"),
     right("SUBSTR SUBSTRING", &[CHARS, NATURAL], TEXT),
     right("LPAD RPAD", &[CHARS, NATURAL, FILLED], TEXT),
+    corrected("LPAD", &[CHARS, INT, CHARS], TEXT, PAD_LEFT),
+    corrected("RPAD", &[CHARS, INT, CHARS], TEXT, PAD_RIGHT),
     right("TRIM LTRIM RTRIM", &[CHARS, CHARS], TEXT),
     corrected("TRIM", &[CHARS | PADDED], TEXT, "TRIM(x, ' ')"),
     corrected("LTRIM", &[CHARS], TEXT, "LTRIM(x, ' ')"),
@@ -73,7 +79,9 @@ const RULES: &[Rule] = &[
     right("STRPOS", &[TEXT], NATURAL),
     right("STARTS_WITH", &[CHARS], BOOLEAN),
     right("REPLACE", &[TEXT, FILLED, TEXT], TEXT),
+    corrected("REPLACE", &[TEXT], TEXT, "CASE WHEN y = '' THEN x || LEFT(z, 0) ELSE REPLACE(x, y, z) END"),
     right("SPLIT_PART", &[TEXT, FILLED, INT], TEXT),
+    corrected("SPLIT_PART", &[TEXT, TEXT, INT], TEXT, SPLIT_OR_WHOLE),
     // Times.
     right("+ -", &[DATE, INT], DATE),
     right("+", &[INT, DATE], DATE),
@@ -152,10 +160,9 @@ const RULES: &[Rule] = &[
 ];
 
 /// What to write where no rule applies. It also has the functions of PostgreSQL that have no rule at all.
-const REMEDIES: [(&str, &str); 11] = [
+const REMEDIES: [(&str, &str); 10] = [
     ("|| CONCAT CONCAT_WS ::TEXT", "write TO_CHAR for a time, and cast a number to DECIMAL(p, s) first"),
-    ("SUBSTR SUBSTRING LPAD RPAD []", "a negative position or length has another meaning, so write ABS(…) around it"),
-    ("REPLACE SPLIT_PART", "give the string to search for as a literal or as a ? that is not empty"),
+    ("SUBSTR SUBSTRING []", "a negative position counts from the end, so write ABS(…) around a positive one"),
     ("REGEXP_LIKE", r"give a literal pattern without flags, in which only \d, \s, \w and punctuation are escaped"),
     ("REGEXP_REPLACE", r"it replaces all matches, and a group is $1 instead of \1"),
     ("INITCAP", "only whitespace begins a new word"),
