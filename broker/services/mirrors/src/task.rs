@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use levada_model::Backoff;
 use levada_postgres::Publication;
+use levada_threads::random_id;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -100,6 +101,7 @@ impl Task {
                 self.lessons.note_progress();
             }
             let wait = if halt.is_failure() { failure_backoff.next_wait() } else { change_backoff.next_wait() };
+            let wait = wait + self.lessons.snapshot_jitter(random_id().as_u64_pair().0);
             self.progress.note_halt(&halt, copies);
             if let Some(catalog) = self.end_attempt().await {
                 let _ = timeout(CLEANUP_WAIT, watch::limit_slot(&self.context, &self.progress, &catalog)).await;
@@ -185,6 +187,8 @@ async fn copy_and_follow(
     if let Some(cause) = cause_for_all.clone().or_else(|| tables.first_cause()) {
         progress.begin_copy(cause, tables.marked().len());
         let mut session = CopySession::begin(context, catalog, new_slot.is_some()).await?;
+        let overtaken = tables.live.iter().filter(|table| lessons.has_overtaken(table.topic.name()));
+        session.lock_early(catalog, overtaken.map(|table| &table.stored.description).collect()).await?;
         progress.set_reason(None);
         // A snapshot waits for open transactions. The tables that have changed meanwhile join the copy, because a
         // copy that began again for each of them might never end.
@@ -193,6 +197,7 @@ async fn copy_and_follow(
             tables = open_tables(&placement, Arc::new(described), progress, writer).await?;
             tables.hurry_changed(&publication);
         }
+        lessons.note_snapshot(session.wait);
         let copied = Copier { context, progress, catalog, tables: &mut tables, writer }.run(session).await?;
         // No table needs the changes before the snapshot.
         if tables.live.iter().all(|table| table.copy_cause.is_some()) {

@@ -9,12 +9,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use levada_model::{Offset, Timestamp};
-use levada_postgres::{Connection, Lsn, PostgresError, Publication};
+use levada_postgres::{Connection, Description, Lsn, PostgresError, Publication};
 use levada_processors::{Comparison, DifferencePage, Side};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::catalog::Catalog;
 use super::halt::Halt;
@@ -45,6 +45,10 @@ pub(super) struct Copier<'a> {
 pub(super) struct CopySession {
     connection: Connection,
     snapshot: Snapshot,
+    /// How long the database has delayed the snapshot.
+    pub(super) wait: Duration,
+    /// The ids of the tables that it has locked before their turn.
+    locked: Vec<u32>,
 }
 
 /// What a copy has seen of the database.
@@ -69,6 +73,7 @@ impl CopySession {
     pub(super) async fn begin(context: &MirrorContext, catalog: &Catalog, replaces_slot: bool) -> Result<Self, Halt> {
         let mut connection = context.connect().await?;
         catalog.set_copy_session(Some(connection.process_id()));
+        let began = Instant::now();
         let slot = &context.slot;
         if replaces_slot {
             connection.drop_slot(slot).await?;
@@ -77,7 +82,20 @@ impl CopySession {
         let as_of = context.engine.now();
         // With the process, so that the name differs from that of a session which has not ended yet.
         let position = connection.begin_snapshot(&format!("{slot}_{}", connection.process_id())).await?;
-        Ok(Self { connection, snapshot: Snapshot { position, as_of } })
+        Ok(Self { connection, snapshot: Snapshot { position, as_of }, wait: began.elapsed(), locked: Vec::new() })
+    }
+
+    /// Locks tables at once, so that their next `TRUNCATE` waits until the copy has read them.
+    pub(super) async fn lock_early(&mut self, catalog: &Catalog, tables: Vec<&Description>) -> Result<(), Halt> {
+        if !tables.is_empty() {
+            catalog.delay_giving_way();
+        }
+        for table in tables {
+            if self.connection.lock_table(table).await? {
+                self.locked.push(table.id);
+            }
+        }
+        Ok(())
     }
 
     /// The publication with this id, as the snapshot has it.
@@ -91,7 +109,7 @@ impl CopySession {
 impl Copier<'_> {
     /// The tables must have the descriptions of the snapshot.
     pub(super) async fn run(mut self, session: CopySession) -> Result<Snapshot, Halt> {
-        let CopySession { mut connection, snapshot } = session;
+        let CopySession { mut connection, snapshot, locked, .. } = session;
         let mut marked = Vec::new();
         for index in self.tables.marked() {
             marked.push((index, connection.estimate_rows(&self.tables.live[index].stored.description).await?));
@@ -100,7 +118,16 @@ impl Copier<'_> {
         self.progress.set_copy_size(marked.len(), estimated_rows);
         // A table that is truncated before its turn ends the copy. Tables that are truncated often are small.
         marked.sort_by_key(|(index, rows)| (Reverse(self.tables.live[*index].urgency), *rows));
-        for (index, _) in marked {
+        let indexes = marked.into_iter().map(|(index, _)| index);
+        let (early, others): (Vec<_>, Vec<_>) =
+            indexes.partition(|index| locked.contains(&self.tables.live[*index].stored.description.id));
+        for index in early {
+            self.copy_table(&mut connection, index).await?;
+        }
+        for _ in locked {
+            connection.unlock_table().await?;
+        }
+        for index in others {
             self.copy_table(&mut connection, index).await?;
         }
         self.catalog.set_copy_session(None);

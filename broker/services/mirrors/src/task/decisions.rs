@@ -15,6 +15,8 @@ use super::halt::Halt;
 const BROKEN_STREAMS_MAX: u32 = 5;
 /// A table whose copy has failed is tried again after this time, or when its description changes.
 const COPY_RETRY: Duration = Duration::from_secs(60);
+/// The longest random delay after a copy that did not finish.
+const SNAPSHOT_JITTER_MAX: Duration = Duration::from_secs(5);
 /// The shortest time between two commits with changes.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest between any two, so that the slot advances and readers know that the tables are current.
@@ -45,6 +47,10 @@ pub(super) struct Source {
 pub(super) struct Lessons {
     /// The tables that need a copy, with the causes. The newest is last.
     copy_causes: Vec<(TopicName, String)>,
+    /// The tables that have changed between the snapshot of a copy and their turn in it.
+    overtaking: Vec<TopicName>,
+    /// While a copy has its snapshot and no commit: how long it has waited for the snapshot.
+    snapshot_wait: Option<Duration>,
     failed_copies: Vec<FailedCopy>,
     /// The number of requested copies when those have failed.
     copies: u64,
@@ -139,6 +145,14 @@ impl Lessons {
     pub(super) fn learn(&mut self, halt: Halt) {
         let now = Instant::now();
         self.failed_copies.retain(|failed| failed.retry_at > now);
+        if self.snapshot_wait.take().is_some() {
+            match &halt {
+                Halt::NeedsCopy(table, _) if !self.overtaking.contains(table) => self.overtaking.push(table.clone()),
+                Halt::NeedsCopy(..) => {}
+                // The copy may have given way because one of these tables is too large for an early lock.
+                _ => self.overtaking.clear(),
+            }
+        }
         match halt {
             Halt::NeedsCopy(table, cause) => {
                 self.copy_causes.retain(|(marked, _)| *marked != table);
@@ -170,8 +184,27 @@ impl Lessons {
         self.broken_streams = 0;
     }
 
+    /// A copy has got its snapshot after this wait.
+    pub(super) fn note_snapshot(&mut self, wait: Duration) {
+        self.snapshot_wait = Some(wait);
+    }
+
+    /// The delay after a copy that did not finish. A snapshot comes when a long transaction ends. If such transactions
+    /// and the changes of a table are both periodic, each new snapshot could otherwise meet a change again.
+    pub(super) fn snapshot_jitter(&self, random: u64) -> Duration {
+        let range = self.snapshot_wait.unwrap_or_default().min(SNAPSHOT_JITTER_MAX);
+        Duration::from_millis(random.checked_rem(range.as_millis() as u64).unwrap_or(0))
+    }
+
+    /// Whether a change of this table has ended a copy since the last one that has committed.
+    pub(super) fn has_overtaken(&self, table: &TopicName) -> bool {
+        self.overtaking.contains(table)
+    }
+
     /// A copy has committed.
     pub(super) fn note_copy(&mut self) {
+        self.snapshot_wait = None;
+        self.overtaking.clear();
         self.copy_causes.clear();
         self.new_slot = None;
         self.broken_streams = 0;
@@ -285,6 +318,23 @@ mod tests {
             }
             assert_eq!(probe.idle_at() == Lsn(wanted), is_idle);
         }
+    }
+
+    #[test]
+    fn only_a_change_that_ends_a_copy_gives_its_table_an_early_lock_and_delays_the_next_snapshot() {
+        let table = TopicName::new("a").unwrap();
+        let mut lessons = Lessons::default();
+        lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
+        assert_eq!((lessons.has_overtaken(&table), lessons.snapshot_jitter(4_700)), (false, Duration::ZERO));
+
+        lessons.note_snapshot(Duration::from_secs(4));
+        assert_eq!(lessons.snapshot_jitter(4_700), Duration::from_millis(700));
+        lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
+        assert!(lessons.has_overtaken(&table));
+
+        lessons.note_snapshot(Duration::ZERO);
+        lessons.learn(Halt::gave_way());
+        assert!(!lessons.has_overtaken(&table));
     }
 
     #[test]
