@@ -1,5 +1,5 @@
-//! `RETURNING`: a `SELECT` that reads only the records of the changed rows. These are the records that the statement has
-//! written or deleted itself, so no other writer can come between the change and its result.
+//! `RETURNING`: a `SELECT` that reads only the records of the changed rows. These are the records that the statement
+//! has written or deleted itself, so no other writer can come between the change and its result.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -53,7 +53,8 @@ impl UpsertTarget<'_> {
         if topic.state().partitioner.is_some() {
             let detail = format!(
                 "{} has a partitioner module, which may send two new rows of one key to different partitions, so ON \
-                 CONFLICT would not be atomic: remove the topic's setting partitioner, or write UPDATE or a plain INSERT",
+                 CONFLICT would not be atomic: remove the topic's setting partitioner, or write UPDATE or a plain \
+                 INSERT",
                 plan.name
             );
             return Err(SqlError::invalid(span, detail).into());
@@ -110,8 +111,8 @@ impl Change<'_> {
         // After a failure, a retry would update the first rows again, or not return them.
         if rows.len() > 1 && self.once.is_key() && (updates || self.returning.is_some()) {
             return Err(self.invalid(format!(
-                "with an Idempotency-Key, an INSERT with ON CONFLICT and with DO UPDATE or RETURNING takes one row, and \
-                 this one has {}: send each row with a key of its own, or leave the header out",
+                "with an Idempotency-Key, an INSERT with ON CONFLICT and with DO UPDATE or RETURNING takes one row, \
+                 and this one has {}: send each row with a key of its own, or leave the header out",
                 rows.len()
             )));
         }

@@ -272,6 +272,15 @@ fn the_first_query_of_a_node_warns_while_the_mirror_fails_over() {
 }
 
 #[test]
+fn an_insert_into_a_mirrored_table_is_refused_also_if_its_conflict_would_change_nothing() {
+    simulate(1, async {
+        let (_cluster, node, _mirror) = start(1).await;
+        let error = node.error("INSERT INTO t VALUES (1, 2) ON CONFLICT DO NOTHING").await.to_string();
+        assert!(error.contains("change them in PostgreSQL"), "{error}");
+    });
+}
+
+#[test]
 fn lost_records_and_left_out_values_are_warnings() {
     simulate(1, async {
         let (_cluster, node, mirror) = start(1).await;

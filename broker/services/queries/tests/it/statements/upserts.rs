@@ -69,24 +69,33 @@ fn the_rows_are_those_of_postgres() {
         check(
             &node,
             r#"INSERT INTO u VALUES ('a', 100), ('b', 200) RETURNING m + 1 AS v; -- rows: [101,201]
-            INSERT INTO t VALUES ('a', 1, 'old'), ('b', 2, 'old'), ('a', 3, 'late') ON CONFLICT DO NOTHING RETURNING n AS v; -- rows: [1,2]
+            INSERT INTO t VALUES ('a', 1, 'old'), ('b', 2, 'old'), ('a', 3, 'late') ON CONFLICT DO NOTHING
+                RETURNING n AS v; -- rows: [1,2]
             INSERT INTO t VALUES ('a', 9, 'new') ON CONFLICT (id) DO NOTHING RETURNING *; -- rows: []
-            INSERT INTO t AS x (id, n) VALUES ('d', 40), ('b', 20), ('c', 30), ('a', 10) ON CONFLICT (id) DO UPDATE SET n = x.n + EXCLUDED.n WHERE x.n > 1 RETURNING x.n AS v; -- rows: [40,22,30]
-            INSERT INTO t (id, n) VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET n = excluded.n + ?, note = COALESCE(excluded.note, t.note || ?) WHERE excluded.n > ? RETURNING *, n + ? AS more;
+            INSERT INTO t AS x (id, n) VALUES ('d', 40), ('b', 20), ('c', 30), ('a', 10) ON CONFLICT (id)
+                DO UPDATE SET n = x.n + EXCLUDED.n WHERE x.n > 1 RETURNING x.n AS v; -- rows: [40,22,30]
+            INSERT INTO t (id, n) VALUES (?, ?) ON CONFLICT (id)
+                DO UPDATE SET n = excluded.n + ?, note = COALESCE(excluded.note, t.note || ?)
+                WHERE excluded.n > ? RETURNING *, n + ? AS more;
             -- params: ["a", 5, 1, "!", 4, 10]
             -- rows: [{"id":"a","n":6,"note":"old!","more":16}]
-            INSERT INTO t (id) VALUES ('a'), ('b') ON CONFLICT (id) DO UPDATE SET n = (SELECT m FROM u WHERE u.id = excluded.id) + (SELECT MAX(n) FROM t) RETURNING n AS v; -- rows: [140,240]
+            INSERT INTO t (id) VALUES ('a'), ('b') ON CONFLICT (id)
+                DO UPDATE SET n = (SELECT m FROM u WHERE u.id = excluded.id) + (SELECT MAX(n) FROM t)
+                RETURNING n AS v; -- rows: [140,240]
             UPDATE t SET n = n + 1 WHERE id = 'a' RETURNING n - (SELECT m FROM u WHERE u.id = t.id) AS v; -- rows: [41]
             DELETE FROM t WHERE id IN ('b', 'missing') RETURNING *; -- rows: [{"id":"b","n":240,"note":"old"}]
             DELETE FROM t x WHERE n = 30 RETURNING x.id AS v; -- rows: ["c"]
             INSERT INTO t VALUES ('b', 0, 'again') ON CONFLICT (id) DO UPDATE SET n = 1 RETURNING n AS v; -- rows: [0]
-            INSERT INTO t VALUES ('d', 0, '') ON CONFLICT (id) DO UPDATE SET id = EXCLUDED.id RETURNING n AS v; -- rows: [40]
-            INSERT INTO t VALUES ('d', 0, 'z') ON CONFLICT (id) DO UPDATE SET id = t.id, note = excluded.note RETURNING note AS v; -- rows: ["z"]
+            INSERT INTO t VALUES ('d', 0, '') ON CONFLICT (id) DO UPDATE SET id = EXCLUDED.id
+                RETURNING n AS v; -- rows: [40]
+            INSERT INTO t VALUES ('d', 0, 'z') ON CONFLICT (id) DO UPDATE SET id = t.id, note = excluded.note
+                RETURNING note AS v; -- rows: ["z"]
             INSERT INTO t (id) VALUES ('d') ON CONFLICT (id) DO UPDATE SET id = excluded.note; -- error: it is the key
             INSERT INTO t (id) VALUES ('e'), ('e') ON CONFLICT (id) DO UPDATE SET n = 1; -- error: each row only once
             INSERT INTO t (id) VALUES ('e') ON CONFLICT (n) DO NOTHING; -- error: write ON CONFLICT (id)
             INSERT INTO t (id) VALUES ('e') ON CONFLICT (id) DO UPDATE SET n = n + 1; -- error: write t.n or excluded.n
-            INSERT INTO t (id) VALUES ('e'), ('b') ON CONFLICT (id) DO UPDATE SET n = 1 / t.n; -- error: division by zero
+            INSERT INTO t (id) VALUES ('e'), ('b') ON CONFLICT (id)
+                DO UPDATE SET n = 1 / t.n; -- error: division by zero
             INSERT INTO t (id) VALUES ('e') RETURNING nothing; -- error: no column nothing
             DELETE FROM t RETURNING COUNT(*); -- error: one row from each changed row
             DELETE FROM t RETURNING (SELECT MAX(n) FROM t); -- error: cannot read t
@@ -105,7 +114,8 @@ fn the_new_keywords_stay_names() {
             INSERT INTO conflict (do, returning, excluded) VALUES (1, 2, 3);
             UPDATE conflict AS returning SET returning = excluded WHERE returning.returning < excluded;
             SELECT returning v FROM conflict returning; -- rows: [3]
-            INSERT INTO conflict VALUES (1, 0, 7) ON CONFLICT (do) DO UPDATE SET returning = excluded.excluded RETURNING returning v; -- rows: [7]",
+            INSERT INTO conflict VALUES (1, 0, 7) ON CONFLICT (do) DO UPDATE SET returning = excluded.excluded
+                RETURNING returning v; -- rows: [7]",
         )
         .await;
     });
@@ -135,8 +145,8 @@ fn each_format_of_keys_and_values_has_conflicts_and_returns_its_rows() {
             assert_eq!(number(&node, &upsert).await, 4, "{formats}");
         }
         node.create_table("open", 2).await;
-        let upsert = "INSERT INTO open (ROWKEY, n) VALUES ('k', 2) ON CONFLICT (ROWKEY) DO UPDATE SET n = open.n + excluded.n \
-                      RETURNING *";
+        let upsert = "INSERT INTO open (ROWKEY, n) VALUES ('k', 2) ON CONFLICT (ROWKEY) \
+                      DO UPDATE SET n = open.n + excluded.n RETURNING *";
         assert_eq!([number(&node, upsert).await, number(&node, upsert).await], [2, 4]);
     });
 }

@@ -21,7 +21,8 @@ pub(in crate::plan) fn check_returning(statement: &Statement, catalog: &dyn Cata
         };
         if changes_rows {
             let detail = format!(
-                "RETURNING computes one row from each changed row, so it cannot have {}: return the columns that it reads",
+                "RETURNING computes one row from each changed row, so it cannot have {}: return the columns that \
+                 it reads",
                 excerpt(part)
             );
             return Err(SqlError::invalid(part.span, detail));
