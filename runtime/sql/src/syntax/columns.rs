@@ -133,7 +133,9 @@ impl Parser<'_> {
             let is_array = self.ahead(opening + 3).is("[");
             let length = if is_array { None } else { self.ahead(opening + 1).text.parse().ok() };
             Some(length.map_or(WrittenType::Narrower, WrittenType::Varchar))
-        } else if has_size || self.is_at("REAL") || self.is_at("CHAR") {
+        } else if self.is_at("REAL") {
+            Some(WrittenType::Real)
+        } else if has_size || self.is_at("CHAR") {
             Some(WrittenType::Narrower)
         } else if self.is_at("TIMESTAMP") && !self.ahead(1).is("WITH") {
             Some(WrittenType::LocalTime)

@@ -44,8 +44,10 @@ pub(crate) enum Provenance {
 pub(crate) enum WrittenType {
     /// `NUMERIC` without a precision.
     AnyDigits,
-    /// A type that shortens its values there, such as `CHAR(3)` or `REAL`.
+    /// A type that shortens its values there, such as `CHAR(3)` or `TIMESTAMP(0)`.
     Narrower,
+    /// `REAL`, which has fewer digits than a `DOUBLE`.
+    Real,
     /// `VARCHAR` with this length.
     Varchar(u32),
     /// `TIMESTAMP` without a time zone.

@@ -40,7 +40,20 @@ macro_rules! files {
     };
 }
 
-files!(dashboards, debezium, dialects, durations, groups, postgres, relations, samples, spellings, stored, times);
+files!(
+    dashboards,
+    debezium,
+    dialects,
+    durations,
+    groups,
+    postgres,
+    postgres_types,
+    relations,
+    samples,
+    spellings,
+    stored,
+    times
+);
 
 /// Runs statements in the notation of the files, for a test that has prepared its node in Rust. Each runs only once.
 pub(crate) async fn check(node: &Node, text: &str) {

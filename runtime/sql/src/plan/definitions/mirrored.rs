@@ -92,7 +92,7 @@ impl MirroredColumn {
             "timestamp" if has_only_ms => return Some(Meaning::LocalTime),
             "timestamp" => DatabaseMeaning::FineLocalTime,
             "timestamptz" | "time" if !has_only_ms => DatabaseMeaning::FineTime,
-            "float4" => DatabaseMeaning::Text(name.clone()),
+            "float4" => DatabaseMeaning::real(),
             "text" | "varchar" | "bpchar" | "char" | "name" => return None,
             _ if self.sql_type.contains(|part| *part == Type::String) => DatabaseMeaning::Text(name.clone()),
             _ => return None,

@@ -2,9 +2,10 @@
 
 use levada_api::echo;
 
+use super::database::REAL_NAME;
 use super::operations::{Check, Value};
 use super::roles::{
-    ADDRESS, ANY, BOOLEAN, BYTES, DOCUMENT, DOUBLE, ENUM, INTERVAL, JSON, LENGTH, MOMENT, PADDED, PostgresType, REAL,
+    ANY, BOOLEAN, BYTES, CANONICAL, DOCUMENT, DOUBLE, ENUM, INTERVAL, JSON, LENGTH, MOMENT, PADDED, PostgresType, REAL,
     Roles, TEXT, TIME, TYPES, UUID, narrowest, with_arrays,
 };
 use super::{DatabaseMeaning, text_of};
@@ -17,7 +18,7 @@ use crate::syntax::{Expr, ExprKind, Name, SortItem};
 use crate::types::Type;
 
 const ORDERED: Roles = with_arrays(TEXT | PADDED | UUID | BOOLEAN | DOUBLE | REAL | MOMENT | TIME | LENGTH | BYTES);
-const EQUATABLE: Roles = ORDERED | with_arrays(ENUM | ADDRESS | DOCUMENT);
+const EQUATABLE: Roles = ORDERED | with_arrays(ENUM | CANONICAL | DOCUMENT);
 
 /// What a query does with some values.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -179,8 +180,8 @@ pub(super) fn difference(shown: &str, known: &PostgresType) -> Option<String> {
     let (name, cause) = match &known.origin {
         _ if known.is(JSON) => {
             return Some(format!(
-                "{shown} is JSON, whose null, order and text differ from PostgreSQL's: write ->> for a field's text \
-                 and cast that, or JSON_CONCAT to merge objects"
+                "{shown} is JSON, whose null, order and text differ from PostgreSQL's: write JSON_CONCAT to merge \
+                 objects, or ->> and a cast for the value of a field"
             ));
         }
         Some(DatabaseMeaning::Citext) => (
@@ -192,7 +193,7 @@ pub(super) fn difference(shown: &str, known: &PostgresType) -> Option<String> {
         }
         Some(DatabaseMeaning::Text(name)) => {
             let cause = match name.as_str() {
-                "float4" => "is read as a DOUBLE, so its digits after the sixth can differ".to_owned(),
+                REAL_NAME => "is read as a DOUBLE, so its digits after the sixth can differ".to_owned(),
                 "interval" => format!("is treated as a string: write {shown}::INTERVAL for its length"),
                 "inet" => format!("is treated as a string: write CONCAT({shown}) for its text"),
                 _ => format!("is treated as a string: write {shown}::TEXT for its text"),

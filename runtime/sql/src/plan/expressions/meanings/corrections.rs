@@ -225,7 +225,8 @@ impl Check<'_> {
             return Some(scale < ANY_DIGITS_SCALE && spare < self.scale(right)?);
         }
         // With a cast, the query has chosen the digits of its quotient.
-        let is_chosen = matches!(left.kind, ExprKind::Cast { .. }) && !trees::is_constant(left);
+        let is_chosen = matches!(&left.kind, ExprKind::Cast { to, .. }
+            if *to == WIDE || (matches!(to, Type::Decimal { .. }) && !trees::is_constant(left)));
         if scale >= WIDE_SCALE && (is_rounded || is_chosen) {
             return Some(false);
         }

@@ -10,6 +10,7 @@ use crate::syntax::{Expr, ExprKind};
 use crate::types::Type;
 
 const INTERVAL: &str = "interval";
+pub(super) const REAL_NAME: &str = "float4";
 
 /// An array has that of its elements. A declaration stores it as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,10 @@ pub(in crate::plan) enum DatabaseMeaning {
 }
 
 impl DatabaseMeaning {
+    pub(in crate::plan) fn real() -> Self {
+        Self::Text(REAL_NAME.to_owned())
+    }
+
     /// What is left of it after a cast.
     pub(super) fn after_cast(self, to: &Type) -> Option<Meaning> {
         match (&self, to) {

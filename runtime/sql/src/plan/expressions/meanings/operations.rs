@@ -7,8 +7,8 @@
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, unknown_time};
 use super::corrections::is_equality;
 use super::roles::{
-    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PRINTED, PostgresType, ROW,
-    Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PRINTED, PostgresType,
+    REAL, ROW, Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
 use super::rules::{self, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -36,7 +36,9 @@ pub(super) type Known = Option<PostgresType>;
 
 /// The type that a resolved expression has in PostgreSQL.
 pub(in crate::plan) fn database_type(expr: &Expr, names: &Names<'_>) -> Option<PostgresType> {
-    Check::new(names)?.value(expr).known
+    let known = Check::new(names)?.value(expr).known?;
+    // Beside another query's column, a literal is neither parsed as JSON nor padded.
+    Some(PostgresType { roles: known.roles & !role_if(known.is(TEXT), DOCUMENT | JSON | PADDED), ..known })
 }
 
 /// PostgreSQL's query of a table also reads the tables that inherit from it.
@@ -192,6 +194,10 @@ impl<'a> Check<'a> {
                 Some(PostgresType::new(JSON))
             }
             ExprKind::Index { .. } => self.apply("[]", expr, &types),
+            ExprKind::Array(_) if types.iter().flatten().any(PostgresType::is_array) => {
+                self.warn_of_result(expr, Some("it keeps the inner arrays that are empty or NULL"));
+                None
+            }
             ExprKind::Array(_) => self.unite(&values(expr, &types)).map(PostgresType::into_array),
             ExprKind::Struct(_) => {
                 let is_serialized = types.iter().flatten().all(|field| field.roles & with_arrays(SERIALIZED) != 0);
@@ -310,7 +316,10 @@ impl<'a> Check<'a> {
         let is_local = written == Some(WrittenType::LocalTime);
         let element = if let Type::Array(element) = to { &**element } else { to };
         let name = match element {
-            _ if written == Some(WrittenType::Narrower) => {
+            Type::Double if written == Some(WrittenType::Real) && (is_literal(value) || from.is(REAL)) => {
+                return Some(PostgresType::of_sql(to, Some(&Meaning::Database(DatabaseMeaning::real()))));
+            }
+            _ if matches!(written, Some(WrittenType::Narrower | WrittenType::Real)) => {
                 self.warn_of_result(
                     expr,
                     Some("the cast does not shorten the value, so write LEFT, ROUND or DATE_TRUNC"),
@@ -387,14 +396,12 @@ impl<'a> Check<'a> {
         if Value::are_own(&operands) {
             return None;
         }
-        let mut roles: Vec<_> = operands.iter().map(Value::roles).collect();
-        let mut padded = Vec::new();
-        if rules::find(name, &roles).is_none() {
-            padded.extend((0..roles.len()).filter(|index| operands[*index].is(PADDED)));
-            padded.iter().for_each(|index| roles[*index] = PostgresType::new(TEXT).roles);
-        }
-        let Some(rule) = rules::find(name, &roles) else {
-            let mut typed = operands.iter().filter(|operand| !is_literal(operand.expr));
+        let roles: Vec<_> = operands.iter().map(Value::roles).collect();
+        // Without its padding, a `char(n)` is a `text`.
+        let text = PostgresType::new(TEXT).roles;
+        let converted: Vec<_> = operands.iter().map(|value| value.roles() | role_if(value.is(PADDED), text)).collect();
+        let Some(rule) = rules::find(name, &converted) else {
+            let mut typed = operands.iter().filter(|operand| !is_literal(operand.expr) && !operand.is(PADDED));
             match typed.find_map(|operand| difference(&self.names.shown(operand.expr), operand.known.as_ref()?)) {
                 Some(warning) => self.warn(warning),
                 None => self.warn_of_result(expr, rules::remedy(name)),
@@ -402,6 +409,7 @@ impl<'a> Check<'a> {
             return None;
         };
         let types: Vec<_> = types.iter().cloned().collect::<Option<_>>()?;
+        let padded: Vec<_> = (0..roles.len()).filter(|index| !rule.accepts(*index, roles[*index])).collect();
         if !self.correct(expr, &padded, rule.template) {
             self.warn_of_result(expr, None);
             return None;

@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 
+use super::database::REAL_NAME;
 use super::{DatabaseMeaning, Meaning};
 use crate::functions::uuid_text;
 use crate::types::Type;
@@ -16,8 +17,8 @@ pub(super) const TEXT: Roles = 1;
 pub(super) const PADDED: Roles = 1 << 1;
 pub(super) const ENUM: Roles = 1 << 2;
 pub(super) const UUID: Roles = 1 << 3;
-/// `inet`.
-pub(super) const ADDRESS: Roles = 1 << 4;
+/// A type such as `inet`, whose values are equal exactly if their texts are. A literal can have another spelling.
+pub(super) const CANONICAL: Roles = 1 << 4;
 /// A string that is not compared. It is the narrowest role of `citext`.
 pub(super) const CHARS: Roles = 1 << 5;
 pub(super) const BOOLEAN: Roles = 1 << 6;
@@ -83,7 +84,7 @@ const IMPLIED: [(Roles, Roles); 15] = [
     (LENGTH, INTERVAL),
     (DOCUMENT, JSON),
     (CHARS | BIGINT | DATE | INTERVAL_TEXT | OTHER, PRINTED),
-    (CHARS | PADDED | ADDRESS | BOOLEAN | DOUBLE | REAL | BYTES | JSON, SERIALIZED),
+    (CHARS | PADDED | CANONICAL | BOOLEAN | DOUBLE | REAL | BYTES | JSON, SERIALIZED),
     (DATE | TIME | INTERVAL_TEXT, SERIALIZED),
 ];
 
@@ -112,8 +113,10 @@ impl PostgresType {
             (Type::String, Some(DatabaseMeaning::Padded(_))) => PADDED,
             (_, Some(DatabaseMeaning::Text(name))) => match name.as_str() {
                 "interval" => INTERVAL_TEXT,
-                "inet" => ADDRESS,
-                "float4" => REAL,
+                "inet" => CANONICAL,
+                REAL_NAME => REAL,
+                "bit" | "varbit" | "money" | "macaddr" | "macaddr8" | "oid" | "tsvector" => CANONICAL | PRINTED,
+                "int4range" | "int8range" | "daterange" | "tsrange" | "tstzrange" => CANONICAL | PRINTED,
                 _ => OTHER,
             },
             (Type::Null, _) => ANY,
@@ -155,7 +158,7 @@ impl PostgresType {
             role_if(text.contains('/') || text.eq_ignore_ascii_case("UTC"), ZONE),
             role_if(is_common_pattern(text), PATTERN),
             role_if(uuid_text(text).is_ok_and(|usual| usual == text), UUID),
-            role_if(text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text), ADDRESS),
+            role_if(text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text), CANONICAL),
             if text.parse::<f64>().is_ok_and(f64::is_finite) { Self::of_number(text).roles } else { 0 },
             time_roles(text),
         ];

@@ -2,12 +2,14 @@
 //! (`comparisons`), and the conditions that roles cannot express (`operations`).
 
 use super::roles::{
-    ADDRESS, ANY, ARRAYS, BIGINT, BOOLEAN, BYTES, CHARS, DATE, DOCUMENT, DOUBLE, FILLED, INEXACT, INT, INTERVAL,
+    ANY, ARRAYS, BIGINT, BOOLEAN, BYTES, CANONICAL, CHARS, DATE, DOCUMENT, DOUBLE, FILLED, INEXACT, INT, INTERVAL,
     INTERVAL_TEXT, JSON, LENGTH, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PATTERN, PRINTED, REAL, ROW, Roles,
     SERIALIZED, SPAN, TEXT, TIME, TYPES, ZONE, ZONED, with_arrays,
 };
 
 const INTERVALS: Roles = INTERVAL | INTERVAL_TEXT;
+/// Unlike a cast, `CONCAT` keeps the padding of `char(n)`, and adds no mask to `inet`.
+const OUTPUT: Roles = PRINTED | PADDED | CANONICAL;
 const IN_JSON: Roles = with_arrays(SERIALIZED);
 const WHOLE: Roles = NUMERIC | PRINTED;
 
@@ -54,13 +56,15 @@ const RULES: &[Rule] = &[
     right(ROOTS_AND_LOGARITHMS, &[DOUBLE], DOUBLE),
     right(OF_DOUBLES, &[DOUBLE], DOUBLE),
     right("PI", &[], DOUBLE),
-    // Strings. Where no row takes `char(n)`, it loses its padding and counts as `text`.
+    // Strings. A `char(n)` loses its padding in a position that takes only `text`.
     right("||", &[PATTERN], TEXT | PATTERN),
     right("||", &[PRINTED | BOOLEAN], TEXT),
-    right("CONCAT CONCAT_WS", &[PRINTED | PADDED | ADDRESS], TEXT),
+    right("CONCAT", &[OUTPUT], TEXT),
+    right("CONCAT_WS", &[CHARS, OUTPUT], TEXT),
     right("LIKE", &[TEXT | PADDED, TEXT], BOOLEAN),
     corrected("REGEXP_LIKE", &[TEXT | PADDED, PATTERN], BOOLEAN, "REGEXP_LIKE(x, '(?s)' || y)"),
-    right("LCASE", &[PADDED], TEXT),
+    // `ILIKE` is `LIKE` with this function.
+    passes("LCASE", &[TEXT | PADDED], Gives::Common),
     right("LOWER UPPER LCASE UCASE REVERSE", &[CHARS], TEXT),
     right("MD5", &[CHARS | BYTES], TEXT),
     right("LEN LENGTH ASCII", &[CHARS | BYTES], NATURAL),
@@ -85,6 +89,7 @@ const RULES: &[Rule] = &[
     // Times.
     right("+ -", &[DATE, INT], DATE),
     right("+", &[INT, DATE], DATE),
+    corrected("+", &[DATE, TIME], LOCAL, "CAST(x AS TIMESTAMP) + (y - TIME '00:00')"),
     right("-", &[DATE, DATE], INT),
     right("-", &[MOMENT, MOMENT], SPAN),
     right("-", &[TIME, TIME], SPAN),
@@ -95,14 +100,14 @@ const RULES: &[Rule] = &[
     right("+ -", &[TIME, INTERVALS], TIME),
     right("+ -", &[LENGTH], LENGTH),
     right("+ -", &[INTERVALS], INTERVAL),
-    right("*", &[INTERVALS, BIGINT], INTERVAL),
-    right("*", &[BIGINT, INTERVALS], INTERVAL),
+    right("* /", &[INTERVALS, DOUBLE], INTERVAL),
+    right("*", &[DOUBLE, INTERVALS], INTERVAL),
     right("INTERVAL", &[TEXT | INTERVAL_TEXT], INTERVAL),
     right("NOW", &[], ZONED),
     right("CURRENT_DATE", &[], DATE),
     right("DATE", &[MOMENT], DATE),
     right("MAKE_DATE", &[INT], DATE),
-    right("TO_TIMESTAMP", &[BIGINT], ZONED),
+    right("TO_TIMESTAMP", &[DOUBLE], ZONED),
     right("TO_CHAR", &[MOMENT, TEXT], TEXT),
     right("DATE_TRUNC", &[TEXT, MOMENT, ZONE], ZONED),
     right("DATE_TRUNC", &[TEXT, DATE], ZONED),
@@ -113,9 +118,10 @@ const RULES: &[Rule] = &[
     right("day", &[TEXT, SPAN], WHOLE),
     right("millisecond", &[TEXT, MOMENT | TIME | SPAN], NUMERIC),
     right("epoch", &[TEXT, MOMENT | TIME | INTERVAL], INEXACT),
+    corrected("epoch", &[TEXT, INTERVAL_TEXT], INEXACT, "DATE_PART(x, INTERVAL(y))"),
     // JSON and arrays.
     right("TO_JSON JSON_AGG JSON_BUILD_ARRAY", &[IN_JSON], DOCUMENT),
-    right("JSON_BUILD_OBJECT", &[PRINTED, IN_JSON], DOCUMENT),
+    right("JSON_BUILD_OBJECT", &[OUTPUT, IN_JSON], DOCUMENT),
     right("JSON_BUILD_ARRAY JSON_BUILD_OBJECT", &[], DOCUMENT),
     right("JSON_ARRAY_LENGTH", &[JSON], NATURAL),
     right("CONTAINS_ALL CONTAINS_ANY", &[JSON | ARRAYS], BOOLEAN),
@@ -150,6 +156,7 @@ const RULES: &[Rule] = &[
     corrected("::INT", &[DOUBLE | REAL], ANY, ROUND_TO_EVEN),
     right("::NUMBER", &[DOUBLE | CHARS | JSON], ANY),
     right("::BOOLEAN", &[BOOLEAN | CHARS | JSON], ANY),
+    corrected("::BOOLEAN", &[INT], ANY, "x <> 0"),
     right("::TEXT", &[PRINTED | BOOLEAN], ANY),
     right("::DATE ::TIMESTAMPTZ", &[MOMENT | TEXT], ANY),
     right("::TIMESTAMP", &[MOMENT], ANY),
@@ -197,12 +204,18 @@ pub(super) enum Gives {
     Element,
 }
 
+impl Rule {
+    /// Whether the operand at this position may have these roles.
+    pub(super) fn accepts(&self, index: usize, roles: Roles) -> bool {
+        self.takes.get(index).or(self.takes.last()).is_some_and(|wanted| roles & wanted != 0)
+    }
+}
+
 pub(super) fn find(name: &str, operands: &[Roles]) -> Option<&'static Rule> {
     RULES.iter().find(|rule| {
-        let mut takes = rule.takes.iter().chain(rule.takes.last().into_iter().cycle());
         operands.len() >= rule.takes.len()
             && has_name(rule.names, name)
-            && operands.iter().all(|roles| takes.next().is_some_and(|wanted| roles & wanted != 0))
+            && operands.iter().enumerate().all(|(index, roles)| rule.accepts(index, *roles))
     })
 }
 
