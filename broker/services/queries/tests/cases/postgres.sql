@@ -55,6 +55,7 @@ SELECT data @> 'a' FROM x; -- error: the string is not JSON
 -- record: 3 {"id":3,"n":999999999999999998.99999999994999999999999}
 SELECT id, n::TEXT AS v FROM x ORDER BY id;
   -- rows: ["123456789012345678.1234567890", "-999999999999999999.0000000000", "999999999999999998.9999999999"]
+  -- warning: n rounded to 10 digits after the point
   -- only: declared
 INSERT INTO x VALUES (1, 2) ON CONFLICT ON CONSTRAINT x_pkey DO NOTHING; -- error: name the key columns
 
