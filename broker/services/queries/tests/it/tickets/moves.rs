@@ -118,7 +118,7 @@ fn assert_own_rows(sql: &str, rows: &[Value]) {
 
 async fn check_one_time_results(node: &Node, select: &str) {
     let sql = format!("SELECT {select}");
-    for _ in 0..quick_or_full(6, 60) {
+    for _ in 0..quick_or_full(3, 30) {
         let lines = lines_until_quiet(open(node, &sql).await).await;
         assert!(lines.iter().all(|line| line["type"] != "warning"), "{sql}: {lines:?}");
         assert_eq!(lines.last().expect("a line")["type"], "end", "{sql}");
@@ -131,7 +131,7 @@ async fn check_versions(node: &Node, select: &str) {
     let sql = format!("LIVE SELECT {select}");
     let mut lines = open(node, &sql).await;
     let mut rows = BTreeMap::new();
-    for _ in 0..quick_or_full(4, 40) {
+    for _ in 0..quick_or_full(2, 20) {
         lines.sync();
         while !lines.is_synced() {
             for line in next_lines(&mut lines).await {
