@@ -20,7 +20,7 @@ SELECT ms AT TIME ZONE '+02:00' AS v FROM t; -- rows: [7200000] -- warning: writ
 -- record: 1 {"days":"[2025-01-01,2025-02-01)","r":0.1,"f":1,"s":"a-b","wide":2.500000000000000000}
 CREATE VIEW w AS SELECT id, COALESCE(days, days) AS d FROM t;
 SELECT id AS v FROM w WHERE LOWER(d) >= '2026-01-01'; -- rows: [1] -- warning: d has the type daterange
-WITH c AS (SELECT days AS d FROM t) SELECT COUNT(DISTINCT d) AS v FROM c; -- rows: [1] -- warning: d has the type daterange
+WITH c AS (SELECT days AS d FROM t) SELECT d AS v FROM c WHERE d = '[2025-01-01,2025-01-31]'; -- rows: [] -- warning: d has the type daterange
 SELECT id AS v FROM t WHERE days IS NOT NULL AND days::TEXT LIKE '[2025%' AND r < 0.5 AND wide > 0; -- rows: [1]
 SELECT id AS v FROM t WHERE r = 0.1; -- rows: [1] -- warning: r has the type float4
 SELECT f::TEXT AS v FROM t; -- rows: ["1.0"] -- warning: is not known to give PostgreSQL's result
@@ -35,7 +35,7 @@ SELECT SPLIT_INDEX(s, '-', 1) || SUBSTRING(s FROM POSITION('-' IN s) + 1) AS v F
 -- record: 1 {"cents":1454,"price":-2.50,"day":"2026-01-31"}
 -- stream: own (cents BIGINT, price DECIMAL(9, 2))
 -- value: {"cents":1454,"price":-2.50}
-SELECT ROUND(SUM(cents) / 100, 2) AS v FROM t; -- rows: [14] -- warning: write CAST(SUM(cents) AS DECIMAL(28, 13))
+SELECT ROUND(SUM(cents) / 100, 2) AS v FROM t; -- rows: [14] -- warning: write CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT ROUND(CAST(SUM(cents) AS DECIMAL(28, 13)) / 100, 2) AS v FROM t; -- rows: [14.54]
 SELECT n / 3 AS v FROM (SELECT SUM(cents) AS n FROM t); -- rows: [484] -- warning: n / 3 loses digits
 SELECT cents / 3 + SUM(id) / 3 AS v FROM t GROUP BY cents; -- rows: [484]
@@ -67,11 +67,11 @@ SELECT id AS v FROM t WHERE id < 4 ORDER BY n DESC NULLS LAST LIMIT 2; -- rows: 
 SELECT ARRAY_AGG(id ORDER BY n DESC) AS v FROM t WHERE id < 4; -- rows: [[3, 2, 1]]
 SELECT id AS v FROM t WHERE (n, id) > (1, 1); -- rows: [2]
 SELECT id AS v FROM t WHERE s LIKE '%\_%' AND 't'::boolean; -- rows: [3]
-SELECT ARRAY[TRIM(s), LPAD(s, 2, ''), REPLACE(s, '', 'x'), s::VARCHAR(1)] AS v FROM t WHERE id = 2;
+SELECT ARRAY[TRIM(s), LPAD(s, 2, ''), REPLACE(s, LEFT(s, 0), 'x'), s::VARCHAR(1)] AS v FROM t WHERE id = 2;
   -- rows: [["\t2", "\t2", "\t2 ", "\t"]]
 
 -- case: A number with more digits than its column warns
 -- table: t (id INT PRIMARY KEY, qty DECIMAL(28, 10))
 -- mirrored: id int4, qty numeric
 -- record: 1 {"qty":0.000000000040000000}
-SELECT id AS v FROM t WHERE qty > 0; -- rows: [] -- warning: qty rounded to 10 digits after the point
+SELECT id AS v FROM t WHERE qty > 0; -- rows: [] -- stored: [] -- warning: qty rounded to 10 digits after the point
