@@ -13,6 +13,9 @@ SELECT code || LENGTH(code) || UPPER(code) AS v FROM t; -- rows: ["ab2AB"]
 SELECT a.s AS v FROM t a JOIN t b ON a.code = LEFT(b.code, 2); -- rows: [] -- warning: write RTRIM(a.code)
 SELECT mail AS v FROM t UNION SELECT mail FROM t; -- rows: ["A@b"] -- warning: v has the type citext
 SELECT ms AT TIME ZONE '+02:00' AS v FROM t; -- rows: [7200000] -- warning: write CONVERT_TZ
+SELECT TIMESTAMP '2025-10-26 02:30' AT TIME ZONE 'Europe/Berlin' AS v FROM t; -- rows: [1761442200000]
+SELECT EXTRACT(EPOCH FROM span + INTERVAL '1 year')::BIGINT AS v FROM t; -- rows: [31561200]
+SELECT ARRAY[code ~ 'b$', REGEXP_LIKE(code, 'b$'), mail ~* '^a'] AS v FROM t; -- rows: [[false, true, true]]
 
 -- case: An operation that is not known to be right warns, also through inner queries and views
 -- table: t (id INT PRIMARY KEY, days STRING, r DOUBLE, f DOUBLE, s STRING, wide DECIMAL(28, 10))

@@ -257,7 +257,7 @@ impl Check<'_> {
     }
 
     /// The expression of a template with these operands. None if it would be too large.
-    fn fill(&self, template: &str, operands: &[&Expr]) -> Option<Expr> {
+    pub(super) fn fill(&self, template: &str, operands: &[&Expr]) -> Option<Expr> {
         let is_small = operands
             .iter()
             .all(|operand| operand.parts().len() <= OPERAND_PARTS_MAX && trees::depth(operand) <= SQL_DEPTH_MAX / 2);

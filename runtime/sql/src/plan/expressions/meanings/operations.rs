@@ -19,6 +19,10 @@ use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SubqueryKind, WrittenType};
 use crate::types::Type;
 
+/// When the clocks go back, a local time occurs twice. PostgreSQL takes the later moment.
+const LATER_MOMENT: &str =
+    "CASE WHEN CONVERT_TZ(z + INTERVAL '1 hour', 'UTC', y) = x THEN z + INTERVAL '1 hour' ELSE z END";
+
 /// One walk over a resolved expression, from the inside.
 pub(super) struct Check<'a> {
     pub(super) names: &'a Names<'a>,
@@ -258,6 +262,19 @@ impl<'a> Check<'a> {
             }
             "LAG" | "LEAD" => self.choose(expr, &mut types, if count == 3 { &[0, 2] } else { &[0] }),
             "CONVERT_TZ" => self.convert_zone(expr, &types),
+            "REGEXP_LIKE" => {
+                let flags = expr.children()[1].children().first().and_then(|flags| text_of(flags));
+                let name = match flags {
+                    Some("(?s)") => "~",
+                    Some("(?is)") => "~*",
+                    _ => function.name,
+                };
+                self.apply(name, expr, &types)
+            }
+            "TO_CHAR" if shows_missing_zone(&values(expr, &types)) => {
+                self.warn_of_result(expr, Some("TZ gives UTC, also for a time without a zone"));
+                None
+            }
             "DATE_PART" => {
                 let part = expr.children()[0];
                 let is_extracted = part.provenance == Provenance::ExtractedPart;
@@ -292,7 +309,7 @@ impl<'a> Check<'a> {
     }
 
     /// `AT TIME ZONE` must convert in the direction that the PostgreSQL type asks for.
-    fn convert_zone(&self, expr: &Expr, types: &[Known]) -> Known {
+    fn convert_zone(&self, expr: &mut Expr, types: &[Known]) -> Known {
         let arguments = values(expr, types);
         let implied = arguments.iter().position(|argument| argument.expr.provenance == Provenance::ImpliedZone)?;
         let time = arguments[0].known.as_ref()?;
@@ -300,6 +317,12 @@ impl<'a> Check<'a> {
         let zone = &arguments[if implied == 1 { 2 } else { 1 }];
         let (from, to) = if reads_local { (LOCAL, ZONED) } else { (MOMENT, LOCAL) };
         if narrowest(time.roles) == from && zone.roles() & ZONE != 0 {
+            if reads_local && text_of(zone.expr) != Some("UTC") {
+                match self.fill(LATER_MOMENT, &[arguments[0].expr, zone.expr, expr]) {
+                    Some(corrected) => *expr = corrected,
+                    None => self.warn_of_result(expr, Some("a time in the repeated hour of autumn is the earlier one")),
+                }
+            }
             return Some(PostgresType::new(to));
         }
         self.warn(format!(
@@ -445,6 +468,12 @@ impl<'a> Check<'a> {
         let meaning = meaning.filter(Meaning::is_of_database)?;
         Some(PostgresType::of_sql(&self.names.result_type(expr).ok()?, Some(&meaning)))
     }
+}
+
+/// Whether `TO_CHAR` with these arguments asks for the zone of a local time.
+fn shows_missing_zone(arguments: &[Value<'_>]) -> bool {
+    narrowest(arguments[0].roles()) == LOCAL
+        && text_of(arguments[1].expr).is_some_and(|pattern| pattern.to_ascii_uppercase().contains("TZ"))
 }
 
 /// PostgreSQL's spellings of a boolean.

@@ -153,7 +153,8 @@ impl PostgresType {
     /// A string literal takes the type of the value beside it. It has the role of each type that reads it correctly.
     pub(super) fn of_literal(text: &str) -> Self {
         let roles = [
-            with_implied(TEXT | PADDED | ENUM | BOOLEAN | DOCUMENT) & !ZONE,
+            with_implied(TEXT | PADDED | ENUM | BOOLEAN) & !ZONE,
+            role_if(text.trim() != "null", DOCUMENT | JSON),
             role_if(!text.is_empty(), FILLED),
             role_if(text.contains('/') || text.eq_ignore_ascii_case("UTC"), ZONE),
             role_if(is_common_pattern(text), PATTERN),

@@ -27,6 +27,9 @@ const ROUND_TO_EVEN: &str = "CASE WHEN x % 2 IN (0.5, -1.5) THEN ROUND(x) - 1 EL
 const PAD_LEFT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE LPAD(x, y, z) END";
 const PAD_RIGHT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE RPAD(x, y, z) END";
 const SPLIT_OR_WHOLE: &str = "CASE WHEN y = '' THEN REPEAT(x, 2 - ABS(z)) ELSE SPLIT_PART(x, y, z) END";
+/// PostgreSQL's year has 5.25 days more than 12 months of 30 days.
+const EPOCH: &str = "DATE_PART(x, y) + DATE_PART('year', y) * 453600";
+const EPOCH_OF_TEXT: &str = "DATE_PART(x, INTERVAL(y)) + DATE_PART('year', INTERVAL(y)) * 453600";
 
 /// The first matching row applies. Casts begin with `::`, and the parts of `EXTRACT` are in lower case.
 const RULES: &[Rule] = &[
@@ -62,7 +65,9 @@ const RULES: &[Rule] = &[
     right("CONCAT", &[OUTPUT], TEXT),
     right("CONCAT_WS", &[CHARS, OUTPUT], TEXT),
     right("LIKE", &[TEXT | PADDED, TEXT], BOOLEAN),
-    corrected("REGEXP_LIKE", &[TEXT | PADDED, PATTERN], BOOLEAN, "REGEXP_LIKE(x, '(?s)' || y)"),
+    right("~", &[TEXT | PADDED, PATTERN], BOOLEAN),
+    right("~*", &[CHARS | PADDED, PATTERN], BOOLEAN),
+    corrected("REGEXP_LIKE", &[TEXT, PATTERN], BOOLEAN, "REGEXP_LIKE(x, '(?s)' || y)"),
     // `ILIKE` is `LIKE` with this function.
     passes("LCASE", &[TEXT | PADDED], Gives::Common),
     right("LOWER UPPER LCASE UCASE REVERSE", &[CHARS], TEXT),
@@ -117,8 +122,9 @@ const RULES: &[Rule] = &[
     right(PARTS_OF_DAY, &[TEXT, MOMENT | TIME | SPAN], WHOLE),
     right("day", &[TEXT, SPAN], WHOLE),
     right("millisecond", &[TEXT, MOMENT | TIME | SPAN], NUMERIC),
-    right("epoch", &[TEXT, MOMENT | TIME | INTERVAL], INEXACT),
-    corrected("epoch", &[TEXT, INTERVAL_TEXT], INEXACT, "DATE_PART(x, INTERVAL(y))"),
+    right("epoch", &[TEXT, MOMENT | TIME | LENGTH], INEXACT),
+    corrected("epoch", &[TEXT, INTERVAL], INEXACT, EPOCH),
+    corrected("epoch", &[TEXT, INTERVAL_TEXT], INEXACT, EPOCH_OF_TEXT),
     // JSON and arrays.
     right("TO_JSON JSON_AGG JSON_BUILD_ARRAY", &[IN_JSON], DOCUMENT),
     right("JSON_BUILD_OBJECT", &[OUTPUT, IN_JSON], DOCUMENT),
@@ -170,7 +176,7 @@ const RULES: &[Rule] = &[
 const REMEDIES: [(&str, &str); 10] = [
     ("|| CONCAT CONCAT_WS ::TEXT", "write TO_CHAR for a time, and cast a number to DECIMAL(p, s) first"),
     ("SUBSTR SUBSTRING []", "a negative position counts from the end, so write ABS(…) around a positive one"),
-    ("REGEXP_LIKE", r"give a literal pattern without flags, in which only \d, \s, \w and punctuation are escaped"),
+    ("~ ~* REGEXP_LIKE", r"give a literal pattern without flags, in which only \d, \s, \w and punctuation are escaped"),
     ("REGEXP_REPLACE", r"it replaces all matches, and a group is $1 instead of \1"),
     ("INITCAP", "only whitespace begins a new word"),
     ("SHA256", "it gives hexadecimal digits instead of bytes"),
