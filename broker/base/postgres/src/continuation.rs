@@ -39,7 +39,7 @@ pub struct Storage {
 pub type NewPartitions = BTreeMap<u32, u32>;
 
 impl Connection {
-    /// The partitions that a table has gained, or none if the stream may not lead from its `old` rows to its `new` ones.
+    /// The partitions that a table has gained. None if the stream may not lead from the `old` rows to the `new` ones.
     ///
     /// # Errors
     /// As for [`query`](Self::query).

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 from brokers import Broker, Mirror
-from servers import Postgres, until
+from servers import Postgres, Relay, until
 
 SHOP = """
 CREATE TABLE unpublished (id int);
@@ -111,6 +111,19 @@ def test_a_table_that_is_truncated_during_the_wait_for_a_snapshot_joins_the_copy
     mirror.assert_equal("orders", "visits")
     copy = mirror.status()["copy"]
     assert (copy["started_at"], copy["tables"]) == (started_at, 2)
+
+
+def test_a_table_that_is_truncated_between_the_snapshot_and_its_turn_is_copied_again(mirror: Mirror, relay: Relay) -> None:
+    database = mirror.database
+    mirror.start(f"{SHOP}; ALTER PUBLICATION levada SET TABLE orders WHERE (code < 'x'), visits", database.url(port=relay.port))
+    # The filter keeps this row out of the stream, so the relay stops the copy of `orders`.
+    database.run(f"INSERT INTO orders VALUES ('x', NULL, '{Relay.MARKER}')")
+    database.run("ALTER PUBLICATION levada SET TABLE orders, visits; ALTER TABLE visits ADD n int DEFAULT 1")
+    relay.wait_until_stopped()
+    database.run("TRUNCATE visits; INSERT INTO visits VALUES (2)")
+    relay.release()
+    mirror.assert_equal("orders", "visits")
+    assert mirror.status()["copy"]["tables"] == 2
 
 
 @pytest.mark.slow
