@@ -20,8 +20,7 @@ import base64
 import datetime as dt
 import enum
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
 
@@ -33,7 +32,6 @@ from psycopg.types import TypeInfo
 from psycopg.types.string import TextLoader
 from servers import Row
 
-ALL_ROWS = range(ROWS)
 # How often a form gets other operands before the generator goes on to the next seed.
 DRAWS_MAX = 60
 # The errors by which Levada refuses a query. Any other error fails the test.
@@ -50,36 +48,7 @@ class Outcome(enum.Enum):
     WARNED_EQUAL = "warned, and equal"
     WARNED_DIFFERENT = "warned, and different"
     REFUSED = "refused"
-    KNOWN = "different without a warning, as the manual says"
     DIFFERENT = "DIFFERENT WITHOUT A WARNING"
-
-
-@dataclass(frozen=True)
-class KnownDifference:
-    """An exception to the rule, which sql-postgres.md lists under "Differences without a warning". It excuses the smallest
-    subexpression that differs only if the difference disappears together with its cause."""
-
-    name: str
-    # What the subexpression must contain.
-    pattern: str
-    # The rows without the cause, as a condition.
-    rows: str = "true"
-    # The subexpression without the cause.
-    rewritten: str = "{}"
-
-
-KNOWN_DIFFERENCES = [
-    KnownDifference(
-        "JSON's null as the value of a column", r"\.(doc|raw)_[ab]", rows="'null' <> ALL(array_remove(ARRAY[doc_a, doc_b], NULL))"
-    ),
-    KnownDifference("the spaces in the text of an object or an array", r"[-#]>>", rewritten="replace({}, ' ', '')"),
-    KnownDifference("a statistic of large integers, which PostgreSQL rounds", r"^(stddev|var)", rewritten="round({})"),
-    KnownDifference(
-        "a local time that occurs twice",
-        r"AT TIME ZONE 'Europe/Berlin'",
-        rows="'2025-10-26' <> ALL(array_remove(ARRAY[seen_a, seen_b]::date[], NULL))",
-    ),
-]
 
 
 @dataclass
@@ -110,15 +79,13 @@ class Judge:
             self.connection.adapters.register_loader(info.oid, TextLoader)
 
     def judge_seed(self, seed: str) -> Verdict | None:
-        """A difference is already reduced."""
         generator = Generator(seed)
         verdicts = (self.judge(generator.draw(), generator.table) for _ in range(DRAWS_MAX))
-        verdict = next((verdict for verdict in verdicts if verdict), None)
-        return self.explain(self.reduce(verdict)) if verdict and verdict.outcome == Outcome.DIFFERENT else verdict
+        return next((verdict for verdict in verdicts if verdict), None)
 
-    def judge(self, node: Node, table: str, rows: Sequence[int] = ALL_ROWS) -> Verdict | None:
+    def judge(self, node: Node, table: str) -> Verdict | None:
         """None if PostgreSQL has no result."""
-        if not (runnable := self.run_on_valid_rows(node.query(), table, rows)):
+        if not (runnable := self.run_on_valid_rows(node.query(), table)):
             return None
         sql, expected = runnable
         try:
@@ -139,25 +106,10 @@ class Judge:
                 return self.reduce(inner)
         return verdict
 
-    def explain(self, verdict: Verdict) -> Verdict:
-        """Gives a reduced difference the outcome `KNOWN` if known differences account for all of it."""
-        node = verdict.node
-        rows: Sequence[int] = ALL_ROWS
-        for known in KNOWN_DIFFERENCES:
-            if not re.search(known.pattern, verdict.node.sql):
-                continue
-            kept = {int(row) for (row,) in self.run_in_postgres(f"SELECT id FROM {verdict.table} WHERE {known.rows}").rows}
-            rows = [row for row in rows if row in kept]
-            node = replace(node, sql=known.rewritten.format(node.sql))
-            again = self.judge(node, verdict.table, rows)
-            if again and again.outcome in (Outcome.EQUAL, Outcome.WARNED_EQUAL):
-                return replace(verdict, outcome=Outcome.KNOWN, detail=known.name)
-        return verdict
-
-    def run_on_valid_rows(self, query: str, table: str, rows: Sequence[int] = ALL_ROWS) -> tuple[str, Answer] | None:
+    def run_on_valid_rows(self, query: str, table: str) -> tuple[str, Answer] | None:
         """Returns the text that PostgreSQL could run, and its result."""
         try:
-            sql = with_rows(query, table, rows)
+            sql = query.replace("{rows}", table)
             return sql, self.run_in_postgres(sql)
         except ROW_ERRORS as error:
             # An error with a position is in a literal.
@@ -165,7 +117,7 @@ class Judge:
                 return None
         except (psycopg.ProgrammingError, psycopg.NotSupportedError):
             return None
-        valid = [row for row in rows if self._try_rows(query, table, [row])]
+        valid = [row for row in range(ROWS) if self._try_rows(query, table, [row])]
         runnable = self._try_rows(query, table, valid) if valid else None
         # If only the rows with NULL are left, the comparison would be too easy.
         return runnable if runnable and min(valid) < ROWS - 2 else None
@@ -184,15 +136,11 @@ class Judge:
         return Answer([column["type"] for column in columns], rows), [warning["detail"] for warning in warnings]
 
     def _try_rows(self, query: str, table: str, rows: list[int]) -> tuple[str, Answer] | None:
-        sql = with_rows(query, table, rows)
+        sql = query.replace("{rows}", f"(SELECT * FROM {table} WHERE id IN ({', '.join(map(str, rows))}))")
         try:
             return sql, self.run_in_postgres(sql)
         except ROW_ERRORS:
             return None
-
-
-def with_rows(query: str, table: str, rows: Sequence[int]) -> str:
-    return query.replace("{rows}", table if rows == ALL_ROWS else f"(SELECT * FROM {table} WHERE id IN ({', '.join(map(str, rows))}))")
 
 
 def find_difference(expected: Answer, actual: Answer, is_ordered: bool) -> str:

@@ -1,5 +1,4 @@
-"""A generated query over mirrored tables gives PostgreSQL's rows, or is refused, or warns. The only exceptions are the
-`KNOWN_DIFFERENCES` of the judge.
+"""A generated query over mirrored tables gives PostgreSQL's rows, or is refused, or warns.
 
 The short form always runs the same queries. With LEVADA_SOAK, the test runs 20,000 from LEVADA_FIRST_SEED, or else from a
 random seed. It prints the seed, and LEVADA_FIRST_SEED replays it.
@@ -38,7 +37,8 @@ def test_a_generated_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mir
     for verdict in itertools.islice(filter(None, verdicts), QUERIES):
         outcomes[verdict.outcome] += 1
         if verdict.outcome == Outcome.DIFFERENT:
-            differences.setdefault(verdict.node.shape, verdict)
+            smallest = judge.reduce(verdict)
+            differences.setdefault(smallest.node.shape, smallest)
     for outcome in Outcome:
         print(f"{outcome.value}: {outcomes[outcome]} ({outcomes[outcome] / QUERIES:.1%})")
     assert not differences, "\n".join(f"{verdict.sql}\n    {verdict.detail}" for verdict in differences.values())
