@@ -165,9 +165,14 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows `->`. As in PostgreSQL, a string is an exact name, and a number is a position from 0.
+    /// What follows `->`. As in PostgreSQL, a string is an exact name, and a number is a position from 0, or
+    /// from the end if it is negative.
     fn field(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {
         let Token { kind, span, .. } = self.peek();
+        if self.is_at("-") && self.ahead(1).kind == TokenKind::Number && self.ahead(1).text != "0" {
+            self.needs.add(Feature::SqlPostgresForms);
+            return Ok(ExprKind::Index { value, index: Expr::new(self.signed()?, span).into() });
+        }
         if !matches!(kind, TokenKind::String | TokenKind::Number) {
             return Ok(ExprKind::Field { value, name: self.member()? });
         }
@@ -190,7 +195,7 @@ impl Parser<'_> {
         Ok(ExprKind::Cast { value: self.node(field, start)?.into(), to: Type::String })
     }
 
-    fn cast_to_type(&mut self, value: Box<Expr>, start: Span) -> Result<Expr, SqlError> {
+    pub(super) fn cast_to_type(&mut self, value: Box<Expr>, start: Span) -> Result<Expr, SqlError> {
         let span = value.span;
         let provenance = self.written_type().map_or(Provenance::Plain, Provenance::Cast);
         let kind = if self.take_newer("INTERVAL") {
@@ -294,6 +299,7 @@ impl Parser<'_> {
             TokenKind::Word if self.is_at("CAST (") => return self.cast(),
             TokenKind::Word if self.is_at("CUBE_EXPLODE (") => Self::cube_explode,
             TokenKind::Word if self.is_at_interval() => Self::interval,
+            TokenKind::Word if let Some(words) = self.typed_literal_words() => return self.typed_literal(words),
             TokenKind::Word if self.is_at_worded_call() => Self::worded_call,
             TokenKind::Word if self.is_at("ARRAY [") || self.is_at("MAP (") || self.is_at("STRUCT (") => {
                 Self::collection
@@ -323,6 +329,10 @@ impl Parser<'_> {
         let kind = match token.kind {
             TokenKind::Number => ExprKind::Number(token.text.to_owned()),
             TokenKind::String => ExprKind::String(token.unquoted()),
+            TokenKind::Body => {
+                self.needs.add(Feature::SqlPostgresForms);
+                ExprKind::String(token.code().to_owned())
+            }
             TokenKind::Symbol("?") => {
                 self.parameters += 1;
                 ExprKind::Parameter(self.parameters - 1)

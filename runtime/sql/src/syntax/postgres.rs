@@ -64,6 +64,26 @@ impl Parser<'_> {
         Ok(if symbol.text.starts_with('!') { ExprKind::Not(self.node(call, start)?.into()) } else { call })
     }
 
+    /// The number of words of the type, if a literal such as `jsonb '{}'` comes next. Those of times have their own rule.
+    pub(super) fn typed_literal_words(&self) -> Option<usize> {
+        let words = if self.is_at("DOUBLE PRECISION") { 2 } else { 1 };
+        let is_typed = self.ahead(words).kind == TokenKind::String
+            && !["DATE", "TIME", "TIMESTAMP", "TIMESTAMPTZ"].iter().any(|name| self.is_at(name))
+            && (self.is_at("UUID") || type_names().iter().any(|name| self.is_at(name)));
+        is_typed.then_some(words)
+    }
+
+    /// It is the cast of its string.
+    pub(super) fn typed_literal(&mut self, words: usize) -> Result<Expr, SqlError> {
+        self.needs.add(Feature::SqlPostgresForms);
+        let start = self.peek().span;
+        let string = self.ahead(words);
+        self.depth += 1;
+        let cast = self.cast_to_type(Expr::new(ExprKind::String(string.unquoted()), string.span).into(), start)?;
+        self.advance();
+        Ok(Expr { span: self.since(start), ..cast })
+    }
+
     /// Whether the type of a cast comes next, and is a [`NamedType`].
     pub(super) fn is_at_named_type(&self) -> bool {
         let is_built_in = type_names().iter().any(|name| self.is_at(name));

@@ -274,7 +274,7 @@ impl Parser<'_> {
     fn open_joins(&mut self) -> usize {
         let mut count = 0;
         while count < SQL_JOINS_MAX && self.is_at_joins() {
-            self.needs.add(Feature::SqlJoinParentheses);
+            self.needs.add(Feature::SqlPostgresForms);
             self.advance();
             count += 1;
         }

@@ -175,7 +175,7 @@ features! {
     CopyChecks = 18, "the check whether a node runs elsewhere";
     ClassicAssignors = 18, "assignor modules for groups of the classic protocol";
     SqlJsonValues = 18, "PARSE_JSON, JSONB_CONCAT and CONCAT_VALUES";
-    SqlJoinParentheses = 18, "joins in parentheses";
+    SqlPostgresForms = 18, "joins in parentheses, and these literals and calls of PostgreSQL";
     SinkFormats = 18, "the format of a sink";
     PackedLists = 18, "packed lists after IN";
     UncommittedLag = 18, "the lag of groups in partitions without a committed offset";

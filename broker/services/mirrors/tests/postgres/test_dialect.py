@@ -128,6 +128,8 @@ SELECT id, id = ANY('{}') AS a, id = ANY(ARRAY[1, NULL]) AS b, id <> ALL('{1,2}'
 SELECT c.name, o.id FROM customers c JOIN orders o ON (c.profile->>'level')::int = ANY(o.sizes)
 SELECT id, tags @> ARRAY['vip'] AS a, tags <@ '{new,vip}' AS b, tags && '{b2b,new}' AS c, tags @> '{}' AS d, tags @> tags AS e FROM customers
 SELECT id, cardinality(tags) AS a, tags[1] AS b, tags = '{}' AS c, coalesce(tags, '{}') AS d FROM customers
+SELECT id, array_length(tags, 1) AS a, lpad(name, 5) AS b, profile->'likes'->-1 AS c, name || $$'s$$ AS d, bigint '2' AS e FROM customers
+SELECT name FROM customers WHERE id = uuid 'C4CA4238-A0B9-2382-0DCC-509A6F75849B' AND profile @> jsonb '{"level": 1}'
 SELECT id, tag FROM customers, unnest(tags) AS tag
 SELECT id, tags || ARRAY['x'] FROM customers
 SELECT id, profile @> '{"level": 1}' AS a, profile @> '{"likes": ["tea", 2]}'::jsonb AS b, profile->'likes' @> '"tea"' AS c FROM customers
@@ -184,7 +186,7 @@ SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL
 SELECT id, tags || 'x'::text FROM customers -- warns: concatenates strings
 SELECT profile || '{"level": 9}' FROM customers -- warns: JSON_CONCAT
 SELECT at, n FROM readings GROUP BY at -- fails: differs within a group
-SELECT array_length(sizes, 1) FROM orders -- fails: ARRAY_LENGTH
+SELECT array_length(sizes, 2) FROM orders -- fails: ARRAY_LENGTH
 SELECT id FROM orders WHERE note LIKE ANY(ARRAY['Note 1%']) -- fails: ANY
 SELECT c.id, l.id AS last FROM customers c, LATERAL (SELECT id FROM orders WHERE customer_id = c.id ORDER BY id LIMIT 1) l -- fails: LATERAL
 """

@@ -51,6 +51,12 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
             let is_all = name.is("ALL");
             any(left, if is_all { opposite } else { *operator }, array, is_all, expr.span)
         }
+        ExprKind::Call { name, arguments, clauses: None }
+            if let Some(call) = other_signature(name, arguments, expr.span, names) =>
+        {
+            names.planner.need(Feature::SqlPostgresForms);
+            call
+        }
         _ => return Ok(()),
     };
     Ok(())
@@ -66,6 +72,25 @@ pub(in crate::plan) fn write_out_rows(function: &Name, arguments: &mut [Expr], n
         if let Some(row) = argument.as_column().and_then(|alias| whole_row(alias, names)) {
             *argument = row;
         }
+    }
+}
+
+/// Writes out a call of a function that takes other arguments in PostgreSQL.
+fn other_signature(function: &Name, arguments: &[Expr], span: Span, names: &Names<'_>) -> Option<Expr> {
+    let [value, second] = arguments else { return None };
+    match names.built_in(function)?.name {
+        name @ ("LPAD" | "RPAD") => {
+            let space = Expr::new(ExprKind::String(" ".to_owned()), span);
+            Some(Expr::call(name, vec![value.clone(), second.clone(), space], span))
+        }
+        // The second argument is the dimension, and an empty array has none.
+        "ARRAY_LENGTH" if matches!(&second.kind, ExprKind::Number(dimension) if dimension == "1") => {
+            let is_flat =
+                matches!(names.result_type(value), Ok(Type::Array(element)) if !matches!(*element, Type::Array(_)));
+            let length = Expr::call(if is_flat { "CARDINALITY" } else { "ARRAY_LENGTH" }, vec![value.clone()], span);
+            Some(Expr::call("NULLIF", vec![length, Expr::new(ExprKind::Number("0".to_owned()), span)], span))
+        }
+        _ => None,
     }
 }
 
