@@ -10,7 +10,6 @@ mod copy;
 mod decisions;
 mod follow;
 mod halt;
-mod large_rows;
 mod migration;
 mod open_keys;
 mod progress;

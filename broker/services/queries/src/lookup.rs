@@ -24,29 +24,29 @@ pub struct LookedUp {
 }
 
 impl QueryService {
-    /// For the task of a mirror: the offset of a key's last committed row in one of its tables, which ends at `end` by
-    /// the last commit. It checks no permission, and waits for the build of the key index.
+    /// For the task of a mirror: the offsets of the last committed rows of some keys in one of its tables, which ends
+    /// at `end` by the last commit. It checks no permission, and waits for the build of the key index.
     ///
     /// # Errors
     /// See [`QueryCause`].
     #[boxed]
-    pub async fn stored_offset(
+    pub async fn stored_offsets(
         &self,
         who: &Principal,
         topic: &Arc<Topic>,
         end: Offset,
-        key: &[u8],
-    ) -> Result<Option<Offset>, QueryError> {
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Offset>, QueryError> {
         let partition = only_partition(topic).map_err(QueryCause::from)?;
         if partition.last_stable_offset() < end {
             until_stable(topic, end).await?;
         }
         // With a cut, the index does not ask the partition's leader for its end.
         let cut = Cut { end, epoch: partition.leader_epoch() };
-        let keys = [self.indexes.hasher.hash(key)];
+        let keys: Vec<_> = keys.iter().map(|key| self.indexes.hasher.hash(key)).collect();
         let form = IndexForm::of_keys(KeyForm::default());
         let found = self.indexes.find_at(who, topic, &form, WantedRows::Keys(&keys), Some(cut)).await?;
-        Ok(found.places.rows.last().map(|place| place.offset))
+        Ok(found.places.rows.iter().map(|place| place.offset).collect())
     }
 }
 

@@ -1,15 +1,18 @@
 //! Writes the changes of rows as records. Not here: transactions, and when to commit (`follow`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use levada_postgres::{Relation, Tuple};
+use levada_postgres::{Change, Relation, StreamMessage, Tuple};
 
 use super::halt::Halt;
 use super::open_keys::{LastRecord, OpenKeys};
 use super::tables::{LiveTable, Tables};
 use super::writer::Writer;
 use crate::context::MirrorContext;
+
+/// Most bytes of previous values that are read together.
+const READ_AHEAD_BYTES: usize = 8 << 20;
 
 /// The methods take the id that a table has in the database. They skip the changes of marked and failed tables, and of
 /// those that the next check of the catalog will find.
@@ -79,14 +82,14 @@ impl<'a> ChangeWriter<'a> {
         Ok(())
     }
 
-    /// An insert or an update.
-    pub(super) async fn put(&mut self, id: u32, old: Option<Tuple<'_>>, new: Tuple<'_>) -> Result<(), Halt> {
+    /// An insert or an update. The `later` messages have arrived after it.
+    pub(super) async fn put(&mut self, id: u32, old: Option<Tuple<'_>>, new: Tuple<'_>, later: &VecDeque<StreamMessage>) -> Result<(), Halt> {
         let Some(index) = self.followed(id)? else { return Ok(()) };
         let needs_previous = new.needs_previous(old);
         if needs_previous || old.is_some() {
             self.read_old_key(index, old.unwrap_or(new))?;
         }
-        let previous = if needs_previous { Some(Box::pin(self.previous_value(index)).await?) } else { None };
+        let previous = if needs_previous { Some(Box::pin(self.previous_value(index, later)).await?) } else { None };
         let LiveTable { topic, converter, stored, .. } = &mut self.tables.live[index];
         let row = converter.changed(new, old, previous.as_deref());
         let row = row.map_err(|error| Halt::NeedsCopy(topic.name().clone(), error.to_string()))?;
@@ -137,24 +140,73 @@ impl<'a> ChangeWriter<'a> {
         Ok(())
     }
 
-    /// The value of the last record of the old key.
-    async fn previous_value(&mut self, index: usize) -> Result<Bytes, Halt> {
-        let table = &self.tables.live[index];
-        let offset = match self.open_keys.find(index, &self.old_key) {
+    /// The value of the last record of the old key. If that takes a read, it also reads those for the `later` updates.
+    async fn previous_value(&mut self, index: usize, later: &VecDeque<StreamMessage>) -> Result<Bytes, Halt> {
+        let is_just_written = match self.open_keys.find(index, &self.old_key) {
             LastRecord::Value(value) => return Ok(value),
-            LastRecord::Open(offset) => Some(offset),
-            LastRecord::Committed => {
-                let MirrorContext { queries, owner, .. } = self.context;
-                let end = self.writer.committed_end(index);
-                let found = queries.stored_offset(owner.principal(), &table.topic, end, &self.old_key).await;
-                found.map_err(|error| table.halt(format!("the previous record of a row cannot be found: {error}")))?
+            LastRecord::Open(offset) => !self.writer.has_stored(index, offset),
+            LastRecord::Committed | LastRecord::Unknown => false,
+        };
+        self.read_values(index, vec![self.old_key.clone()]).await?;
+        let table = &mut self.tables.live[index];
+        let LastRecord::Value(value) = self.open_keys.find(index, &self.old_key) else {
+            return Err(table.halt("an update omits a large value, and the row's previous record is not known"));
+        };
+        // If each update follows the insert of its row, the later ones have no previous record yet.
+        if !is_just_written {
+            let keys = later.iter().filter_map(|message| key_with_omitted_value(table, message));
+            let keys: Vec<_> = keys.take(READ_AHEAD_BYTES / value.len()).collect();
+            self.open_keys.make_room(keys.len() * value.len());
+            self.read_values(index, keys).await?;
+        }
+        Ok(value)
+    }
+
+    /// Gives `open_keys` the last values of some keys, with one look-up in the index, and reads in the topic's order.
+    async fn read_values(&mut self, index: usize, mut keys: Vec<Vec<u8>>) -> Result<(), Halt> {
+        let mut offsets = Vec::new();
+        keys.retain(|key| {
+            let last = self.open_keys.find(index, key);
+            if let LastRecord::Open(offset) = last {
+                offsets.push(offset);
             }
-            LastRecord::Unknown => None,
-        };
-        let value = match offset {
-            Some(offset) => self.writer.read_back(index, offset, &self.old_key).await?,
-            None => None,
-        };
-        value.ok_or_else(|| table.halt("an update omits a large value, and the row's previous record is not known"))
+            last == LastRecord::Committed
+        });
+        if !keys.is_empty() {
+            let MirrorContext { queries, owner, .. } = self.context;
+            let table = &self.tables.live[index];
+            let found = queries.stored_offsets(owner.principal(), &table.topic, self.writer.committed_end(index), &keys);
+            let halt = |error| table.halt(format!("the previous record of a row cannot be found: {error}"));
+            offsets.extend(found.await.map_err(halt)?);
+        }
+        offsets.sort_unstable();
+        let mut unread = &offsets[..];
+        let mut bytes = 0;
+        while !unread.is_empty() && bytes < READ_AHEAD_BYTES {
+            let mut last_read = unread[0];
+            for read in self.writer.read_back(index, unread).await?.take_records() {
+                let read = read.map_err(Halt::wait)?;
+                last_read = read.offset;
+                if let Some((key, value)) = read.record.key.zip(read.record.value)
+                    && unread.binary_search(&last_read).is_ok()
+                {
+                    bytes += value.len();
+                    self.open_keys.keep_read_value(index, &key, &value);
+                }
+            }
+            unread = &unread[unread.partition_point(|offset| *offset <= last_read)..];
+        }
+        Ok(())
+    }
+}
+
+/// The old key of an update of this table that needs its previous record. A faulty message fails in its own turn.
+fn key_with_omitted_value(table: &mut LiveTable, message: &StreamMessage) -> Option<Vec<u8>> {
+    let StreamMessage::Data(bytes) = message else { return None };
+    match Change::parse(bytes).ok()? {
+        Change::Update { table: id, old, new } if id == table.stored.description.id && new.needs_previous(old) => {
+            table.converter.key(old.unwrap_or(new)).ok().map(<[u8]>::to_vec)
+        }
+        _ => None,
     }
 }

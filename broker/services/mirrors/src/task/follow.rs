@@ -192,8 +192,8 @@ impl<'a> Follower<'a> {
             (change, Some(messages)) => {
                 *messages += 1;
                 match change {
-                    Change::Insert { table, new } => self.changes.put(table, None, new).await?,
-                    Change::Update { table, old, new } => self.changes.put(table, old, new).await?,
+                    Change::Insert { table, new } => self.changes.put(table, None, new, &self.messages).await?,
+                    Change::Update { table, old, new } => self.changes.put(table, old, new, &self.messages).await?,
                     Change::Delete { table, old } => self.changes.delete(table, old)?,
                     Change::Truncate { tables } => self.changes.truncate(&tables)?,
                     Change::Relation(relation) => Box::pin(self.describe(&relation)).await?,

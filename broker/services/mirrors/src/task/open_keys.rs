@@ -24,8 +24,8 @@ pub(super) struct OpenKeys {
     extra_keys: usize,
     /// The tables with a key that `offsets` lacks.
     overflowed: BTreeSet<usize>,
-    /// The tables, keys and values of rows that have needed their previous record. A row that is updated again and
-    /// again would else wait for the disk each time. They stay after a commit.
+    /// The tables, keys and values of rows that need their previous record soon, or have needed it. A row that is
+    /// updated again and again would else wait for the disk each time. They stay after a commit.
     values: HashMap<u64, (usize, Box<[u8]>, Bytes)>,
     value_bytes: usize,
 }
@@ -58,12 +58,21 @@ impl OpenKeys {
     /// Keeps the value of the record that was just noted.
     pub(super) fn keep_value(&mut self, table: usize, key: &[u8], value: &[u8]) {
         self.extra_keys = EXTRA_KEYS_MAX.min(self.extra_keys + 1);
-        if self.value_bytes + value.len() > VALUE_BYTES_MAX || self.values.len() >= KEYS_MAX {
+        self.keep_read_value(table, key, value);
+    }
+
+    /// Keeps the value of the last record of a key.
+    pub(super) fn keep_read_value(&mut self, table: usize, key: &[u8], value: &[u8]) {
+        self.make_room(value.len());
+        self.value_bytes += key.len() + value.len();
+        self.values.insert(self.hasher.hash_one((table, key)), (table, key.into(), Bytes::copy_from_slice(value)));
+    }
+
+    pub(super) fn make_room(&mut self, bytes: usize) {
+        if self.value_bytes + bytes > VALUE_BYTES_MAX || self.values.len() >= KEYS_MAX {
             self.values.clear();
             self.value_bytes = 0;
         }
-        self.value_bytes += key.len() + value.len();
-        self.values.insert(self.hasher.hash_one((table, key)), (table, key.into(), Bytes::copy_from_slice(value)));
     }
 
     pub(super) fn find(&self, table: usize, key: &[u8]) -> LastRecord {

@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use levada_engine::{
-    AcceptedAppend, PartitionHandle, Producer, Topic, TopicPartition, TransactionHandle, TransactionOutcome,
+    AcceptedAppend, FetchRequest, Fetched, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic, TopicPartition, TransactionHandle, TransactionOutcome,
 };
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
@@ -16,14 +15,17 @@ use levada_partition::NewAppend;
 use tokio::time::{sleep, timeout};
 
 use super::halt::Halt;
-use super::large_rows::{LARGE_ROW_BYTES, LargeRows};
 use super::progress::Progress;
 use crate::context::MirrorContext;
 
 /// So many bytes of records are appended together.
 const SEND_BYTES: usize = 256 << 10;
+/// PostgreSQL moves values out of a row from about 2 kB on. So an update rarely omits a value of a smaller row.
+const LARGE_ROW_BYTES: usize = 1 << 10;
 /// A batch ends after so many bytes of large rows. An update that keeps a large value reads its row's whole batch.
 const LARGE_BATCH_BYTES: usize = 16 << 10;
+/// Reading past so many large rows costs about as much as another read.
+const NEAR_OFFSETS: u64 = 32;
 /// About what a record takes in a batch besides its key and value.
 const RECORD_BYTES: usize = 10;
 /// With more bytes on their way to the disk, the task waits.
@@ -47,7 +49,6 @@ pub(super) struct Writer {
     pending_bytes: usize,
     /// The timestamp of the unsent records.
     now: Timestamp,
-    large_rows: LargeRows,
 }
 
 struct Output {
@@ -100,7 +101,6 @@ impl Writer {
             pending: VecDeque::new(),
             pending_bytes: 0,
             now: engine.now(),
-            large_rows: LargeRows::default(),
         })
     }
 
@@ -176,17 +176,29 @@ impl Writer {
         Ok(())
     }
 
-    /// The value of a record, also of the open transaction; none if the record has another key, or is a tombstone.
-    pub(super) async fn read_back(&mut self, table: usize, offset: Offset, key: &[u8]) -> Result<Option<Bytes>, Halt> {
-        if let Some(value) = self.large_rows.value(table, offset, key) {
-            return Ok(Some(value));
-        }
-        if offset >= self.outputs[table].partition.high_watermark() {
+    /// Whether a record can be read without a wait for the disk.
+    pub(super) fn has_stored(&self, table: usize, offset: Offset) -> bool {
+        offset < self.outputs[table].partition.high_watermark()
+    }
+
+    /// Reads from the first of some ascending offsets, also in the open transaction. It continues while they are near
+    /// each other, up to a size.
+    pub(super) async fn read_back(&mut self, table: usize, offsets: &[Offset]) -> Result<Fetched, Halt> {
+        let near = offsets.windows(2).take_while(|pair| pair[1].0 - pair[0].0 <= NEAR_OFFSETS).count();
+        if !self.has_stored(table, offsets[near]) {
             self.send().await?;
             self.wait_for_all().await?;
         }
-        self.large_rows.read(&self.context.engine, &self.outputs[table].topic, table, offset).await?;
-        Ok(self.large_rows.value(table, offset, key))
+        let request = FetchRequest {
+            from: StartPosition::Offset(offsets[0]),
+            max_records: (offsets[near].0 - offsets[0].0) as usize + 1,
+            max_bytes: if near == 0 { LARGE_ROW_BYTES } else { SEND_BYTES },
+            wait: Duration::from_secs(1),
+            isolation: Isolation::ReadUncommitted,
+            filter: None,
+            form: ReadForm::Records,
+        };
+        Ok(self.context.engine.fetch_from(&self.outputs[table].topic, PartitionIndex(0), request).await?)
     }
 
     /// Commits the written records with these of the internal topic. After an error, the outcome is not known.
@@ -199,7 +211,6 @@ impl Writer {
         self.wait_for_all().await?;
         self.producer = self.context.engine.transactions().end(transaction, TransactionOutcome::Commit).await?;
         self.transaction = None;
-        self.large_rows = LargeRows::default();
         for output in &mut self.outputs {
             output.committed_end = output.end;
             if std::mem::take(&mut output.is_in_transaction) {

@@ -159,6 +159,11 @@ def test_an_update_keeps_a_large_value_that_the_stream_omits(mirror: Mirror) -> 
         # These rows fill several batches.
         "INSERT INTO notes SELECT id, 0, repeat(md5(id::text), 100) FROM generate_series(10, 120) id; UPDATE notes SET n = 4 WHERE id < 60",
         "UPDATE notes SET n = 5 WHERE id % 7 = 0; UPDATE notes SET n = 6",
+        # After this, no value is in the cache.
+        "UPDATE notes SET body = reverse(body)",
+        # The first update reads the previous records for the last one, and the statements between them replace some.
+        """UPDATE notes SET n = 7 WHERE id = 10; UPDATE notes SET body = reverse(body) WHERE id % 2 = 1;
+        DELETE FROM notes WHERE id = 20; UPDATE notes SET id = 20 WHERE id = 120; UPDATE notes SET n = 8""",
     ]:
         mirror.database.run(statement)
         mirror.assert_equal("notes")

@@ -337,9 +337,8 @@ fn the_task_of_a_mirror_reads_its_last_committed_records() {
         assert_eq!(tables, *mirror.tables.lock());
         assert_eq!(node.queries.last_mirror_record(&stored, b"missing").await.unwrap(), None);
         let topic = engine.topic(&name("t")).unwrap();
-        for (key, offset) in [(b"1", Some(Offset(2))), (b"2", None)] {
-            let found = node.queries.stored_offset(&me(), &topic, tables[&name("t")].end, key).await.unwrap();
-            assert_eq!(found, offset);
-        }
+        let keys = [b"2".to_vec(), b"1".to_vec()];
+        let found = node.queries.stored_offsets(&me(), &topic, tables[&name("t")].end, &keys).await.unwrap();
+        assert_eq!(found, [Offset(2)]);
     });
 }
