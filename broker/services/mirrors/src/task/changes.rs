@@ -83,7 +83,13 @@ impl<'a> ChangeWriter<'a> {
     }
 
     /// An insert or an update. The `later` messages have arrived after it.
-    pub(super) async fn put(&mut self, id: u32, old: Option<Tuple<'_>>, new: Tuple<'_>, later: &VecDeque<StreamMessage>) -> Result<(), Halt> {
+    pub(super) async fn put(
+        &mut self,
+        id: u32,
+        old: Option<Tuple<'_>>,
+        new: Tuple<'_>,
+        later: &VecDeque<StreamMessage>,
+    ) -> Result<(), Halt> {
         let Some(index) = self.followed(id)? else { return Ok(()) };
         let needs_previous = new.needs_previous(old);
         if needs_previous || old.is_some() {
@@ -175,7 +181,8 @@ impl<'a> ChangeWriter<'a> {
         if !keys.is_empty() {
             let MirrorContext { queries, owner, .. } = self.context;
             let table = &self.tables.live[index];
-            let found = queries.stored_offsets(owner.principal(), &table.topic, self.writer.committed_end(index), &keys);
+            let found =
+                queries.stored_offsets(owner.principal(), &table.topic, self.writer.committed_end(index), &keys);
             let halt = |error| table.halt(format!("the previous record of a row cannot be found: {error}"));
             offsets.extend(found.await.map_err(halt)?);
         }

@@ -248,7 +248,7 @@ impl<'a> Follower<'a> {
         if self.is_commit_due(Backlog::None) || has_changed_tables || is_stale {
             self.commit(began).await?;
         }
-        if has_changed_tables {
+        if has_changed_tables || self.changes.tables.has_undeclared_erasure(self.context) {
             self.store_declarations().await?;
         }
         if let Some(question) = question {

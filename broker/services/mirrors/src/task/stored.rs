@@ -35,7 +35,7 @@ pub(super) struct StoredTable {
     /// If the attempt of the commit has written all its rows again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rewrite: Option<Rewrite>,
-    /// The end of the attempt's copy, if the records that this copy has replaced must leave the topic soon.
+    /// The end of a copy whose replaced records must leave the topic soon. Later attempts keep it until it is declared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) erasure_end: Option<Offset>,
     /// The partitions that it has gained without a copy, until the stream has their first change.

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::catalog::Catalog;
 use super::decisions::{Lessons, Source};
 use super::halt::Halt;
-use super::migration::Rewrite;
+use super::migration::{Rewrite, undeclared_erasure};
 use super::stored::{CutRows, StoredTable, TABLES_KEY};
 use super::writer::{Writer, only_partition};
 use crate::context::{MirrorContext, source_of, source_of_name, table_name};
@@ -125,6 +125,11 @@ impl Tables {
     /// The indexes of the tables that need a copy.
     pub(super) fn marked(&self) -> Vec<usize> {
         (0..self.live.len()).filter(|index| self.live[*index].copy_cause.is_some()).collect()
+    }
+
+    pub(super) fn has_undeclared_erasure(&self, context: &MirrorContext) -> bool {
+        let image = context.engine.image();
+        self.live.iter().any(|table| undeclared_erasure(&image, table.topic.name(), &table.stored).is_some())
     }
 
     /// Gives the highest urgency to the tables that have changed since the `earlier` publication.
@@ -335,6 +340,8 @@ impl LiveTable {
         let description = &self.stored.description;
         if self.stored.rewrite.is_some() || last.is_some_and(|(last, _)| loses_column(&last.description, description)) {
             self.stored.erasure_end = Some(self.partition.high_watermark());
+        } else if let Some((last, _)) = last {
+            self.stored.erasure_end = undeclared_erasure(&placement.context.engine.image(), self.topic.name(), last);
         }
         let learned = placement.lessons.copy_cause_of(self.topic.name());
         self.urgency = learned.map(|(urgency, _)| urgency);

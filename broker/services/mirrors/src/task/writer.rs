@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{
-    AcceptedAppend, FetchRequest, Fetched, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic, TopicPartition, TransactionHandle, TransactionOutcome,
+    AcceptedAppend, FetchRequest, Fetched, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic,
+    TopicPartition, TransactionHandle, TransactionOutcome,
 };
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
