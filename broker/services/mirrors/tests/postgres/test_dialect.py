@@ -173,7 +173,8 @@ SELECT id, created + takes AS a, created - 2 * takes AS b, takes::interval > int
 SELECT id, email, count(*) FROM customers GROUP BY id, email
 SELECT n FROM readings
 SELECT count(*) AS a, sum(n) AS b FROM readings
-SELECT * FROM extremes WHERE id = 1
+SELECT id, f, at, day, clock, grid, fs FROM extremes WHERE id = 1
+SELECT n FROM extremes WHERE id = 1 -- warns: rounded to 10 digits
 SELECT id FROM orders ORDER BY status, id -- warns: ordered by its text
 SELECT max(status) FROM orders -- warns: ordered by its text
 SELECT id FROM orders WHERE status < 'paid' -- warns: ordered by its text
@@ -220,7 +221,7 @@ def test_an_everyday_query_gives_the_same_rows_a_warning_or_an_error(mirror: Mir
     for column, row in [*((column, 2) for column in ("n", "f", "at", "day", "clock")), *((column, 3) for column in ("n", "f", "at", "day"))]:
         result = mirror.broker.sql(f"SELECT {column} FROM extremes WHERE id = {row}")
         assert result.rows == [(None,)] and len(result.warnings) == 1, (column, row, result)
-    assert mirror.broker.rows("SELECT n FROM extremes WHERE id = 1") == [(Decimal("123456789012345678.0123456789"),)]
+    assert mirror.broker.sql("SELECT n FROM extremes WHERE id = 1").rows == [(Decimal("123456789012345678.0123456789"),)]
     assert mirror.broker.sql("SELECT grid FROM extremes WHERE id = 2").warnings
     assert mirror.broker.sql("SELECT fs FROM extremes WHERE id = 2").warnings
 
