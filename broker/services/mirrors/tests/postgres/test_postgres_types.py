@@ -1,0 +1,80 @@
+"""The queries that frameworks write get no warning, and those that Levada cannot answer as PostgreSQL does get advice."""
+
+from brokers import Mirror
+from servers import until
+from test_dialect import compare
+
+BLOG = """
+CREATE TABLE authors (id bigserial PRIMARY KEY, name varchar(50), email varchar(254), country char(2), last_ip inet, joined timestamp);
+CREATE TABLE posts (
+    id bigserial PRIMARY KEY, author_id bigint, title text, meta jsonb, cents bigint, price numeric(9, 2), score int, rating real,
+    day date, created timestamptz, edited timestamptz, took interval, days daterange, qty numeric(36, 18));
+CREATE TABLE countries (code char(5) PRIMARY KEY);
+CREATE TABLE cities (id int PRIMARY KEY, country varchar(5) REFERENCES countries);
+
+INSERT INTO authors SELECT n, ' Name_' || n, 'User' || n || '@example.com', (ARRAY['pt', 'de'])[n % 2 + 1], ('192.0.2.' || n)::inet,
+    timestamp '2025-10-26 00:30' + n * interval '1 h' FROM generate_series(1, 4) n;
+INSERT INTO posts SELECT n, n % 4 + 1, 'Post ' || n || '%', jsonb_build_object('private', n % 2 = 0, 'level', nullif(n % 3, 0), 'fee', n / 8.0),
+    727 * n, n * 1.25 - 6.25, nullif(n % 5, 0), n / 10.0, date '2026-01-15' + n * 20, timestamptz '2026-01-01 00:00Z' + n * interval '50 h',
+    timestamptz '2026-02-01 00:00Z' + n * interval '61 h', n * interval '30 min', '[2025-01-01,2025-02-01)', n * 4e-11
+    FROM generate_series(1, 12) n;
+INSERT INTO countries VALUES ('ab');
+INSERT INTO cities VALUES (1, 'ab')
+"""
+
+# In the notation of `test_dialect.py`.
+QUERIES = r"""
+SELECT id FROM posts WHERE (meta -> 'private') = 'true'::jsonb
+SELECT id FROM posts WHERE NOT (meta -> 'private' = 'true'::jsonb)
+SELECT id FROM posts WHERE NOT (meta -> 'level' = '1'::jsonb AND meta -> 'level' IS NOT NULL)
+SELECT id FROM posts WHERE meta -> 'level' IN ('1', '2') AND meta IS NOT NULL AND meta ->> 'private' = 'false'
+SELECT id FROM posts WHERE (meta ->> 'fee')::numeric > 0.6255 AND (meta ->> 'private')::boolean AND (meta -> 'fee')::int = 1
+SELECT id FROM authors WHERE UPPER(email::text) = UPPER('user1@EXAMPLE.com') OR UPPER(name::text) LIKE UPPER('%e\_2%')
+SELECT id FROM posts WHERE title::text LIKE '%1\%' AND created >= '2026-01-01T00:00:00+00:00'::timestamptz AND day < '2026-12-01'::date
+SELECT id FROM authors WHERE joined > '2025-10-26 02:00:00.000000' AND last_ip <> '192.0.2.3' AND country IN ('pt', 'de')
+SELECT id, joined AT TIME ZONE 'Europe/Berlin' AS a, (joined AT TIME ZONE 'UTC' AT TIME ZONE 'Asia/Tokyo')::date AS b FROM authors
+SELECT id, trim(name) || ' <' || email || '> ' || upper(country) AS a, substring(email FROM position('@' IN email) + 1) AS b FROM authors
+SELECT id, 'No. ' || lpad(id::text, 5, '0') || ': ' || price AS a, name::varchar(4) AS b FROM posts JOIN (SELECT id, name FROM authors) a USING (id)
+SELECT id FROM posts ORDER BY score DESC, id LIMIT 5
+SELECT id FROM posts WHERE (score, id) < (3, 7) AND rating >= 0.5 ORDER BY rating DESC, id
+SELECT id, round(price) AS a, round(price, 1) AS b, price::int AS c, (price * 100)::bigint AS d, cents / 100 AS e, cents / 100.0 AS f FROM posts
+SELECT author_id, round(avg(price)::numeric, 2) AS a, round(sum(price) / count(*), 2) AS b, coalesce(sum(price), 0) AS c FROM posts GROUP BY 1
+SELECT round(100.0 * count(score) / count(*), 1) AS a, count(score)::float / nullif(count(*), 0) AS b, sum(cents)::numeric / 100 AS c FROM posts
+SELECT author_id, count(*)::numeric / sum(count(*)) OVER () AS a, sum(CASE WHEN score > 2 THEN 1 ELSE 0 END) AS b FROM posts GROUP BY 1
+SELECT id, ceil(extract(month FROM day) / 3) AS a, extract(year FROM day)::text AS b, day - created::date AS c FROM posts
+SELECT date_trunc('month', created AT TIME ZONE 'Europe/Lisbon') AS a, avg(extract(epoch FROM edited - created)) / 3600 AS b FROM posts GROUP BY 1
+SELECT id, extract(epoch FROM took) / 60 AS a FROM posts WHERE edited - created > interval '32 days' AND edited > created
+SELECT d::date AS day, count(p.id) AS n FROM generate_series(timestamptz '2026-01-01', '2026-01-06', interval '1 day') d LEFT JOIN posts p ON p.created::date = d::date GROUP BY 1
+SELECT 1 AS one FROM authors WHERE id IN (SELECT author_id FROM posts GROUP BY 1 HAVING sum(cents) / 100 > 130) LIMIT 1
+SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
+SELECT count(*) / sum(count(*)) OVER () FROM posts GROUP BY author_id -- warns: CAST(COUNT(*) AS DECIMAL(28,13))
+SELECT id FROM cities JOIN countries ON code = country -- warns: RTRIM
+SELECT id FROM posts WHERE took = interval '1 hour' -- warns: took::INTERVAL
+SELECT id FROM posts WHERE lower(days) >= '2026-01-01' -- warns: daterange
+SELECT id FROM posts WHERE qty > 0 -- warns: rounded to 10 digits
+SELECT id FROM posts WHERE created > '2026-01-01 00:00:00.0001+00' -- warns: milliseconds
+SELECT id FROM posts WHERE rating = 0.1 -- warns: float4
+"""
+
+
+def test_only_a_query_that_can_differ_from_postgresql_warns_and_its_csv_is_complete(mirror: Mirror) -> None:
+    mirror.start(BLOG)
+    faults = [fault for query in QUERIES.strip().splitlines() if (fault := compare(mirror, query))]
+    assert not faults, "\n".join(faults)
+
+    query = "SELECT count(*) AS n FROM posts WHERE qty >= 0 AND lower(days) > ''"
+    assert len(mirror.broker.sql(query).warnings) == 2
+    with mirror.broker.open("POST", "sql", {"sql": query}, accept="text/csv") as response:
+        assert response.read().split() == [b"n", b"12"]
+
+
+def test_a_table_warns_as_long_as_another_one_inherits_from_it(mirror: Mirror) -> None:
+    mirror.start("CREATE TABLE events (id int PRIMARY KEY); INSERT INTO events VALUES (1)")
+    query = "SELECT count(*) FROM events"
+    assert not mirror.broker.sql(query).warnings
+
+    mirror.database.run("CREATE TABLE old_events (PRIMARY KEY (id)) INHERITS (events); INSERT INTO old_events VALUES (2)")
+    until(lambda: any("inherit" in warning for warning in mirror.broker.sql(query).warnings))
+
+    mirror.database.run("ALTER TABLE old_events NO INHERIT events")
+    until(lambda: not mirror.broker.sql(query).warnings)
