@@ -75,11 +75,6 @@ pub(super) async fn declare(context: &MirrorContext, name: &TopicName, table: &S
     propose(context, &|image| declaration_commands(context, image, name, table)).await
 }
 
-/// The end of a table's erasure, until the metadata have it. They cannot while a node has an earlier release.
-pub(super) fn undeclared_erasure(image: &Image, name: &TopicName, table: &StoredTable) -> Option<Offset> {
-    table.erasure_end.filter(|end| image.migrations_of(name).is_none_or(|known| known.erasure_end != Some(*end)))
-}
-
 /// No user confirms a migration, so only the log can name what it affects.
 async fn log_dependents(context: &MirrorContext, image: &Image, name: &TopicName, table: &StoredTable) {
     let mut after = image.clone();
@@ -118,7 +113,7 @@ fn declaration_commands(context: &MirrorContext, image: &Image, name: &TopicName
             commands.push(Command::MarkResult { topic: name.clone(), update });
         }
     }
-    if let Some(end) = undeclared_erasure(image, name, table)
+    if let Some(end) = table.undeclared_erasure(image.migrations_of(name))
         && image.nodes.has(Feature::MirrorMigrations)
     {
         commands.push(context.command(MirrorChange::Migrate { table: name.clone(), step: MigrationStep::Erase(end) }));

@@ -3,9 +3,10 @@
 //! Not here: the form of the commit record (`levada_queries`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use levada_api::{MirrorTable, MirrorTableState as ShownState};
-use levada_metadata::{MirrorDoubt, MirrorHistory, MirrorTableState};
+use levada_metadata::{Migrations, MirrorDoubt, MirrorHistory, MirrorTableState};
 use levada_model::limits::MIRROR_ROW_BYTES_MAX;
 use levada_model::{Offset, Timestamp, TopicName};
 use levada_postgres::{Column, Description, NewPartitions};
@@ -73,6 +74,18 @@ impl StoredTable {
             warnings: warnings.chain(self.cut_rows.warning()).collect(),
             ..MirrorTable::default()
         }
+    }
+
+    /// Begins an erasure at `end` if the table loses a column, or else continues that of the `last` commit.
+    pub(super) fn plan_erasure(&mut self, last: Option<&Self>, migrations: Option<&Arc<Migrations>>, end: Offset) {
+        let is_new =
+            self.rewrite.is_some() || last.is_some_and(|last| loses_column(&last.description, &self.description));
+        self.erasure_end = if is_new { Some(end) } else { last.and_then(|last| last.undeclared_erasure(migrations)) };
+    }
+
+    /// The end of its erasure, until the metadata have it. They cannot while a node has an earlier release.
+    pub(super) fn undeclared_erasure(&self, migrations: Option<&Arc<Migrations>>) -> Option<Offset> {
+        self.erasure_end.filter(|end| migrations.is_none_or(|migrations| migrations.erasure_end != Some(*end)))
     }
 }
 
@@ -149,11 +162,47 @@ impl LastCommit {
     }
 }
 
+/// Whether a column is gone, even if a new one has its name.
+fn loses_column(old: &Description, new: &Description) -> bool {
+    old.id != new.id || old.columns.iter().any(|column| new.columns.iter().all(|other| other.number != column.number))
+}
+
 #[cfg(test)]
 mod tests {
     use levada_postgres::ColumnKind;
+    use serde_json::json;
 
     use super::*;
+
+    /// A table with one column.
+    fn table_with_column(number: i16) -> StoredTable {
+        let column = json!({
+            "number": number, "name": "hash", "type_id": 25, "type_modifier": -1, "kind": "string",
+            "type_name": "text", "base_modifier": -1,
+        });
+        let description = json!({
+            "id": 1, "schema": "public", "name": "staff", "columns": [column], "key": [], "left_out": [],
+            "is_partitioned": false, "partitions": [], "version": "", "warnings": [],
+        });
+        let table =
+            json!({ "description": description, "declaration": "", "start": 0, "cut_rows": CutRows::default() });
+        serde_json::from_value(table).unwrap()
+    }
+
+    #[test]
+    fn an_erasure_passes_from_attempt_to_attempt_until_the_metadata_have_it() {
+        let attempt_after = |last: &StoredTable, declared_end: Option<Offset>, end: Offset| {
+            let migrations = Arc::new(Migrations { erasure_end: declared_end, ..Migrations::default() });
+            let mut table = table_with_column(2);
+            table.plan_erasure(Some(last), declared_end.map(|_| &migrations), end);
+            table
+        };
+        let copied = attempt_after(&table_with_column(1), None, Offset(5));
+        assert_eq!(copied.erasure_end, Some(Offset(5)));
+        assert_eq!(attempt_after(&copied, None, Offset(9)).erasure_end, Some(Offset(5)));
+        assert_eq!(attempt_after(&copied, Some(Offset(2)), Offset(9)).erasure_end, Some(Offset(5)));
+        assert_eq!(attempt_after(&copied, Some(Offset(5)), Offset(9)).erasure_end, None);
+    }
 
     #[test]
     fn the_warning_of_cut_rows_ends_with_their_last_one_unless_some_were_not_counted() {

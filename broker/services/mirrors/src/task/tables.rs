@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::catalog::Catalog;
 use super::decisions::{Lessons, Source};
 use super::halt::Halt;
-use super::migration::{Rewrite, undeclared_erasure};
+use super::migration::Rewrite;
 use super::stored::{CutRows, StoredTable, TABLES_KEY};
 use super::writer::{Writer, only_partition};
 use crate::context::{MirrorContext, source_of, source_of_name, table_name};
@@ -129,7 +129,7 @@ impl Tables {
 
     pub(super) fn has_undeclared_erasure(&self, context: &MirrorContext) -> bool {
         let image = context.engine.image();
-        self.live.iter().any(|table| undeclared_erasure(&image, table.topic.name(), &table.stored).is_some())
+        self.live.iter().any(|table| table.stored.undeclared_erasure(image.migrations_of(table.topic.name())).is_some())
     }
 
     /// Gives the highest urgency to the tables that have changed since the `earlier` publication.
@@ -337,12 +337,9 @@ impl LiveTable {
         placement: &Placement<'_>,
         last: Option<&(StoredTable, Offset)>,
     ) -> Result<(), Halt> {
+        let migrations = placement.context.engine.image().migrations_of(self.topic.name()).cloned();
+        self.stored.plan_erasure(last.map(|(last, _)| last), migrations.as_ref(), self.partition.high_watermark());
         let description = &self.stored.description;
-        if self.stored.rewrite.is_some() || last.is_some_and(|(last, _)| loses_column(&last.description, description)) {
-            self.stored.erasure_end = Some(self.partition.high_watermark());
-        } else if let Some((last, _)) = last {
-            self.stored.erasure_end = undeclared_erasure(&placement.context.engine.image(), self.topic.name(), last);
-        }
         let learned = placement.lessons.copy_cause_of(self.topic.name());
         self.urgency = learned.map(|(urgency, _)| urgency);
         let cause = match (placement.cause_for_all.or(learned.map(|(_, cause)| cause)), last) {
@@ -385,11 +382,6 @@ pub(crate) fn declaration_of(name: &TopicName, description: &Description) -> Res
     let declaration = Declaration::of_mirror(name.as_str(), &columns).map_err(|error| error.detail)?;
     let has_children = description.storage.as_ref().is_some_and(|storage| storage.has_children);
     Ok(serde_json::to_string(&declaration.with_children(has_children)).expect("plain data has a JSON form"))
-}
-
-/// Whether a column is gone, even if a new one has its name.
-fn loses_column(old: &Description, new: &Description) -> bool {
-    old.id != new.id || old.columns.iter().any(|column| new.columns.iter().all(|other| other.number != column.number))
 }
 
 fn change_between(old: &Description, new: &Description) -> &'static str {
