@@ -70,6 +70,8 @@ pub(super) struct Sources {
     pub(super) keyless: u64,
     /// Offsets that were damaged, or removed before they were read.
     lost: u64,
+    /// Rows that are left out, because their [consistency](Consistency) is in doubt.
+    doubtful: u64,
     /// For each table with a key in two partitions, an older value.
     hidden: BTreeMap<TopicName, Place>,
     /// For each table with a key in two spellings, one of the rows.
@@ -188,6 +190,7 @@ impl Sources {
             passed: 0,
             keyless: 0,
             lost: 0,
+            doubtful: 0,
             hidden: BTreeMap::new(),
             twins: BTreeMap::new(),
             writer_lag: None,
@@ -269,7 +272,7 @@ impl Sources {
             PartKind::Scan(Some(scan)) => {
                 let mut batch = scan.read(&self.service, size).await?;
                 if let Some((consistency, batch)) = self.consistency.as_ref().zip(batch.as_mut()) {
-                    self.lost += consistency.drop_later_rows(*index, &source.topic, batch);
+                    self.doubtful += consistency.drop_later_rows(*index, &source.topic, batch);
                 }
                 self.passed += std::mem::take(&mut scan.passed);
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
@@ -353,6 +356,12 @@ impl Sources {
                 CountUnit::Offset,
                 WarningCode::Lost,
                 "lost to damage, or removed before the query came to them",
+            ),
+            (
+                self.doubtful,
+                CountUnit::Record,
+                WarningCode::IncompleteSource,
+                "left out, because of writes during the query",
             ),
         ];
         let counts = counts.into_iter().filter(|(count, ..)| *count > 0);

@@ -160,8 +160,8 @@ impl Stages {
             self.widen(sort).await?;
         } else if !self.look_ups.are_done() {
             Box::pin(self.advance_look_up()).await?;
-        } else if self.sources.needs_second_attempt() {
-            self.begin_second_attempt().await?;
+        } else if self.sources.needs_another_attempt() {
+            self.begin_another_attempt().await?;
         } else {
             // Until it has sorted, a sort gives no rows.
             return self.pull(self.unchecked_sort().unwrap_or(self.stages.len() - 1)).await;

@@ -3,44 +3,54 @@
 //!
 //! Before any source is open, the query notes the [`Ends`] of all its partitions. A row that lies before these ends,
 //! and that an index names as current afterwards, was current in between. If an index names a later row, the query
-//! begins a second attempt, which [knows](KnownRows) the rows at new ends from the first attempt and the log. So no
-//! write can make the second attempt fail.
+//! begins another attempt at new ends. That one finds its rows from what the indexes have [named](Named) in all
+//! attempts, and from the log since the first ends. A row is *doubtful* if these do not tell its version. The query
+//! then begins again, and the last attempt leaves the row out with a warning.
 //!
 //! Not here: how the stages begin again (`stages`).
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use levada_engine::{Topic, refresh_marks};
 use levada_extension::CallBatch;
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
 use levada_model::{Offset, PartitionIndex, Principal, TopicId};
 use levada_processors::{ReadSize, RouteReader};
-use levada_sql::Route;
+use levada_sql::{Route, RouteValue};
 
 use super::{Begin, QueryKind, Source, Sources};
 use crate::error::QueryCause;
 use crate::key_index::{KeyForm, KeyHash, Place};
-use crate::query::table_scan::TableScan;
+use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::{Reader, retain_records};
 
 const READ_SIZE: ReadSize = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };
+/// How often a query begins again. Each attempt knows more versions than the one before.
+const RETRIES_MAX: u32 = 7;
+/// The same for rows that move within the window. They are safe to leave out, but their partners would miss them.
+const MOVE_RETRIES_MAX: u32 = 3;
 
 /// Which records one attempt of a query may read.
 #[derive(Default)]
 pub(super) struct Consistency {
+    /// The number of earlier attempts.
+    retries: u32,
+    /// The ends of the first attempt.
+    start: Ends,
     /// None until the round begins.
     window: Option<Window>,
-    /// In the first attempt, by source: what the index has named.
-    scans: BTreeMap<usize, FirstScan>,
-    /// Whether the first attempt has found a row that was written during the query. It then gives no result, but still
-    /// looks up that row's partners, so that the second attempt knows them.
-    has_later_rows: bool,
-    /// In the second attempt, by source.
-    known: Option<BTreeMap<usize, KnownRows>>,
+    /// By source, in all attempts so far.
+    named: BTreeMap<usize, Named>,
+    /// By source, after the first attempt: the rows of its scan, in the order of their partitions and offsets.
+    rows: BTreeMap<usize, Vec<Place>>,
+    /// Where the sources that are open have changed within the window.
+    changed_halves: HashSet<Half>,
+    /// Whether this attempt gives no result. It still looks up the partners of its rows, so that the next knows them.
+    has_failed: bool,
 }
 
 /// The ends of some partitions. Their leaders answer one by one, so these ends need not be from one instant.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Ends(BTreeMap<(TopicId, PartitionIndex), Offset>);
 
 /// Three readings of the ends, one after the other. The query reads its sources at the middle one, so it cannot tell
@@ -51,20 +61,44 @@ struct Window {
     after: Ends,
 }
 
-struct FirstScan {
-    keys: KeyForm,
-    rows: Vec<Place>,
+/// The records of a window that the query reads, or those that it does not read. A record of the first half may have
+/// been written after one of the second half in another source.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Half {
+    First,
+    Second,
 }
 
-/// The rows of a table for the second attempt, besides those that have not changed since its window began.
-struct KnownRows {
-    /// The versions at the middle of the window, in the order of their partitions and offsets.
+/// What the index of a table has answered.
+#[derive(Clone, Default)]
+struct Named {
     rows: Vec<Place>,
-    /// The keys that have entered or left the source's selection within the window, or have entered it too late for a
-    /// look-up. No version of them counts.
+    /// The values that were looked up.
+    values: BTreeSet<RouteValue>,
+    /// Whether it has named all rows that any attempt can select.
+    is_complete: bool,
+}
+
+/// Whether a source selects a record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Selected {
+    No,
+    /// An earlier attempt has asked the index for such rows.
+    Again,
+    /// None has, so the version that the record replaces may be unknown.
+    Newly,
+}
+
+/// A table at the middle of a window.
+#[derive(Default)]
+struct Versions {
+    rows: HashMap<KeyHash, Place>,
+    /// The keys that have entered or left the source's own condition within the window.
     moved: HashSet<KeyHash>,
-    /// How many of these may only have changed, because no term tells which rows the source selects.
-    doubtful: u64,
+    /// All changes of rows within the window.
+    changes: Vec<(KeyHash, Half)>,
+    /// The keys whose version was replaced before an index could name it.
+    unknown: HashSet<KeyHash>,
 }
 
 impl Consistency {
@@ -83,44 +117,47 @@ impl Consistency {
         self.window().at.of(&reader.topic, reader.partition.index())
     }
 
-    /// Notes the rows of a new scan. In the second attempt, it lets the scan give only the rows that count.
-    pub(super) fn restrict(&mut self, index: usize, source: &Source, scan: &mut TableScan) {
-        let before = &self.window.as_ref().expect("the round has begun").before;
-        let Some(known) = &self.known else {
-            let rows: Vec<_> = scan.places_mut().iter().copied().collect();
-            // A commit adds a record and a marker.
-            let has_later_commit =
-                source.cut.is_some_and(|cut| before.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1));
-            self.has_later_rows |= has_later_commit || !rows.iter().all(|place| before.cover(&source.topic, place));
-            self.scans.insert(index, FirstScan { keys: scan.key_form().clone(), rows });
-            return;
-        };
-        let known = &known[&index];
-        let mut rows = Vec::from(std::mem::take(scan.places_mut()));
-        rows.retain(|place| before.cover(&source.topic, place) && !known.moved.contains(&place.key));
-        // A later page could have the same rows again.
-        if !scan.has_pages() {
-            rows.extend(&known.rows);
-            rows.sort_unstable_by_key(Place::at);
-            rows.dedup();
-        }
-        *scan.places_mut() = rows.into();
-    }
-
     /// Drops the later rows that a scan has found after it was opened: in the file of a large index, or in the place of
     /// compacted records. Returns their number.
     pub(super) fn drop_later_rows(&self, index: usize, topic: &Topic, batch: &mut CallBatch) -> u64 {
         let Some(partition) = batch.sections.first().map(|section| section.partition) else { return 0 };
         let end = self.window().before.of(topic, partition);
-        if self.has_later_rows || batch.records().flatten().all(|record| record.offset < end) {
+        if self.has_failed || batch.records().flatten().all(|record| record.offset < end) {
             return 0;
         }
-        let known = self.known.as_ref().map_or(&[][..], |known| &known[&index].rows);
+        let known = self.rows.get(&index).map_or(&[][..], Vec::as_slice);
         let count = batch.record_count();
         retain_records(batch, &mut |offset| {
             offset < end || known.binary_search_by_key(&(partition, offset), Place::at).is_ok()
         });
         (count - batch.record_count()) as u64
+    }
+
+    fn has_later_rows(&self, source: &Source, scan: &mut TableScan) -> bool {
+        // A commit adds a record and a marker.
+        source.cut.is_some_and(|cut| self.start.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1))
+            || !scan.places_mut().iter().all(|place| self.start.cover(&source.topic, place))
+    }
+
+    /// Lets a scan give the versions that are certain. Returns the number of doubtful rows.
+    fn choose(&mut self, index: usize, source: &Source, scan: &mut TableScan, versions: Versions) -> usize {
+        let Versions { mut rows, moved, mut changes, unknown: mut doubtful } = versions;
+        changes.retain(|(key, _)| !moved.contains(key));
+        if matches!(source.begin, Begin::LookedUpRows) {
+            // The row that has looked it up may still be in the result.
+            doubtful.extend(moved.iter().filter(|key| rows.contains_key(*key)));
+        }
+        let conflicts = changes.iter().filter(|(_, half)| self.changed_halves.iter().any(|other| other != half));
+        doubtful.extend(conflicts.map(|(key, _)| key));
+        self.changed_halves.extend(changes.iter().map(|(_, half)| half));
+        self.has_failed |= !doubtful.is_empty() && self.retries < RETRIES_MAX;
+        self.has_failed |= !moved.is_empty() && source.cut.is_none() && self.retries < MOVE_RETRIES_MAX;
+        rows.retain(|key, _| !moved.contains(key) && !doubtful.contains(key));
+        let mut rows: Vec<_> = rows.into_values().collect();
+        rows.sort_unstable_by_key(Place::at);
+        *scan.places_mut() = rows.clone().into();
+        self.rows.insert(index, rows);
+        doubtful.len()
     }
 
     fn window(&self) -> &Window {
@@ -138,6 +175,12 @@ impl Ends {
         place.offset < self.of(topic, place.partition)
     }
 
+    /// Whether this node knows of later records.
+    fn are_passed_in(&self, topic: &Topic) -> bool {
+        let state = topic.state_full();
+        state.partitions().any(|partition| partition.last_stable_offset() > self.of(topic, partition.index()))
+    }
+
     fn count_changes(&self, earlier: &Self) -> usize {
         self.0.iter().filter(|(partition, end)| earlier.0.get(*partition) != Some(*end)).count()
     }
@@ -153,37 +196,80 @@ impl Sources {
     /// Notes the ends for the first attempt. Call it before a table is open.
     pub(super) async fn fix_window(&mut self) -> Result<(), QueryCause> {
         if self.consistency.as_ref().is_some_and(|consistency| consistency.window.is_none()) {
-            let window = Some(Window::instant(self.read_ends().await?));
-            self.consistency = Some(Box::new(Consistency { window, ..Consistency::default() }));
+            let start = self.read_ends().await?;
+            let window = Some(Window::instant(start.clone()));
+            self.consistency = Some(Box::new(Consistency { start, window, ..Consistency::default() }));
+        }
+        Ok(())
+    }
+
+    /// Notes the rows of a new scan. After the first attempt, it lets the scan give the rows of the window instead.
+    pub(super) async fn restrict(&mut self, index: usize, scan: &mut TableScan) -> Result<(), QueryCause> {
+        let Some(consistency) = self.consistency.as_deref() else { return Ok(()) };
+        let source = &self.sources[index];
+        let mut named = consistency.named.get(&index).cloned().unwrap_or_default();
+        named.rows.extend(scan.places_mut().iter());
+        let is_first = consistency.retries == 0;
+        let mut versions = Versions::default();
+        if !is_first || consistency.start.are_passed_in(&source.topic) {
+            versions = Box::pin(self.find_versions_at(consistency, source, &named, scan.key_form().clone())).await?;
+        }
+        match (&source.begin, source.selection.term()) {
+            _ if scan.has_pages() => (),
+            (Begin::LookedUpRows, Some(term)) => named.values.extend(&term.values),
+            _ => named.is_complete = true,
+        }
+        let consistency = self.consistency.as_deref_mut().expect("it has one");
+        consistency.named.insert(index, named);
+        if is_first {
+            // An index does not name a row that was deleted before it answered.
+            consistency.has_failed |= !versions.unknown.is_empty() || consistency.has_later_rows(source, scan);
+        } else if scan.has_pages() {
+            // A later page could have the rows of the log again. Its reading drops and counts the later rows.
+            scan.places_mut().retain(|place| source.cut.is_none() || !versions.moved.contains(&place.key));
+        } else {
+            self.doubtful += consistency.choose(index, source, scan, versions) as u64;
         }
         Ok(())
     }
 
     /// Whether the query must begin again before it gives a row. Call it when all tables are open.
-    pub(in crate::query) fn needs_second_attempt(&mut self) -> bool {
+    pub(in crate::query) fn needs_another_attempt(&mut self) -> bool {
         let Some(consistency) = &mut self.consistency else { return false };
-        if !consistency.has_later_rows {
-            consistency.scans.clear();
+        if !consistency.has_failed {
+            consistency.named.clear();
         }
-        consistency.has_later_rows
+        consistency.has_failed
     }
 
-    /// Lets these sources, which are not open, be the second attempt after the `first` one.
-    pub(in crate::query) async fn follow_first_attempt(&mut self, first: &Self) -> Result<(), QueryCause> {
+    /// Lets these sources, which are not open, be the attempt after the `failed` one.
+    pub(in crate::query) async fn follow_attempt(&mut self, failed: &Self) -> Result<(), QueryCause> {
         let before = self.read_ends().await?;
         let at = self.read_ends().await?;
         let after = self.read_ends().await?;
         // The records of one partition have an order.
         let window = if after.count_changes(&before) <= 1 { Window::instant(at) } else { Window { before, at, after } };
-        let earlier = first.consistency.as_deref().expect("it needs a second attempt");
-        let mut known = BTreeMap::new();
-        for (index, scan) in &earlier.scans {
-            let rows = first.roll_forward(*index, scan, &earlier.window().at, &window).await?;
-            self.lost += rows.doubtful;
-            known.insert(*index, rows);
+        let mut changed_halves = HashSet::new();
+        for Source { topic, begin, cut, .. } in &self.sources {
+            if matches!(begin, Begin::Stream(..) | Begin::History) && cut.is_none() {
+                for partition in topic.state_full().partitions() {
+                    let [before, at, after] =
+                        [&window.before, &window.at, &window.after].map(|ends| ends.of(topic, partition.index()));
+                    changed_halves.extend((before < at).then_some(Half::First));
+                    changed_halves.extend((at < after).then_some(Half::Second));
+                }
+            }
         }
-        self.consistency =
-            Some(Box::new(Consistency { window: Some(window), known: Some(known), ..Consistency::default() }));
+        self.keep_bounds_of(failed);
+        let Consistency { retries, start, named, .. } = failed.consistency.as_deref().expect("it has failed");
+        self.consistency = Some(Box::new(Consistency {
+            retries: retries + 1,
+            start: start.clone(),
+            window: Some(window),
+            named: named.clone(),
+            changed_halves,
+            ..Consistency::default()
+        }));
         Ok(())
     }
 
@@ -199,76 +285,102 @@ impl Sources {
         Ok(Ends(partitions.into_iter().map(|(id, partition)| (id, partition.last_stable_offset())).collect()))
     }
 
-    /// Applies the records from `start` on to the rows of a scan. The table of a mirror stays at its commit, and only
-    /// loses the rows that have moved since.
-    async fn roll_forward(
+    /// Applies the records since the first attempt to the rows that were named. The table of a mirror stays at its
+    /// commit, and only loses the rows that have moved since.
+    async fn find_versions_at(
         &self,
-        index: usize,
-        scan: &FirstScan,
-        start: &Ends,
-        window: &Window,
-    ) -> Result<KnownRows, QueryCause> {
-        let source = &self.sources[index];
-        let Source { topic, cut, selection, .. } = source;
-        // The first attempt has not looked up the partners of a new row, so their versions may be unknown.
-        let mut others = self.sources.iter().enumerate().filter(|(other, _)| *other != index);
-        let takes_new_rows = !others.any(|(_, other)| matches!(other.begin, Begin::LookedUpRows));
-        let has_terms = !selection.terms().is_empty();
-        let mut keys = scan.keys.clone();
-        let mut rows: HashMap<_, _> = scan.rows.iter().map(|place| (place.key, *place)).collect();
-        let first_keys: HashSet<_> = rows.keys().copied().collect();
-        let mut moved = HashSet::new();
-        let mut doubtful = HashSet::new();
+        consistency: &Consistency,
+        source: &Source,
+        named: &Named,
+        mut keys: KeyForm,
+    ) -> Result<Versions, QueryCause> {
+        let Source { topic, begin, cut, selection, .. } = source;
+        let hasher = &self.service.indexes.hasher;
+        let window = consistency.window();
+        let can_move = !selection.terms().is_empty() && (cut.is_some() || matches!(begin, Begin::CurrentRows));
+        let wanted_keys: Option<HashSet<_>> = match selection {
+            RowSelection::Keys(wanted) => {
+                Some(wanted.iter().map(|key| hasher.hash(key)).chain(named.rows.iter().map(|row| row.key)).collect())
+            }
+            RowSelection::All | RowSelection::Term(_) | RowSelection::Union(_) => None,
+        };
+        let old_rows = named.rows.iter().filter(|place| cut.is_some() || consistency.start.cover(topic, place));
+        let mut versions =
+            Versions { rows: old_rows.map(|place| (place.key, *place)).collect(), ..Versions::default() };
+        // For each key in the log so far: a hash of its value, if it is a row.
+        let mut contents = HashMap::new();
         for partition in topic.state_full().partitions() {
             let index = partition.index();
             let [start, before, at] = match cut {
-                Some(cut) if has_terms => [cut.end; 3],
+                Some(cut) if can_move => [cut.end; 3],
                 Some(_) => break,
-                None => [start, &window.before, &window.at].map(|ends| ends.of(topic, index)),
+                None => [&consistency.start, &window.before, &window.at].map(|ends| ends.of(topic, index)),
             };
             let after = window.after.of(topic, index);
+            // Otherwise it must see each record that has replaced a row before the index answered.
+            let has_old_rows = named.is_complete || cut.is_some();
+            let end = if has_old_rows { after } else { partition.last_stable_offset() };
             let mut reader = Reader::new(topic, partition, start.max(partition.log_start()));
-            while reader.next < after {
-                let batch = reader.read(&self.service.processors, self.principal(), after, READ_SIZE).await?.batch;
-                let are_selected = self.are_selected(source, &batch).await?;
-                for (record, is_selected) in batch.records().flatten().zip(are_selected) {
-                    let Some(key) = keys.key_of(&record) else { continue };
-                    let key = self.service.indexes.hasher.hash(&key);
-                    let offset = record.offset;
-                    let is_row = is_selected && record.value.is_some();
-                    let enters = is_row && !rows.contains_key(&key);
-                    let is_too_new = enters && !takes_new_rows && !first_keys.contains(&key);
-                    if is_too_new || (offset >= before && (enters || !is_row)) {
-                        moved.insert(key);
-                    } else if offset >= before && !has_terms {
-                        doubtful.insert(key);
+            while reader.next < end {
+                let batch = reader.read(&self.service.processors, self.principal(), end, READ_SIZE).await?.batch;
+                let are_selected = self.are_selected(source, named, &batch).await?;
+                for (record, selected) in batch.records().flatten().zip(are_selected) {
+                    let Some(key) = keys.key_of(&record).map(|key| hasher.hash(&key)) else { continue };
+                    if wanted_keys.as_ref().is_some_and(|wanted| !wanted.contains(&key)) {
+                        continue;
                     }
-                    if offset < at && is_row {
-                        rows.insert(key, Place { key, partition: index, offset });
+                    let offset = record.offset;
+                    let content =
+                        if selected == Selected::No { None } else { record.value.map(|value| hasher.hash(value)) };
+                    let previous = contents.insert(key, content);
+                    let was_row = previous.map_or(versions.rows.contains_key(&key), |previous| previous.is_some());
+                    let replaces_unknown =
+                        previous.is_none() && !was_row && !has_old_rows && selected == Selected::Newly;
+                    if replaces_unknown && offset >= at {
+                        versions.unknown.insert(key);
+                    } else if (before..after).contains(&offset) && (was_row || replaces_unknown || content.is_some()) {
+                        if can_move && was_row != content.is_some() {
+                            versions.moved.insert(key);
+                        } else if cut.is_none() && previous != Some(content) {
+                            versions.changes.push((key, if offset < at { Half::First } else { Half::Second }));
+                        }
+                    }
+                    if offset < at && content.is_some() {
+                        versions.rows.insert(key, Place { key, partition: index, offset });
                     } else if offset < at {
-                        rows.remove(&key);
+                        versions.rows.remove(&key);
                     }
                 }
             }
         }
-        moved.extend(&doubtful);
-        let mut rows: Vec<_> = rows.into_values().filter(|place| !moved.contains(&place.key)).collect();
-        rows.sort_unstable_by_key(Place::at);
-        Ok(KnownRows { rows, moved, doubtful: doubtful.len() as u64 })
+        Ok(versions)
     }
 
-    /// For each record, whether the index of the source would name it.
-    async fn are_selected(&self, source: &Source, batch: &CallBatch) -> Result<Vec<bool>, QueryCause> {
+    /// For each record, whether the index of the source would name it. A tombstone counts as the row that it may have
+    /// deleted.
+    async fn are_selected(
+        &self,
+        source: &Source,
+        named: &Named,
+        batch: &CallBatch,
+    ) -> Result<Vec<Selected>, QueryCause> {
         let terms = source.selection.terms();
-        let mut are_selected = vec![terms.is_empty(); batch.record_count()];
+        let novelty = |is_known: bool| if is_known { Selected::Again } else { Selected::Newly };
+        let mut are_selected =
+            vec![if terms.is_empty() { Selected::Newly } else { Selected::No }; batch.record_count()];
         for term in terms {
+            let of_any_value = novelty(term.values.iter().all(|value| named.values.contains(value)));
             let column = RouteReader::new(&self.service.engine, source.topic.name(), &term.column);
-            for (is_selected, record) in are_selected.iter_mut().zip(column.read(self.principal(), batch).await?) {
-                *is_selected |= match record.route {
-                    Route::Value(value) => term.values.binary_search(&value).is_ok(),
-                    Route::All => true,
-                    Route::Nobody => false,
-                };
+            let routes = column.read(self.principal(), batch).await?;
+            for ((selected, routed), record) in are_selected.iter_mut().zip(routes).zip(batch.records().flatten()) {
+                *selected = (*selected).max(match routed.route {
+                    Route::Value(value) if term.values.binary_search(&value).is_ok() => {
+                        novelty(named.values.contains(&value))
+                    }
+                    Route::All => of_any_value,
+                    Route::Nobody if record.value.is_none() => of_any_value,
+                    Route::Value(_) | Route::Nobody => Selected::No,
+                });
             }
         }
         Ok(are_selected)

@@ -42,6 +42,14 @@ impl Sources {
         orders.filter_map(|order| order.sort.zip(order.bound))
     }
 
+    /// For an attempt that relies on the rows which an earlier one has found, and so knows none beyond its bounds.
+    pub(super) fn keep_bounds_of(&mut self, earlier: &Self) {
+        let orders = self.sources.iter_mut().flat_map(|source| &mut source.order);
+        for (order, earlier) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {
+            order.bound = earlier.bound;
+        }
+    }
+
     /// Takes the place of earlier sources of the same plan, with a wider bound for the sort whose result was short.
     /// Call it before they are open.
     pub(in crate::query) fn replace(&mut self, earlier: &Self, short_sort: Option<usize>) {

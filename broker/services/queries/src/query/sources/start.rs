@@ -118,8 +118,7 @@ impl Sources {
 
     /// The scan of a table. For a push query, also the readers of the changes after it.
     pub(super) async fn open_scan(&mut self, index: usize) -> Result<(PartKind, Vec<Reader>), QueryCause> {
-        let Source { topic, selection, times, order, cut, reads_stored_keys, key_columns, .. } =
-            &mut self.sources[index];
+        let Source { topic, selection, times, order, cut, reads_stored_keys, key_columns, .. } = &self.sources[index];
         let who = &self.permissions.who;
         let is_bounded = self.options.kind == QueryKind::Bounded;
         let form = if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
@@ -129,9 +128,11 @@ impl Sources {
         let ranges = Ranges { times: times.as_ref(), order: order.as_ref().map(|order| &order.selection), cut: *cut };
         let (mut scan, partitions) =
             TableScan::new(&self.service, who, topic, form, selection, ranges, is_bounded).await?;
+        self.restrict(index, &mut scan).await?;
+        let Source { selection, order, key_columns, .. } = &mut self.sources[index];
         *key_columns = None;
         if let Some(order) = order {
-            order.bound = scan.bound;
+            order.bound = order.bound.into_iter().chain(scan.bound).min();
         }
         if !matches!(selection, RowSelection::Keys(_)) {
             self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
@@ -142,9 +143,6 @@ impl Sources {
             // A push query stays for long, and its selection can be large.
             *selection = RowSelection::All;
             readers.extend(partitions.into_iter().map(|partition| partition.reader));
-        }
-        if let Some(consistency) = &mut self.consistency {
-            consistency.restrict(index, &self.sources[index], &mut scan);
         }
         Ok((PartKind::Scan(Some(Box::new(scan))), readers))
     }

@@ -38,14 +38,14 @@ impl Stages {
 
     /// Begins again with rows that have existed together. After an error it may be called again.
     #[boxed]
-    pub(super) async fn begin_second_attempt(&mut self) -> Result<(), QueryCause> {
+    pub(super) async fn begin_another_attempt(&mut self) -> Result<(), QueryCause> {
         let inputs = self.inputs.as_deref().expect("the query has several sources");
-        let mut second = Self::new(&self.service, inputs.clone()).await?;
-        second.sources.replace(&self.sources, None);
-        second.sources.follow_first_attempt(&self.sources).await?;
-        second.sources.open(None).await?;
-        second.begin_round().await?;
-        self.replace_with(second).await;
+        let mut next = Self::new(&self.service, inputs.clone()).await?;
+        next.sources.replace(&self.sources, None);
+        next.sources.follow_attempt(&self.sources).await?;
+        next.sources.open(None).await?;
+        next.begin_round().await?;
+        self.replace_with(next).await;
         Ok(())
     }
 

@@ -35,6 +35,26 @@ const QUERIES: [&str; 8] = [
     "n.card, MIN(n.body) AS body FROM cards c JOIN notes n ON n.card = c.id WHERE c.team = ? GROUP BY n.card",
 ];
 
+const PEOPLE: u32 = 8;
+/// Its cards never move, and always have a person.
+const ASSIGNING_TEAM: u32 = 9;
+const ASSIGNED_CARDS: [u32; 2] = [101, 102];
+
+/// Each with its number of rows.
+const ASSIGNMENT_QUERIES: [(&str, usize); 3] = [
+    ("c.id, p.name FROM cards c JOIN people p ON p.id = c.who WHERE c.team = ?", 2),
+    ("c.id, p.name FROM cards c LEFT JOIN people p ON p.id = c.who WHERE c.team = ?", 2),
+    ("c.id FROM cards c WHERE c.team = ? AND NOT EXISTS (SELECT 1 FROM people p WHERE p.id = c.who)", 0),
+];
+
+/// What happens to a person who has lost the cards.
+#[derive(Clone, Copy, PartialEq)]
+enum FormerPerson {
+    Unchanged,
+    Marked,
+    Deleted,
+}
+
 /// Writes each topic at its leader, so that a write takes no time.
 struct Writer {
     leaders: BTreeMap<&'static str, Node>,
@@ -47,8 +67,9 @@ impl Writer {
         let mut leaders = BTreeMap::new();
         let mut ids = Vec::new();
         for (topic, declaration) in [
-            ("cards", "TABLE cards (id INT PRIMARY KEY, team INT)"),
+            ("cards", "TABLE cards (id INT PRIMARY KEY, team INT, who INT)"),
             ("notes", "TABLE notes (id INT PRIMARY KEY, card INT, kind INT, body STRING)"),
+            ("people", "TABLE people (id INT PRIMARY KEY, name STRING)"),
             ("activity", "STREAM activity (card INT, body STRING)"),
         ] {
             cluster.node(1).sql(&format!("CREATE {declaration} WITH (PARTITIONS=1, REPLICAS=1)")).await;
@@ -88,6 +109,26 @@ impl Writer {
         }
     }
 
+    /// Gives the cards to the person of this round.
+    async fn assign(&self, round: u32, former: FormerPerson) {
+        let person = round % PEOPLE;
+        let rewritten = if former == FormerPerson::Unchanged { 0..PEOPLE } else { person..person + 1 };
+        for person in rewritten {
+            self.write("people", person, json!({ "name": "own" })).await;
+        }
+        for card in ASSIGNED_CARDS {
+            self.write("cards", card, json!({ "team": ASSIGNING_TEAM, "who": person })).await;
+        }
+        let previous = (round + PEOPLE - 1) % PEOPLE;
+        match former {
+            FormerPerson::Unchanged => (),
+            FormerPerson::Marked => self.write("people", previous, json!({ "name": MARKER })).await,
+            FormerPerson::Deleted => {
+                self.leaders["people"].sql(&format!("DELETE FROM people WHERE id = {previous}")).await;
+            }
+        }
+    }
+
     async fn set_team(&self, card: u32, team: u32) {
         self.write("cards", card, json!({ "team": team })).await;
     }
@@ -103,8 +144,8 @@ impl Writer {
     }
 }
 
-async fn open(node: &Node, sql: &str) -> HolderLines {
-    let query = TicketQuery { params: vec![Some("7".to_owned()); sql.matches('?').count()], ..query_of(sql) };
+async fn open(node: &Node, sql: &str, team: u32) -> HolderLines {
+    let query = TicketQuery { params: vec![Some(team.to_string()); sql.matches('?').count()], ..query_of(sql) };
     run_as(node, "ana", query, NamedQuery::default()).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"))
 }
 
@@ -119,17 +160,17 @@ fn assert_own_rows(sql: &str, rows: &[Value]) {
 async fn check_one_time_results(node: &Node, select: &str) {
     let sql = format!("SELECT {select}");
     for _ in 0..quick_or_full(3, 30) {
-        let lines = lines_until_quiet(open(node, &sql).await).await;
+        let lines = lines_until_quiet(open(node, &sql, 7).await).await;
         assert!(lines.iter().all(|line| line["type"] != "warning"), "{sql}: {lines:?}");
         assert_eq!(lines.last().expect("a line")["type"], "end", "{sql}");
         assert_own_rows(&sql, &rows_of(&lines));
     }
 }
 
-/// Each `sync` also shows that the run does not starve.
-async fn check_versions(node: &Node, select: &str) {
-    let sql = format!("LIVE SELECT {select}");
-    let mut lines = open(node, &sql).await;
+/// Gives `check` the rows of each version, and whether it has a warning. Each `sync` also shows that the run does not
+/// starve.
+async fn watch_versions(node: &Node, sql: &str, team: u32, check: impl Fn(&[Value], bool)) {
+    let mut lines = open(node, sql, team).await;
     let mut rows = BTreeMap::new();
     for _ in 0..quick_or_full(2, 20) {
         lines.sync();
@@ -139,7 +180,9 @@ async fn check_versions(node: &Node, select: &str) {
                 match line["type"].as_str() {
                     Some("row") => drop(rows.insert(key, line["row"].clone())),
                     Some("delete") => drop(rows.remove(&key)),
-                    Some("caught_up") => assert_own_rows(&sql, &rows.values().cloned().collect::<Vec<_>>()),
+                    Some("caught_up") => {
+                        check(&rows.values().cloned().collect::<Vec<_>>(), line["warnings"] != json!([]))
+                    }
                     Some("progress") => assert_eq!(line["age_ms"], 0, "{sql} starves"),
                     _ => (),
                 }
@@ -148,12 +191,56 @@ async fn check_versions(node: &Node, select: &str) {
     }
 }
 
+async fn check_versions(node: &Node, select: &str) {
+    let sql = format!("LIVE SELECT {select}");
+    watch_versions(node, &sql, 7, |rows, _| assert_own_rows(&sql, rows)).await;
+}
+
+async fn check_assignments(node: &Node, select: &str, count: usize, former: FormerPerson) {
+    let check = |rows: &[Value], has_warning: bool| {
+        assert!(!json!(rows).to_string().contains(MARKER), "{select} shows a former person: {rows:?}");
+        let is_complete = rows.len() == count && rows.iter().all(|row| row["name"] == "own");
+        assert!(is_complete || has_warning, "{select} is wrong without a warning: {rows:?}");
+        assert!(!has_warning || former != FormerPerson::Unchanged, "{select} warns: {rows:?}");
+    };
+    for _ in 0..quick_or_full(3, 30) {
+        let lines = lines_until_quiet(open(node, &format!("SELECT {select}"), ASSIGNING_TEAM).await).await;
+        assert_eq!(lines.last().expect("a line")["type"], "end", "{select}");
+        check(&rows_of(&lines), lines.iter().any(|line| line["type"] == "warning"));
+    }
+    watch_versions(node, &format!("LIVE SELECT {select}"), ASSIGNING_TEAM, check).await;
+}
+
+fn while_cards_are_reassigned(former: FormerPerson) {
+    simulate(1, async {
+        let cluster = Cluster::start(5).await;
+        let (writer, node) = Writer::start(&cluster, true).await;
+        writer.assign(0, former).await;
+        let writes = async {
+            for round in 1.. {
+                writer.assign(round, former).await;
+                pass(Duration::from_millis(u64::from(1 + round % 5))).await;
+            }
+        };
+        let checks = async {
+            for (select, count) in ASSIGNMENT_QUERIES {
+                check_assignments(&node, select, count, former).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = writes => unreachable!("it never returns"),
+            () = checks => (),
+        }
+    });
+}
+
 /// In the quick form, each query meets either identical or distinct notes.
 fn while_cards_move(check: impl AsyncFn(&Node, &str)) {
     let turns = quick_or_full(2, 1);
     for (turn, has_identical_notes) in [false, true].into_iter().enumerate() {
         simulate(1, async {
-            let cluster = Cluster::start(4).await;
+            let cluster = Cluster::start(5).await;
             let (writer, node) = Writer::start(&cluster, has_identical_notes).await;
             let checks = async {
                 for select in QUERIES.into_iter().skip(turn % turns).step_by(turns) {
@@ -177,4 +264,19 @@ fn a_one_time_query_shows_no_marker_and_loses_no_row_that_stays() {
 #[test]
 fn no_version_shows_a_marker_or_loses_a_row_that_stays() {
     while_cards_move(check_versions);
+}
+
+#[test]
+fn a_reassigned_card_keeps_its_person_without_a_warning() {
+    while_cards_are_reassigned(FormerPerson::Unchanged);
+}
+
+#[test]
+fn a_reassigned_card_shows_no_later_change_of_its_former_person() {
+    while_cards_are_reassigned(FormerPerson::Marked);
+}
+
+#[test]
+fn a_card_whose_former_person_is_deleted_is_right_or_warns() {
+    while_cards_are_reassigned(FormerPerson::Deleted);
 }
