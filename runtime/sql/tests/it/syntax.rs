@@ -434,7 +434,9 @@ impl Grower<'_> {
 }
 
 fn without_spans(expr: &Expr) -> String {
-    format!("}}{expr:?}").split("Span {").filter_map(|part| Some(part.split_once('}')?.1)).collect()
+    // A node's provenance is its last field. Printed SQL shows it no more than the span.
+    let text = format!("}}{expr:?}").replace("provenance: ", "Span {");
+    text.split("Span {").filter_map(|part| Some(part.split_once('}')?.1)).collect()
 }
 
 fn config(cases: u32) -> Config {

@@ -174,7 +174,7 @@ features! {
     BrokenLinks = 18, "the broken links between nodes";
     CopyChecks = 18, "the check whether a node runs elsewhere";
     ClassicAssignors = 18, "assignor modules for groups of the classic protocol";
-    SqlJsonValues = 18, "PARSE_JSON, JSONB_CONCAT and CONCAT_VALUES";
+    SqlJsonValues = 18, "PARSE_JSON, JSONB_CONCAT, CONCAT_VALUES and WARN_IF";
     SqlPostgresForms = 18, "joins in parentheses, and these literals and calls of PostgreSQL";
     SinkFormats = 18, "the format of a sink";
     PackedLists = 18, "packed lists after IN";
