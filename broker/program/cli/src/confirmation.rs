@@ -84,20 +84,10 @@ impl Question {
         if let Ok(terminal) = io::stdin().as_fd().try_clone_to_owned().and_then(Receiver::from_owned_fd_unchecked) {
             terminal.readable().await?;
         }
-        read_answer()
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
     }
-}
-
-/// Asks a question, and reads the answer from standard input, which must be a terminal. The default is no.
-pub(crate) fn confirm(question: &str) -> anyhow::Result<bool> {
-    show(&format!("{question} [y/N]"));
-    read_answer()
-}
-
-fn read_answer() -> anyhow::Result<bool> {
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 /// Prints a line of a question. If standard error is redirected, the line also goes to the terminal, so that the

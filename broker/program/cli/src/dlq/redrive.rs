@@ -14,7 +14,7 @@ use levada_client::{Client, ClientError};
 use levada_model::dead_letter::redrive_group;
 use levada_model::limits::REDRIVES_DEFAULT;
 
-use crate::confirmation::confirm;
+use crate::confirmation::Question;
 use crate::failure::Usage;
 use crate::input::start;
 use crate::output::{Format, Printer, note, one_line};
@@ -99,7 +99,8 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     let mut warnings = BTreeSet::new();
     if !dry_run && !yes && io::stdin().is_terminal() {
         warn_ahead(client, &topic, &request, &mut warnings).await?;
-        anyhow::ensure!(warnings.is_empty() || confirm("Send the dead letters back?")?, "nothing was sent");
+        let question = Question::new("Send the dead letters back?", Vec::new());
+        anyhow::ensure!(warnings.is_empty() || question.ask().await?, "nothing was sent");
     }
     let mut summary = Summary::default();
     let mut shutdown = Shutdown::listen()?;

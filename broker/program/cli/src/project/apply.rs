@@ -16,7 +16,7 @@ use super::manifest::{MANIFEST, Manifest};
 use super::plan::{Context, Plan};
 use super::statements::Statements;
 use super::{grants, inlets, members, mirrors, modules, processors, queues, schemas, topics};
-use crate::confirmation::{Confirmation, Question, confirm};
+use crate::confirmation::{CANCELLED, Confirmation, Question};
 use crate::connection::Connection;
 use crate::failure::Usage;
 use crate::output::{Printer, counted, note, one_line, plain};
@@ -100,7 +100,7 @@ pub(crate) async fn apply(
         let differs = count > 0 || plan.changes.iter().any(|change| !change.unresolved.is_empty());
         return Ok(if command.check && differs { ExitCode::FAILURE } else { ExitCode::SUCCESS });
     }
-    command.confirm(&plan.changes)?;
+    command.confirm(&plan.changes).await?;
     let confirmation = Confirmation { yes: command.yes };
     confirmation.ask(ready(Ok(deletion_question(&plan.changes)))).await?;
     for work in plan.into_work() {
@@ -162,7 +162,7 @@ impl ApplyCommand {
         Ok(plan)
     }
 
-    fn confirm(&self, changes: &[PlannedChange]) -> anyhow::Result<()> {
+    async fn confirm(&self, changes: &[PlannedChange]) -> anyhow::Result<()> {
         let mut open = Vec::new();
         if !self.yes && changes.iter().any(|change| !change.repeats.is_empty()) {
             open.push(("--yes".to_owned(), "Readers get records again. Continue?".to_owned()));
@@ -177,7 +177,7 @@ impl ApplyCommand {
             bail!("nothing has changed, because the plan needs a confirmation: add {}", flags.join(" "));
         }
         for (_, question) in open {
-            ensure!(confirm(&question)?, "cancelled; nothing has changed");
+            ensure!(Question::new(question, Vec::new()).ask().await?, CANCELLED);
         }
         Ok(())
     }
