@@ -52,7 +52,10 @@ export class Run {
       try {
         return await this.#send({ ...this.request, sql, strict_changes: hasChange(sql) || undefined });
       } catch (error) {
-        const { problem } = ApiError.from(error);
+        const failure = ApiError.from(error);
+        // During an upgrade, an older node rejects the field before it runs any statement.
+        if (failure.at('/strict_changes')) return await this.#send({ ...this.request, sql });
+        const { problem } = failure;
         const range = rangeOf(sql, problem);
         if (problem?.code !== 'suspicious-change' || !range) throw error;
         if (!(await this.#ask(sql.slice(range.from, range.to), problem))) return;
@@ -84,7 +87,7 @@ export class Run {
   }
 }
 
-/** Only such a text gets `strict_changes`, so that queries also work at an older node during an upgrade. */
+/** Whether the text may have a statement to which `strict_changes` applies. */
 function hasChange(sql: string): boolean {
   return /\b(update|delete)\b/i.test(sql);
 }
