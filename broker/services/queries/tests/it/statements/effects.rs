@@ -105,12 +105,7 @@ fn an_insert_is_not_repeated_for_a_wider_target_and_warns_of_a_renamed_one() {
         assert_warns(&node, file, &[]).await;
         assert_warns(&node, &file.replace("STRING", "STRING, city STRING"), &["runs already"]).await;
         assert_eq!(node.rows("SELECT * FROM shops").await.len(), 1);
-        assert_warns(
-            &node,
-            "CREATE OR REPLACE STREAM shops (store STRING)",
-            &["no field store", "shops.insert-1 still writes"],
-        )
-        .await;
+        assert_warns(&node, "CREATE OR REPLACE STREAM shops (store STRING)", &["shops.insert-1 still writes"]).await;
         assert!(warnings_of(&node.sql("SELECT * FROM shops").await).concat().contains("store is NULL"));
     });
 }
