@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
-use levada_metadata::StartPosition;
 use levada_model::{Feature, Principal, Warning};
-use levada_processors::named_start;
 use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
@@ -113,7 +111,6 @@ impl QueryService {
 impl PlanJob {
     fn run(self) -> Result<(Planned, Vec<Warning>), QueryCause> {
         let Self { engine, who, request, statement, set, page_params, members, keeps_member_joins, fields } = self;
-        let start = if set.is_some() && follows_set(&statement) { set } else { request.from.clone() };
         let settings = Settings {
             params: &request.params,
             page_params: page_params.as_deref(),
@@ -121,7 +118,7 @@ impl PlanJob {
             lacks_page_values: page_params.is_some() && !who.acts_for_ticket(),
             members: &members,
             keeps_member_joins,
-            start,
+            start: start_of(&statement, set, request.from.clone()),
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,
             is_live: statement.is_live,
@@ -137,30 +134,20 @@ impl PlanJob {
         let Planned { plan, image, .. } = &planned;
         let of_mirrors = mirrored_join_warnings(plan, image, &|table| image.mirror_of(table).is_some());
         let warnings = [&statement.warnings, &statement.slips(), plan.warnings(), &of_mirrors].concat();
-        let of_start = check_start(plan, request.from.as_deref())?;
-        Ok((planned, warnings.into_iter().chain(of_start).map(Warning::advice).collect()))
+        Ok((planned, warnings.into_iter().map(Warning::advice).collect()))
     }
 }
 
-/// `SET` applies only to push queries and to definitions. Any other statement would see no record after `latest`.
-fn follows_set(statement: &Statement) -> bool {
+/// Where a statement starts reading streams, after `SET 'auto.offset.reset'` and with the request field `from`.
+fn start_of(statement: &Statement, set: Option<String>, from: Option<String>) -> Option<String> {
     let statement = statement.explained().unwrap_or(statement);
-    statement.is_push_query() || statement.outline().is_ok()
-}
-
-/// An `UPDATE` or a `DELETE` takes the records before `from` for missing ones. Returns the warning about that.
-fn check_start(plan: &Plan, from: Option<&str>) -> Result<Option<String>, QueryCause> {
-    let (Plan::Change(change), Some(from)) = (plan, from) else { return Ok(None) };
-    let Some(stream) = change.query.sources.iter().find(|source| !source.is_table) else { return Ok(None) };
-    let name = &stream.name;
-    match named_start(from) {
-        Some(StartPosition::Earliest) => Ok(None),
-        Some(StartPosition::Latest) => {
-            let reason = format!("with latest, the statement would change rows as if {name} were empty: leave it out");
-            Err(QueryCause::Field { field: "from", reason })
-        }
-        _ => {
-            Ok(Some(format!("the statement reads {name} from {from}, and takes its earlier records for missing ones")))
-        }
+    if statement.is_update() || statement.is_delete() || statement.is_upsert() {
+        // It would take the earlier records for missing ones, and change the wrong rows.
+        None
+    } else if set.is_some() && (statement.is_push_query() || statement.outline().is_ok()) {
+        set
+    } else {
+        // `SET` is for push queries and definitions. Any other statement would see no record after `latest`.
+        from
     }
 }

@@ -18,7 +18,8 @@ pub struct SqlRequest {
     #[schema(value_type = Vec<Value>)]
     pub params: Vec<Box<RawValue>>,
     /// Where a query starts reading streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N`. Defaults to
-    /// `latest` for a push query whose result is a stream, and to `earliest` for all other queries.
+    /// `latest` for a push query whose result is a stream, and to `earliest` for all other queries. A statement that
+    /// changes rows always reads whole streams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub from: Option<String>,

@@ -126,12 +126,18 @@ fn the_start_of_push_queries_does_not_hide_a_stream_from_a_change() {
         node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 0, 0), ('b', 0, 0), ('c', 0, 0)")).await;
         node.sql("CREATE STREAM s (id STRING); INSERT INTO s VALUES ('a'), ('b')").await;
         let delete = "DELETE FROM t WHERE id NOT IN (SELECT id FROM s)";
-        let latest = SqlRequest { from: Some("latest".to_owned()), ..sql_request(delete) };
-        let error = node.try_sql(&me(), latest).await.unwrap_err();
-        assert!(matches!(error.cause, QueryCause::Field { field: "from", .. }), "{error}");
-        let tail = SqlRequest { from: Some("tail:1".to_owned()), strict_changes: true, ..sql_request(delete) };
-        let error = node.try_sql(&me(), tail).await.unwrap_err();
-        assert!(matches!(error.cause, QueryCause::Suspicious { .. }), "{error}");
+        let count = "(SELECT COUNT(*) FROM s)";
+        let update = format!("UPDATE t SET n = {count} WHERE id = 'a'");
+        let upsert = format!("INSERT INTO t VALUES ('a', 0, 0) ON CONFLICT (id) DO UPDATE SET m = {count}");
+        let restore = "INSERT INTO t VALUES ('a', 0, 0), ('c', 0, 0)";
+        for from in ["latest", "tail:1"] {
+            for sql in [delete, &update, &upsert] {
+                let request = SqlRequest { from: Some(from.to_owned()), strict_changes: true, ..sql_request(sql) };
+                assert_eq!(node.try_sql(&me(), request).await.expect(sql)[0]["rows"], 1, "{from}: {sql}");
+            }
+            assert_eq!(node.rows("SELECT n + m AS v FROM t ORDER BY id").await, [json!({"v": 4}), json!({"v": 0})]);
+            node.sql(restore).await;
+        }
 
         let set = "SET 'auto.offset.reset' = 'latest'";
         let explain = format!("EXPLAIN {delete}");
