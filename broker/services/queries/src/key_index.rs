@@ -173,7 +173,7 @@ impl KeyIndexes {
         }
     }
 
-    /// The same for some keys, for a request that does not wait for a long build.
+    /// The same for some keys in all spellings that the form knows, for a request that does not wait for a long build.
     pub(crate) async fn find_keys(
         self: &Arc<Self>,
         who: &Principal,
@@ -181,10 +181,9 @@ impl KeyIndexes {
         form: &KeyForm,
         keys: &[KeyHash],
     ) -> Result<Snapshot, QueryCause> {
+        let wanted = if form.has_spellings() { WantedRows::Spellings(keys) } else { WantedRows::Keys(keys) };
         let form = IndexForm::of_keys(form.clone());
-        let found =
-            timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), self.find(who, topic, &form, WantedRows::Keys(keys)));
-        found
+        timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), self.find(who, topic, &form, wanted))
             .await
             .map_err(|_| QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())))?
     }

@@ -2,8 +2,8 @@
 //! that has a value of a key gets a tombstone, one for each spelling in which it has the key.
 //!
 //! The key index knows these partitions. The log is read only for what the index does not show: the records behind an
-//! open transaction, and a partition with other spellings. Neither needs the permission to read, because the answer is
-//! always the same.
+//! open transaction, the bytes of another spelling, and a partition with several encodings of keys. None of this needs
+//! the permission to read, because the answer is always the same.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -36,10 +36,10 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// None if each key can have only one place and one spelling, so that its own tombstone is enough.
-    pub(crate) fn new(engine: &EngineHandle, topic: &Topic, row: Option<&ProcessorRow>) -> Option<Self> {
-        let columns = row.and_then(KeyColumns::of);
-        let form = key_form(engine, topic, row).with_spellings_of(columns.as_ref());
+    /// With `columns`, it also finds the other spellings of each key. None if each key can have only one place and one
+    /// spelling, so that its own tombstone is enough.
+    pub(crate) fn new(topic: &Topic, form: KeyForm, columns: Option<KeyColumns>) -> Option<Self> {
+        let form = form.with_spellings_of(columns.as_ref());
         if topic.state().partitions().count() == 1 && !form.decodes() && !form.has_spellings() {
             return None;
         }
@@ -59,26 +59,32 @@ impl Search {
         let (keys, mut search) = service.processors.slices(who).run(move || (search.read_wanted(), search)).await;
         let hashes: Vec<_> = keys.iter().map(|(key, _)| indexes.hasher.hash(key)).collect();
         let Snapshot { places, partitions, .. } = indexes.find_keys(who, topic, &search.form, &hashes).await?;
-        let mut plain_partitions = HashSet::new();
+        let mut indexed_partitions = HashSet::new();
         for partition in partitions {
             let handle = &partition.reader.partition;
-            let is_plain = partition
-                .spelling
-                .is_none_or(|known| known != Spelling::Other && keys.iter().all(|(_, spelling)| *spelling == known));
-            if is_plain {
-                plain_partitions.insert(handle.index());
+            // The index has one entry for all encodings of a decoded key.
+            let is_indexed = !search.form.decodes()
+                || partition.spelling.is_none_or(|known| {
+                    known != Spelling::Other && keys.iter().all(|(_, spelling)| *spelling == known)
+                });
+            if is_indexed {
+                indexed_partitions.insert(handle.index());
             }
-            let from = if is_plain { partition.reader.next } else { handle.log_start() };
+            let from = if is_indexed { partition.reader.next } else { handle.log_start() };
             // A further tombstone does no harm to the value of a transaction that is open or aborted.
             let offsets = (handle.index(), from..handle.high_watermark());
             search = read_uncommitted(service, who, topic, offsets, search, Self::add_values).await?;
         }
-        let by_hash: HashMap<_, _> = hashes.into_iter().zip(0..).collect();
+        let by_hash: HashMap<_, usize> = hashes.into_iter().zip(0..).collect();
         for place in
-            places.rows.iter().chain(&places.hidden).filter(|place| plain_partitions.contains(&place.partition))
+            places.rows.iter().chain(&places.hidden).filter(|place| indexed_partitions.contains(&place.partition))
         {
-            let index: usize = by_hash[&place.key];
-            search.add(place.partition, index, search.wanted[index].clone());
+            if let Some(&index) = by_hash.get(&place.key) {
+                search.add(place.partition, index, search.wanted[index].clone());
+            } else {
+                let offsets = (place.partition, place.offset..place.offset.advance(1));
+                search = read_uncommitted(service, who, topic, offsets, search, Self::add_values).await?;
+            }
         }
         Ok(search)
     }
@@ -159,7 +165,7 @@ pub(crate) async fn read_uncommitted<T: Send + 'static>(
     while !offsets.is_empty() {
         let request = FetchRequest {
             from: StartPosition::Offset(offsets.start),
-            max_records: MODULE_CALL_RECORDS_MAX,
+            max_records: MODULE_CALL_RECORDS_MAX.min((offsets.end.0 - offsets.start.0) as usize),
             max_bytes: READ_BYTES_FREE,
             wait: Duration::ZERO,
             isolation: Isolation::ReadUncommitted,

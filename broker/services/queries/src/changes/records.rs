@@ -21,7 +21,7 @@ pub(super) struct Replacement {
     pub(super) partition: PartitionIndex,
     /// The offset of the record that it replaces. None if the key has no row.
     pub(super) old: Option<Offset>,
-    /// For the row's partition. A row that is deleted has a tombstone for each spelling of its key.
+    /// For the row's partition. A row that is deleted has a tombstone for each encoding of its key.
     pub(super) records: Vec<ProduceRecord>,
     /// The tombstones for the older values that other partitions have.
     pub(super) elsewhere: Vec<ProduceRecord>,
@@ -64,10 +64,11 @@ impl Change<'_> {
         }
     }
 
-    /// `own` has the tombstone for the stored key of each row.
+    /// `own` has the tombstone for the stored key of each row. Another spelling of that key is another row, which stays
+    /// unless the condition has selected it too.
     async fn add_tombstones(&self, all: &mut [Replacement], own: Vec<Record>) -> Result<(), QueryCause> {
         let mut tombstones = Vec::new();
-        if let Some(search) = Search::new(&self.service.engine, &self.topic, Some(&self.plan.row)) {
+        if let Some(search) = Search::new(&self.topic, self.form.clone(), None) {
             let found = search.run(self.service, self.who, &self.topic, own.clone()).await?.into_found();
             tombstones.extend(found.filter(|(index, partition, tombstone)| {
                 *partition != all[*index].partition || tombstone.key != own[*index].key

@@ -10,14 +10,14 @@ use levada_metadata::Image;
 use levada_model::{Operation, Principal, Record, Resource, Timestamp, TopicName};
 use levada_processors::{StatementChange, make_local, stored_declaration};
 use levada_sql::plan::{NewRecord, WrittenSchemas};
-use levada_sql::{Span, SqlError};
+use levada_sql::{KeyColumns, Span, SqlError};
 use levada_threads::boxed;
 
 use super::{Answer, Attempt, Attempted, SqlWriteOptions, checked_name, done};
 use crate::catalog::Planned;
 use crate::error::QueryCause;
 use crate::service::QueryService;
-use crate::tombstones::{Search, pass_millisecond};
+use crate::tombstones::{Search, key_form, pass_millisecond};
 
 impl QueryService {
     /// The warnings about the target of a statement that [`run`](super::run) does not take.
@@ -120,7 +120,8 @@ impl Attempt<'_> {
         let state = topic.state_full();
         let row =
             TopicName::new(name).ok().and_then(|name| stored_declaration(&self.image, &name)).map(|table| table.row);
-        let Some(search) = Search::new(engine, &topic, row.as_ref()) else {
+        let form = key_form(engine, &topic, row.as_ref());
+        let Some(search) = Search::new(&topic, form, row.as_ref().and_then(KeyColumns::of)) else {
             return self.produce(topic.name(), request).await.map(drop);
         };
         let wanted = request.records.iter().map(|new| new.record.clone()).collect();

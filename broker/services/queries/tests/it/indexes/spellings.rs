@@ -111,3 +111,26 @@ fn a_key_in_another_spelling_costs_one_row_also_from_a_file() {
         }
     });
 }
+
+#[test]
+fn a_delete_erases_only_the_spellings_that_its_condition_selects() {
+    on_one_node(async |node| {
+        let tables = [
+            ("a INT PRIMARY KEY", "007", "7"),
+            ("a INT PRIMARY KEY, b INT PRIMARY KEY", "[7, 1]", "[7,1]"),
+            ("a INT PRIMARY KEY, b INT PRIMARY KEY", "[7,1]", "[7, 1]"),
+        ];
+        for partitions in [1, 2] {
+            for (index, (key_columns, kept, old)) in tables.into_iter().enumerate() {
+                let t = format!("t{partitions}{index}");
+                node.create_table(&t, partitions).await;
+                node.sql(&format!("CREATE TABLE {t} ({key_columns}, n INT)")).await;
+                for condition in ["n = 2", "a = 7 AND n = 2"] {
+                    node.write(&t, &[(kept, r#"{"n":1}"#, 1), (old, r#"{"n":2}"#, 1)]).await;
+                    assert_eq!(node.sql(&format!("DELETE FROM {t} WHERE {condition}")).await[0]["rows"], 1, "{old}");
+                    assert_eq!(node.rows(&format!("SELECT n FROM {t}")).await, [json!({"n": 1})], "{old}");
+                }
+            }
+        }
+    });
+}
