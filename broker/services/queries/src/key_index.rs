@@ -65,6 +65,8 @@ const COLUMNS_BYTES: usize = 8 << 10;
 /// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than
 /// they save.
 const IDLE_TIME: Duration = Duration::from_secs(300);
+/// An index that lacks at most so many offsets is ready.
+const READY_LAG_MAX: u64 = 10_000;
 
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
@@ -113,8 +115,8 @@ pub(crate) struct Snapshot {
     /// If it has only the [first](WantedRows::First) rows: all others have a greater rank.
     pub(crate) bound: Option<Rank>,
     pub(crate) partitions: Vec<IndexedPartition>,
-    /// If [spellings](WantedRows::Spellings) were wanted: whether any row has a key that SQL writes in another way.
-    pub(crate) has_other_spellings: bool,
+    /// If [spellings](WantedRows::Spellings) were wanted: any value whose key SQL writes in another way.
+    pub(crate) other_spelling: Option<Place>,
     /// The records that the index has read from the log for it.
     pub(crate) read: u64,
 }
@@ -186,6 +188,31 @@ impl KeyIndexes {
         timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), self.find(who, topic, &form, wanted))
             .await
             .map_err(|_| QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())))?
+    }
+
+    /// Like [`find`](Self::find), for a request that can do without a result. For a large topic, it neither builds an
+    /// index, nor waits for one, nor keeps one in use.
+    pub(crate) async fn find_if_ready(
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        form: &IndexForm,
+        wanted: WantedRows<'_>,
+    ) -> Option<Snapshot> {
+        let state = topic.state_full();
+        refresh_marks(state.partitions()).await.ok()?;
+        let lengths = state.partitions().map(|log| log.last_stable_offset().0.saturating_sub(log.log_start().0));
+        let offsets: u64 = lengths.sum();
+        if offsets <= READY_LAG_MAX {
+            return self.try_find(who, topic, form, wanted, None).await.ok();
+        }
+        let index = self.recently_used(topic, form)?.try_lock_owned().ok()?;
+        let readers = index.partitions.iter().map(|indexed| &indexed.reader);
+        let indexed: u64 = readers.map(|reader| reader.next.0.saturating_sub(reader.partition.log_start().0)).sum();
+        if offsets > indexed + READY_LAG_MAX {
+            return None;
+        }
+        self.find_in(index, who, topic, form, wanted, None).await.ok()
     }
 
     /// The next places of a snapshot, perhaps none of them. An error empties the index.
@@ -271,7 +298,20 @@ impl KeyIndexes {
     ) -> Result<Snapshot, QueryCause> {
         let shared = self.form_with_spellings(topic, form);
         let form = shared.as_ref().unwrap_or(form);
-        let mut index = self.index_of(topic, form, KeyIndex::new).lock_owned().await;
+        let index = self.index_of(topic, form, KeyIndex::new).lock_owned().await;
+        self.find_in(index, who, topic, form, wanted, cut).await
+    }
+
+    /// `index` is that of `form`.
+    async fn find_in(
+        self: &Arc<Self>,
+        mut index: LockedIndex,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        form: &IndexForm,
+        wanted: WantedRows<'_>,
+        cut: Option<Cut>,
+    ) -> Result<Snapshot, QueryCause> {
         let is_new = index.partitions.is_empty();
         let is_mirrored =
             cut.is_some() || (is_new && self.processors.engine().image().mirror_of(topic.name()).is_some());
@@ -300,10 +340,11 @@ impl KeyIndexes {
             }
             WantedRows::Spellings(keys) => {
                 let keys = keys.to_vec();
-                let (places, index) =
-                    self.read(who, topic, index, keys.len(), move |index| index.places_in_any_spelling(&keys)).await?;
-                let has_other_spellings = index.has_other_spellings();
-                Snapshot { has_other_spellings, ..Snapshot::new(places, index.partitions.clone()) }
+                let found = self.read(who, topic, index, keys.len(), move |index| {
+                    Ok((index.places_in_any_spelling(&keys)?, index.find_other_spelling()?))
+                });
+                let ((places, other_spelling), index) = found.await?;
+                Snapshot { other_spelling, ..Snapshot::new(places, index.partitions.clone()) }
             }
             WantedRows::Values(values) => self.find_values(who, topic, index, values, None).await?,
             WantedRows::Times(times, values) => match index.minutes.values(values, times, self.list_places_max()) {
@@ -405,6 +446,14 @@ impl KeyIndexes {
         indexes.iter().filter(|known| Arc::ptr_eq(&known.topic, topic)).find_map(|known| form.served_by(&known.form))
     }
 
+    /// The call does not count as a use.
+    fn recently_used(&self, topic: &Arc<Topic>, form: &IndexForm) -> Option<SharedIndex> {
+        let indexes = self.indexes.lock();
+        let known = indexes.iter().find(|known| Arc::ptr_eq(&known.topic, topic) && known.form.is_for(form))?;
+        let is_usable = known.form.has_schemas_of(form) && known.used_at.elapsed() < IDLE_TIME;
+        if is_usable { known.index.clone().downcast().ok() } else { None }
+    }
+
     /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
     fn index_of<T: Send + 'static>(
         &self,
@@ -446,7 +495,7 @@ impl KeyIndexes {
 
 impl Snapshot {
     fn new(places: FoundPlaces, partitions: Vec<IndexedPartition>) -> Self {
-        Self { places, pages: None, bound: None, partitions, has_other_spellings: false, read: 0 }
+        Self { places, pages: None, bound: None, partitions, other_spelling: None, read: 0 }
     }
 }
 

@@ -19,7 +19,10 @@ use crate::error::QueryCause;
 use crate::key_index::{IndexForm, KeyForm, Place, Snapshot, WantedRows};
 use crate::service::QueryService;
 use crate::statements::produce_record;
-use crate::tombstones::key_form;
+use crate::tombstones::{key_form, read_uncommitted};
+
+/// An error shows at most so much of a key.
+const SHOWN_KEY_CHARS_MAX: usize = 200;
 
 /// A row after `VALUES`.
 pub(super) struct ProposedRow {
@@ -184,20 +187,33 @@ impl Change<'_> {
         let form = self.form.clone().with_spellings_of(KeyColumns::with_spellings(&self.plan.row).as_ref());
         let wanted = if form.can_have_twins() { WantedRows::Spellings(&hashes) } else { WantedRows::Keys(&hashes) };
         let form = IndexForm::of_keys(form);
-        let Snapshot { places, has_other_spellings, .. } =
+        let Snapshot { places, other_spelling, .. } =
             self.service.indexes.find(self.who, &self.topic, &form, wanted).await?;
         // The leader compares bytes, so it would not notice that such a producer has just created the row.
-        if has_other_spellings {
-            return Err(self.invalid(format!(
-                "{} has keys that are spelled in another way than INSERT writes them, such as with spaces, so ON \
-                 CONFLICT would not be atomic: write UPDATE, or DELETE these keys and write all keys in one spelling",
-                self.plan.name
-            )));
+        if let Some(place) = other_spelling {
+            return Err(self.spelling_refusal(place).await?);
         }
         if !places.hidden.is_empty() {
             return Err(self.split_key());
         }
         Ok(places.rows.into_iter().map(|place| (by_hash[&place.key].clone(), place)).collect())
+    }
+
+    /// The error for a table that has a key in another spelling at this place.
+    async fn spelling_refusal(&self, Place { partition, offset, .. }: Place) -> Result<QueryCause, QueryCause> {
+        let offsets = (partition, offset..offset.advance(1));
+        let key = read_uncommitted(self.service, self.who, &self.topic, offsets, String::new(), |key, fetched| {
+            if let Some(stored) = fetched.records().flatten().find_map(|stored| stored.record.key) {
+                *key = String::from_utf8_lossy(&stored).chars().take(SHOWN_KEY_CHARS_MAX).collect();
+            }
+        });
+        let key = key.await?;
+        Ok(self.invalid(format!(
+            "{} has keys that are spelled in another way than INSERT writes them, such as {key} at offset {offset} of \
+             partition {partition}, so ON CONFLICT would not be atomic: write UPDATE, or DELETE each such key and \
+             INSERT its row again, and make its producer use the spelling of INSERT",
+            self.plan.name
+        )))
     }
 
     /// Divides rows whose keys have none yet into appends.

@@ -38,6 +38,8 @@ pub(super) struct IndexFile {
     counts: Counts,
     /// The number of versions after the last sweep.
     swept_versions: usize,
+    /// The candidates before this position belong to deleted keys.
+    deleted_end: Vec<u8>,
 }
 
 /// A scan of all rows. It reads the places in pages, and keeps those that were the last of their key at its start.
@@ -84,7 +86,7 @@ impl IndexFile {
         }
         let file = PagedFile::temporary(storage, &folder.join(format!("keys-{}", random_id())), cache_bytes)?;
         let file = Arc::new(SharedFile(Some((file, unused))));
-        Ok(Self { file, scans: Vec::new(), counts: Counts::default(), swept_versions: 0 })
+        Ok(Self { file, scans: Vec::new(), counts: Counts::default(), swept_versions: 0, deleted_end: vec![CANDIDATES] })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -130,6 +132,7 @@ impl IndexFile {
         if new == 0 {
             return Ok(());
         }
+        self.deleted_end = vec![CANDIDATES];
         let must_sweep = self.counts.candidates + new > 2 * self.counts.places;
         let file = &**self.file;
         let count = &mut self.counts.candidates;
@@ -169,6 +172,23 @@ impl IndexFile {
             let rank = Rank(u64::from_be_bytes(field(at, 9)));
             if visit(Candidate { value, rank, place }) { Continue(()) } else { Break(()) }
         })
+    }
+
+    /// A value of any key that has a candidate. `later` has the entries that the file lacks.
+    pub(super) fn find_listed_value(&mut self, later: &Entries, now: &View) -> Result<Option<Place>, FileError> {
+        if !self.has_candidates() {
+            return Ok(None);
+        }
+        let mut last = self.deleted_end.clone();
+        let mut found = Ok(None);
+        self.file.scan(&self.deleted_end, &mut |at, key| {
+            at.clone_into(&mut last);
+            let places = self.places(&[KeyHash::from_bytes(field(key, 0))], later, now);
+            found = places.map(|places| places.rows.first().or(places.hidden.first()).copied());
+            if matches!(found, Ok(None)) { Continue(()) } else { Break(()) }
+        })?;
+        self.deleted_end = last;
+        found
     }
 
     /// Of some keys. `later` has the entries that the file lacks.

@@ -239,7 +239,7 @@ impl KeyIndex {
 
     /// The same with the other spellings of these keys.
     pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
-        if !self.has_other_spellings() {
+        if self.candidates.iter().len() == 0 && !self.file.as_ref().is_some_and(IndexFile::has_candidates) {
             return self.places_of(keys);
         }
         let view = self.view();
@@ -256,9 +256,16 @@ impl KeyIndex {
         self.places_of(&spellings)
     }
 
-    /// For an index without a column. Its file forgets a deleted spelling only at the next sweep.
-    pub(super) fn has_other_spellings(&self) -> bool {
-        self.candidates.iter().len() > 0 || self.file.as_ref().is_some_and(IndexFile::has_candidates)
+    /// Any value whose key SQL writes in another way. The index must have no column. Blocks if it has a file.
+    pub(super) fn find_other_spelling(&mut self) -> Result<Option<Place>, FileError> {
+        let view = self.view();
+        let mut places = self.candidates.iter().map(|candidate| candidate.place);
+        let found = places
+            .find(|place| view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place));
+        match &mut self.file {
+            Some(file) if found.is_none() => file.find_listed_value(&self.entries, &view),
+            Some(_) | None => Ok(found),
+        }
     }
 
     /// All rows of an index without a file.

@@ -15,11 +15,11 @@ use crate::key_index::{IndexForm, WantedRows, twin_warning};
 use crate::sample::readable_topic;
 use crate::tombstones::key_form;
 
-/// An `INSERT` waits at most so long for the key index, because only a warning depends on it.
+/// An `INSERT` waits at most so long for the index of a small table, because only a warning depends on it.
 const INDEX_WAIT: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
-    /// None for a principal that may not read the table.
+    /// None for a principal that may not read the table, and for a large table whose index is not ready.
     #[boxed]
     pub(super) async fn spelling_warning(&self, plan: &Plan) -> Option<Warning> {
         let Plan::Write { is_delete: false, name, topic, records, .. } = plan else { return None };
@@ -31,12 +31,12 @@ impl Attempt<'_> {
             IndexForm::of_keys(key_form(&self.service.engine, &topic, Some(&row)).with_spellings_of(Some(&columns)));
         let mut keys: Vec<_> = records.iter().filter_map(|new| Some(indexes.hasher.hash(new.key.as_ref()?))).collect();
         keys.sort_unstable();
-        let found = timeout(INDEX_WAIT, indexes.find(self.who, &topic, &form, WantedRows::Spellings(&keys)));
-        let found = found.await.ok()?.ok()?;
+        let found = timeout(INDEX_WAIT, indexes.find_if_ready(self.who, &topic, &form, WantedRows::Spellings(&keys)));
+        let found = found.await.ok()??;
         if let Some(twin) = found.places.rows.iter().find(|place| keys.binary_search(&place.key).is_err()) {
             return Some(twin_warning(self.who, topic.name(), *twin));
         }
-        found.has_other_spellings.then(|| {
+        found.other_spelling.is_some().then(|| {
             Warning::advice(format!(
                 "{name} has keys that are spelled in another way than INSERT writes them, such as with spaces, so a \
                  producer of such keys would not replace these rows: write all keys in one spelling"

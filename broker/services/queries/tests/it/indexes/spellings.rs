@@ -134,3 +134,41 @@ fn a_delete_erases_only_the_spellings_that_its_condition_selects() {
         }
     });
 }
+
+#[test]
+fn an_insert_into_a_large_table_uses_only_an_index_that_is_ready() {
+    on_one_node(async |node| {
+        node.create_table("t", 1).await;
+        node.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT)").await;
+        let insert = "INSERT INTO t VALUES (7, 1)";
+        for indexes in [0, 1] {
+            for _ in 0..3 {
+                produce(&node, "t", vec![record_at("007", r#"{"n":0}"#, 1); 3_400]).await;
+            }
+            assert_eq!((codes(&node, insert).await.len(), node.queries.stats().key_indexes), (0, indexes));
+            node.sql("SELECT n FROM t WHERE id = 7").await;
+            assert_eq!(codes(&node, insert).await, ["split-key"]);
+        }
+    });
+}
+
+#[test]
+fn on_conflict_names_each_key_in_another_spelling_until_all_are_written_again() {
+    // With little memory, the index has a file.
+    for memory_bytes in [1 << 30, 100 << 10] {
+        on_one_node(async |node| {
+            let node = node.with_sql_memory(memory_bytes);
+            node.create_table("t", 1).await;
+            node.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT)").await;
+            let keys = ["007", "008"].map(str::to_owned).into_iter().chain((10..3_000).map(|id| id.to_string()));
+            produce(&node, "t", keys.map(|key| record_at(&key, r#"{"n":0}"#, 1)).collect()).await;
+            let upsert = "INSERT INTO t VALUES (1, 1) ON CONFLICT DO NOTHING";
+            for _ in 0..2 {
+                let error = node.error(upsert).await.to_string();
+                let id = [7, 8].into_iter().find(|id| error.contains(&format!("such as 00{id} "))).expect(&error);
+                node.sql(&format!("DELETE FROM t WHERE id = {id}; INSERT INTO t VALUES ({id}, 0)")).await;
+            }
+            assert_eq!(node.sql(upsert).await[0]["rows"], 1);
+        });
+    }
+}
