@@ -205,6 +205,11 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
                 (&object, r#"data + '{"z":1}'"#, json!([]), &merged),
                 (&object, r#"COALESCE(TRY_CAST('x' AS JSON), TRY_CAST('{"a":1}' AS JSON))"#, json!([]), &object),
                 (&object, "?", json!(["[1]"]), &json!("[1]")),
+                (&object, r#"STRUCT(x := data || '{"z":1}', y := '[1]')"#, json!([]), &json!({"x": merged, "y": "[1]"})),
+                (&object, r#"ARRAY['{"a":1}'::jsonb]"#, json!([]), &json!([object])),
+                (&object, "ARRAY[data, 'x']", json!([]), &json!([object, "x"])),
+                (&object, r#"MAP('x' := '{"a":1}'::jsonb, 'y' := 'b')"#, json!([]), &json!({"x": object, "y": "b"})),
+                (&object, "STRUCT(x := ARRAY[data || ?])", json!([{"z": 1}]), &json!({"x": [merged]})),
             ] {
                 assert_eq!(assigned(&node, old, value, &params).await.expect(value), *new, "{value}");
             }
@@ -216,7 +221,16 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
             &node,
             r#"INSERT INTO t VALUES ('a', '{"a":1}', ''), ('b', '[1]'::JSON || '2', ''), ('c', '1'::JSON || '2', '');
             SELECT data AS v FROM t ORDER BY id; -- rows: [{"a":1},[1,2],[1,2]]
-            SELECT data || '[3]' AS v FROM t WHERE id = 'b'; -- rows: ["[1,2][3]"]"#,
+            SELECT data || '[3]' AS v FROM t WHERE id = 'b'; -- rows: ["[1,2][3]"]
+            UPDATE t SET data = CONCAT(data, '{"z":1}') WHERE id = 'a'; -- warning: write || to merge
+            UPDATE t SET data = CONCAT(data, data) WHERE id = 'b'; -- warning: write || to merge
+            UPDATE t SET data = CONCAT(data, ' ', name) WHERE id = 'c';
+            INSERT INTO t VALUES ('a', CONCAT('[1]'::JSON, '[2]'), ''); -- warning: write || to merge
+            CREATE TABLE u (id INT PRIMARY KEY, list ARRAY<JSON>, pair STRUCT<x JSON, y STRING>);
+            INSERT INTO u VALUES (1, ARRAY['{"a":1}'::JSON, 'x'], STRUCT(x := '[1]'::JSON, y := '[1]'));
+            UPDATE u SET pair = STRUCT(x := pair->x || '[2]', y := pair->y || '[2]');
+            SELECT list AS v FROM u; -- rows: [[{"a":1},"x"]]
+            SELECT pair AS v FROM u; -- rows: [{"x":[1,2],"y":"[1][2]"}]"#,
         )
         .await;
     });

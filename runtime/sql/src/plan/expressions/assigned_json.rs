@@ -16,6 +16,8 @@ use crate::types::Type;
 
 const PARSE: &str = "PARSE_JSON";
 const CONCAT_VALUES: &str = "CONCAT_VALUES";
+const CONCAT_WARNING: &str = "CONCAT and CONCAT_WS give a string, which replaces the JSON value: write || to merge \
+    JSON values, or cast the arguments to STRING";
 
 /// What a value is assigned to.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,13 +28,44 @@ pub(in crate::plan) enum JsonTarget {
     Field,
 }
 
-/// Marks an expression that is not resolved yet.
-pub(in crate::plan) fn mark(value: &mut Expr, target: JsonTarget) {
+/// Marks the JSON in an expression that is not resolved yet. `to` is the type of its target, such as `ARRAY<JSON>`.
+pub(in crate::plan) fn mark(value: &mut Expr, to: &Type, target: JsonTarget) {
+    if *to == Type::Json {
+        return mark_json(value, target);
+    }
+    if !has_json(to) {
+        return;
+    }
+    mark_node(value, target);
+    match (&mut value.kind, to) {
+        (ExprKind::Struct(fields), Type::Struct(declared)) => {
+            for (name, field) in fields {
+                if let Ok(Some(index)) = name.find(declared.iter().map(|(name, _)| name.as_str())) {
+                    mark(field, &declared[index].1, target);
+                }
+            }
+        }
+        (ExprKind::Array(_), Type::Array(element)) | (ExprKind::Map(_), Type::Map(element)) => {
+            alternatives(value).into_iter().for_each(|part| mark(part, element, target));
+        }
+        (ExprKind::Array(_) | ExprKind::Map(_), _) => (),
+        _ => alternatives(value).into_iter().for_each(|choice| mark(choice, to, target)),
+    }
+}
+
+fn mark_node(value: &mut Expr, target: JsonTarget) {
     if value.provenance == Provenance::Plain {
         value.provenance = Provenance::AssignedJson { is_column: target == JsonTarget::Column };
     }
+}
+
+fn mark_json(value: &mut Expr, target: JsonTarget) {
+    mark_node(value, target);
     match &mut value.kind {
-        ExprKind::Binary { operator: Operator::Concat, .. } | ExprKind::Cast { to: Type::Json, .. } => {
+        ExprKind::Array(_) | ExprKind::Map(_) => {
+            alternatives(value).into_iter().for_each(|element| mark_operand(element, target));
+        }
+        ExprKind::Binary { operator: Operator::Concat, .. } | ExprKind::Cast { to: Type::Json, .. } | ExprKind::Struct(_) => {
             value.children_mut().into_iter().for_each(|operand| mark_operand(operand, target));
         }
         ExprKind::Call { name, arguments, .. }
@@ -43,18 +76,18 @@ pub(in crate::plan) fn mark(value: &mut Expr, target: JsonTarget) {
         // A grouped value must keep the text that it has in `GROUP BY`.
         ExprKind::Query(inner) if inner.kind == SubqueryKind::Value && inner.query.group_by.values.is_empty() => {
             if let [SelectItem::Value { value, .. }] = &mut Arc::make_mut(&mut inner.query).items[..] {
-                mark(value, target);
+                mark_json(value, target);
             }
         }
-        _ => choices(value).into_iter().for_each(|choice| mark(choice, target)),
+        _ => alternatives(value).into_iter().for_each(|choice| mark_json(choice, target)),
     }
 }
 
-/// Writes out the marked parts of a resolved expression, from the inside.
-pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
+/// Writes out the marked parts of a resolved expression, from the inside. `warn` gets the warnings about them.
+pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut dyn FnMut(String)) {
     let Provenance::AssignedJson { is_column } = expr.provenance else { return };
     expr.provenance = Provenance::Plain;
-    expr.children_mut().into_iter().for_each(|child| write_out(child, names));
+    expr.children_mut().into_iter().for_each(|child| write_out(child, names, warn));
     match &mut expr.kind {
         ExprKind::String(_) if is_column => parse_literal(expr),
         ExprKind::Binary { operator: operator @ (Operator::Concat | Operator::Add), left, right } => {
@@ -95,14 +128,42 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) {
                 *expr = Expr::call(PARSE, vec![trees::only_if(is_json, value.clone())], expr.span);
             }
         }
-        _ => unify_as_json(choices(expr), names),
+        ExprKind::Call { name, arguments, .. } if name.is("CONCAT") || name.is("CONCAT_WS") => {
+            if is_meant_to_merge(arguments, is_column, names) {
+                warn(CONCAT_WARNING.to_owned());
+            }
+        }
+        _ => unify_as_json(alternatives(expr), names),
     }
+}
+
+fn has_json(sql_type: &Type) -> bool {
+    match sql_type {
+        Type::Array(element) | Type::Map(element) => has_json(element),
+        Type::Struct(fields) => fields.iter().any(|(_, field)| has_json(field)),
+        other => *other == Type::Json,
+    }
+}
+
+/// Whether the arguments of `CONCAT` look like JSON values, unlike those of `CONCAT(data->first, ' ', data->last)`.
+fn is_meant_to_merge(arguments: &[Expr], is_column: bool, names: &Names<'_>) -> bool {
+    let has_literal = arguments.iter().any(|argument| matches!(argument.kind, ExprKind::String(_)));
+    let has_container = arguments.iter().any(|argument| match &argument.kind {
+        ExprKind::String(text) => spells_container(text),
+        _ => trees::nested_parameter(argument).is_some(),
+    });
+    (has_container || (is_column && !has_literal))
+        && arguments.iter().any(|argument| type_of(argument, names) == Some(Type::Json))
+}
+
+fn spells_container(text: &str) -> bool {
+    json::check(text.as_bytes()).is_ok_and(|spelled| spelled.starts_with(['{', '[']))
 }
 
 /// A string literal in an operand is not the whole value, so it is not parsed without a cast.
 fn mark_operand(operand: &mut Expr, target: JsonTarget) {
     let is_concat = matches!(operand.kind, ExprKind::Binary { operator: Operator::Concat, .. });
-    mark(operand, if is_concat { target } else { JsonTarget::Field });
+    mark_json(operand, if is_concat { target } else { JsonTarget::Field });
 }
 
 /// The call for `||`. None if no operand is JSON, or if the operator concatenates arrays.
@@ -149,15 +210,18 @@ fn unify_as_json(choices: Vec<&mut Expr>, names: &Names<'_>) {
 fn parse_literal(value: &mut Expr) {
     if let ExprKind::String(text) = &value.kind
         && value.parameter().is_none()
-        && json::check(text.as_bytes()).is_ok_and(|spelled| spelled.starts_with(['{', '[']))
+        && spells_container(text)
     {
         *value = Expr::call(PARSE, vec![value.clone()], value.span);
     }
 }
 
-/// The values among which `CASE`, `COALESCE` or a similar function chooses. Any other expression has none.
-fn choices(expr: &mut Expr) -> Vec<&mut Expr> {
+/// The values that get one common type: those among which `CASE`, `COALESCE` or a similar function chooses, and the
+/// elements of `ARRAY` and `MAP`. Any other expression has none.
+fn alternatives(expr: &mut Expr) -> Vec<&mut Expr> {
     match &mut expr.kind {
+        ExprKind::Array(elements) => elements.iter_mut().collect(),
+        ExprKind::Map(entries) => entries.iter_mut().map(|(_, value)| value).collect(),
         ExprKind::Case { branches, otherwise, .. } => {
             branches.iter_mut().map(|(_, result)| result).chain(otherwise.as_deref_mut()).collect()
         }

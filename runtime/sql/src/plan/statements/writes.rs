@@ -195,10 +195,7 @@ impl Inserter {
     /// A key has the rules of a query, so that the same expression finds its row again.
     fn json_target(&self, place: &Place) -> Option<JsonTarget> {
         match place {
-            Place::Column(index) => {
-                let column = &self.columns[*index];
-                (column.sql_type == Type::Json && !column.is_key).then_some(JsonTarget::Column)
-            }
+            Place::Column(index) => (!self.columns[*index].is_key).then_some(JsonTarget::Column),
             Place::Field(_) | Place::Value => Some(JsonTarget::Field),
             Place::Key | Place::Time => None,
         }
@@ -246,7 +243,7 @@ impl Inserter {
                 reject_calls(expr, "INSERT … VALUES", catalog)?;
                 let mut expr = expr.clone();
                 if let Some(target) = self.json_target(place) {
-                    assigned_json::mark(&mut expr, target);
+                    assigned_json::mark(&mut expr, sql_type, target);
                 }
                 values.push(evaluator.evaluate(&expr, sql_type)?);
             }
@@ -352,7 +349,7 @@ impl<'a> Evaluator<'a> {
             Ok(true)
         })?;
         lists::write_out(&mut expr, &self.names)?;
-        assigned_json::write_out(&mut expr, &self.names);
+        assigned_json::write_out(&mut expr, &self.names, &mut |warning| add_warning(&mut self.warnings, warning));
         meanings::settle(&mut expr, &self.names);
         let value = bind_as(&expr, sql_type, &mut NoColumns)?.evaluate(&[], &mut self.faults).into_owned();
         if let Some(detail) = self.faults.too_large() {
@@ -367,9 +364,7 @@ impl<'a> Evaluator<'a> {
             if fault.code == WarningCode::NullValue {
                 return Err(SqlError::invalid(span, format!("the expression {}", fault.cause)));
             }
-            if self.warnings.len() < WARNINGS_MAX {
-                self.warnings.push(format!("a row {} ({})", fault.cause, fault.detail));
-            }
+            add_warning(&mut self.warnings, format!("a row {} ({})", fault.cause, fault.detail));
         }
         Ok(())
     }
@@ -382,5 +377,11 @@ impl<'a> Evaluator<'a> {
             return Err(SqlError::too_large(span, detail));
         }
         Ok(())
+    }
+}
+
+fn add_warning(warnings: &mut Vec<String>, warning: String) {
+    if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
+        warnings.push(warning);
     }
 }

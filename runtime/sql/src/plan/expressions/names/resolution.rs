@@ -76,7 +76,7 @@ impl Names<'_> {
         }
         postgres::write_out(&mut resolved, self)?;
         lists::write_out(&mut resolved, self)?;
-        assigned_json::write_out(&mut resolved, self);
+        assigned_json::write_out(&mut resolved, self, &mut |warning| self.planner.notes.add_slip(warning));
         meanings::settle(&mut resolved, self);
         ratios::widen(&mut resolved, self)?;
         Ok(resolved)

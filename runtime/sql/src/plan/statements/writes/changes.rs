@@ -67,10 +67,8 @@ pub(in crate::plan) fn update(
         }
         check_one_row(value)?;
         let mut value = value.clone();
-        if sql_type == Type::Json {
-            let is_declared = target.row.columns.is_some();
-            assigned_json::mark(&mut value, if is_declared { JsonTarget::Column } else { JsonTarget::Field });
-        }
+        let json_target = if target.row.columns.is_some() { JsonTarget::Column } else { JsonTarget::Field };
+        assigned_json::mark(&mut value, &sql_type, json_target);
         let new = if is_literal(&value) {
             NewValue::Constant(evaluator.evaluate(&value, &sql_type)?)
         } else {
