@@ -86,7 +86,13 @@ impl IndexFile {
         }
         let file = PagedFile::temporary(storage, &folder.join(format!("keys-{}", random_id())), cache_bytes)?;
         let file = Arc::new(SharedFile(Some((file, unused))));
-        Ok(Self { file, scans: Vec::new(), counts: Counts::default(), swept_versions: 0, deleted_end: vec![CANDIDATES] })
+        Ok(Self {
+            file,
+            scans: Vec::new(),
+            counts: Counts::default(),
+            swept_versions: 0,
+            deleted_end: vec![CANDIDATES],
+        })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

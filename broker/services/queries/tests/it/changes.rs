@@ -205,7 +205,12 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
                 (&object, r#"data + '{"z":1}'"#, json!([]), &merged),
                 (&object, r#"COALESCE(TRY_CAST('x' AS JSON), TRY_CAST('{"a":1}' AS JSON))"#, json!([]), &object),
                 (&object, "?", json!(["[1]"]), &json!("[1]")),
-                (&object, r#"STRUCT(x := data || '{"z":1}', y := '[1]')"#, json!([]), &json!({"x": merged, "y": "[1]"})),
+                (
+                    &object,
+                    r#"STRUCT(x := data || '{"z":1}', y := '[1]')"#,
+                    json!([]),
+                    &json!({"x": merged, "y": "[1]"}),
+                ),
                 (&object, r#"ARRAY['{"a":1}'::jsonb]"#, json!([]), &json!([object])),
                 (&object, "ARRAY[data, 'x']", json!([]), &json!([object, "x"])),
                 (&object, r#"MAP('x' := '{"a":1}'::jsonb, 'y' := 'b')"#, json!([]), &json!({"x": object, "y": "b"})),
@@ -248,7 +253,11 @@ fn a_row_keeps_a_time_and_a_new_column_is_no_misspelling() {
             UPDATE t SET at = '2026-02-01';
             CREATE OR REPLACE TABLE t (id INT PRIMARY KEY, at STRING, title STRING, titles INT) WITH (TIMESTAMP='at');
             CREATE OR REPLACE TABLE t (id INT PRIMARY KEY, at STRING, titel STRING) WITH (TIMESTAMP='at');
-            -- warning: did you mean title?",
+            -- warning: did you mean title?
+            INSERT INTO t VALUES (2, NULL, 'x'), (3, NULL, 'x'); -- warning: no valid time in at
+            INSERT INTO t VALUES (2, 'soon', 'x'); -- warning: no valid time in at
+            CREATE STREAM s (id INT, at TIMESTAMP) WITH (TIMESTAMP='at');
+            INSERT INTO s (id) VALUES (1); -- warning: no valid time in at",
         )
         .await;
     });

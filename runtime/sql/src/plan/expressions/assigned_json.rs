@@ -65,7 +65,9 @@ fn mark_json(value: &mut Expr, target: JsonTarget) {
         ExprKind::Array(_) | ExprKind::Map(_) => {
             alternatives(value).into_iter().for_each(|element| mark_operand(element, target));
         }
-        ExprKind::Binary { operator: Operator::Concat, .. } | ExprKind::Cast { to: Type::Json, .. } | ExprKind::Struct(_) => {
+        ExprKind::Binary { operator: Operator::Concat, .. }
+        | ExprKind::Cast { to: Type::Json, .. }
+        | ExprKind::Struct(_) => {
             value.children_mut().into_iter().for_each(|operand| mark_operand(operand, target));
         }
         ExprKind::Call { name, arguments, .. }

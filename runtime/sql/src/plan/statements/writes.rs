@@ -12,6 +12,7 @@ use levada_model::{Timestamp, WarningCode};
 pub use self::changes::ChangePlan;
 pub(in crate::plan) use self::changes::{delete, update};
 pub use self::edit::RowEdit;
+use self::edit::RowTime;
 pub(in crate::plan) use self::returning::check_returning;
 pub use self::upserts::ProposedRows;
 pub(in crate::plan) use self::upserts::upsert;
@@ -201,6 +202,17 @@ impl Inserter {
         }
     }
 
+    /// The index of the declared column that gives each row its time.
+    fn time_column(&self) -> Result<Option<(usize, RowTime)>, SqlError> {
+        for (index, column) in self.columns.iter().enumerate() {
+            let name = Name { is_quoted: false, ..Name::exact(&column.name) };
+            if let Some(time) = RowTime::of(&name, &self.target.row)? {
+                return Ok(Some((index, time)));
+            }
+        }
+        Ok(None)
+    }
+
     /// A row of a table replaces the whole row of its key.
     fn missing_columns_warning(&self) -> Result<Option<String>, SqlError> {
         let named: Vec<_> = self
@@ -232,6 +244,7 @@ impl Inserter {
         let planner = Planner::new(catalog, settings, Mode::Bounded);
         let mut records = Vec::new();
         let mut evaluator = Evaluator::new(&planner);
+        let time_column = self.time_column()?;
         for (row, span) in rows {
             if row.len() != self.places.len() {
                 let detail =
@@ -246,6 +259,18 @@ impl Inserter {
                     assigned_json::mark(&mut expr, sql_type, target);
                 }
                 values.push(evaluator.evaluate(&expr, sql_type)?);
+            }
+            if let Some((index, time)) = &time_column {
+                let given = self.places.iter().position(|(place, _)| *place == Place::Column(*index));
+                // A schema may have a default for a column that is left out.
+                if given.map_or(self.schemas[1].is_none(), |given| !time.accepts(&values[given])) {
+                    let column = Name::exact(&self.columns[*index].name);
+                    let warning = format!(
+                        "a row has no valid time in {column}, which is the TIMESTAMP column, so every query skips the \
+                         row: insert it with a time"
+                    );
+                    add_warning(&mut evaluator.warnings, warning);
+                }
             }
             let record =
                 self.record(values, &mut evaluator.faults).map_err(|detail| SqlError::invalid(*span, detail))?;

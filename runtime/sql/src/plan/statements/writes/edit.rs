@@ -226,7 +226,7 @@ impl RowTime {
         Ok(Some(Self { pattern: pattern.map(Arc::new) }))
     }
 
-    fn accepts(&self, value: &Value<'_>) -> bool {
+    pub(super) fn accepts(&self, value: &Value<'_>) -> bool {
         matches!(to_time(value.borrowed(), self.pattern.as_deref(), &mut Doubts::Settled), Ok(Value::Timestamp(..)))
     }
 }
