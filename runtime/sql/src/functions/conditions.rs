@@ -105,7 +105,34 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
         code: Code::Scalar(coalesce),
     },
+    FunctionInfo {
+        name: "WARN_IF",
+        signatures: &["WARN_IF(T, BOOLEAN, reason STRING) -> T"],
+        summary: "The first argument, unchanged. If the condition is true, the query gets a warning with the code `advice`.",
+        example: "WARN_IF(7, 7 > 9, 'a large number')",
+        result: "7",
+        arguments: 3..=3,
+        since: Feature::SqlJsonValues,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
+        code: Code::Scalar(warn_if),
+    },
 ];
+
+fn warn_if(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    call.expect(1, &Type::Boolean)?;
+    let Some(Value::String(reason)) = call.constant(2) else {
+        return Err(call.error(Some(2), "the reason must be a constant: write a string such as 'a large number'"));
+    };
+    let reason = format!("that is {reason}");
+    let label = call.operands[0].bound.label().to_owned();
+    Ok(Function::new(call.ty(0).clone(), move |args| {
+        let value = args.value(0);
+        if matches!(args.value(1), Value::Boolean(true)) {
+            args.faults().advise(&label, &reason, &value);
+        }
+        Ok(value)
+    }))
+}
 
 fn coalesce(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(call.unify(0..call.len())?, |args| {

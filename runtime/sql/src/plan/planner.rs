@@ -131,6 +131,12 @@ impl<'a> Planner<'a> {
         self.notes.needs.borrow_mut().add(feature);
     }
 
+    /// Whether the query can check its values as it runs, to give advice. The documents of a persistent query must stay
+    /// as they are, and the bearer of a ticket gets no advice.
+    pub(super) fn can_advise(&self) -> bool {
+        self.mode != Mode::Persistent && self.ticket.is_none()
+    }
+
     /// Adds a warning to the plan, unless it has the same one.
     pub(super) fn warn(&self, warning: String) {
         let mut warnings = self.warnings.borrow_mut();

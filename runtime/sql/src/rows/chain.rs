@@ -141,6 +141,7 @@ impl RowChain {
         }
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
         chain.reader.decodes_payload = row.decodes_payload;
+        chain.reader.warns_of_json_null = row.warns_of_json_null;
         chain.has_non_finite = row.format.value.schema_type().is_some();
         if !chain.has_non_finite && !row.decodes_connect_types {
             chain.cut_parts = None;
@@ -290,6 +291,7 @@ impl RowChain {
                 value: None,
                 value_columns: None,
                 decodes_payload: false,
+                warns_of_json_null: false,
                 fields,
                 time: None,
             },

@@ -47,6 +47,8 @@ pub(super) struct Reader {
     pub(super) value_columns: Option<usize>,
     /// Whether the member `payload` is read with the `schema` beside it.
     pub(super) decodes_payload: bool,
+    /// Whether a `JSON` column with the value `null` causes advice.
+    pub(super) warns_of_json_null: bool,
     pub(super) fields: Fields,
     pub(super) time: Option<(Box<Load>, Option<TimePattern>)>,
 }

@@ -229,6 +229,9 @@ impl<'a> Run<'a> {
                 Operation::Load(slot, load) => {
                     self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| self.load_rest(load, failure));
                     self.warn_of_cut_times(load);
+                    if self.program.reader.warns_of_json_null {
+                        self.warn_of_json_null(load);
+                    }
                     check_for_placeholder(&self.slots[*slot], &mut self.faults);
                 }
                 Operation::AddExcess { slot, from, load } => {
@@ -314,6 +317,15 @@ impl<'a> Run<'a> {
         match value {
             Ok(value) if load.ty.is_nested() => self.faults.spend(value.size_bytes()).map(|()| value),
             other => other,
+        }
+    }
+
+    fn warn_of_json_null(&mut self, load: &Load) {
+        if let (Place::Member(index), Type::Json) = (&load.place, &load.ty)
+            && matches!(self.found[*index].get(), Ok(Some(&"null")))
+        {
+            let reason = "that is JSON's null, which counts as NULL here, unlike in PostgreSQL";
+            self.faults.advise(&load.label, reason, &Value::Null);
         }
     }
 

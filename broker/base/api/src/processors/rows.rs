@@ -43,6 +43,10 @@ pub struct ProcessorRow {
     /// or a format that uses schemas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_connect_types: bool,
+    /// Whether a `JSON` column with the value `null` causes advice. A mirror leaves out the columns that are NULL, so
+    /// such a value is JSON's `null` in the database. Only a query that is not stored sets this field.
+    #[serde(skip)]
+    pub warns_of_json_null: bool,
 }
 
 /// Whether a topic's records are read as a stream or a table.

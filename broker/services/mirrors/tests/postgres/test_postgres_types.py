@@ -9,6 +9,8 @@ CREATE TABLE authors (id bigserial PRIMARY KEY, name varchar(50), email varchar(
 CREATE TABLE posts (
     id bigserial PRIMARY KEY, author_id bigint, title text, meta jsonb, cents bigint, price numeric(9, 2), score int, rating real,
     day date, created timestamptz, edited timestamptz, took interval, days daterange, qty numeric(36, 18));
+CREATE TYPE pair AS (n int, name text);
+CREATE TABLE settings (id int PRIMARY KEY, body jsonb, couple pair, size bigint);
 CREATE TABLE countries (code char(5) PRIMARY KEY);
 CREATE TABLE cities (id int PRIMARY KEY, country varchar(5) REFERENCES countries);
 
@@ -18,6 +20,7 @@ INSERT INTO posts SELECT n, n % 4 + 1, 'Post ' || n || '%', jsonb_build_object('
     727 * n, n * 1.25 - 6.25, nullif(n % 5, 0), n / 10.0, date '2026-01-15' + n * 20, timestamptz '2026-01-01 00:00Z' + n * interval '50 h',
     timestamptz '2026-02-01 00:00Z' + n * interval '61 h', n * interval '30 min', '[2025-01-01,2025-02-01)', n * 4e-11
     FROM generate_series(1, 12) n;
+INSERT INTO settings VALUES (1, 'null', '(,)', 0), (2, NULL, NULL, 5000000001), (3, '{"a": [1, 2], "b": "[x"}', '(1,a)', 7);
 INSERT INTO countries VALUES ('ab');
 INSERT INTO cities VALUES (1, 'ab')
 """
@@ -46,6 +49,13 @@ SELECT date_trunc('month', created AT TIME ZONE 'Europe/Lisbon') AS a, avg(extra
 SELECT id, extract(epoch FROM took) / 60 AS a FROM posts WHERE edited - created > interval '32 days' AND edited > created
 SELECT d::date AS day, count(p.id) AS n FROM generate_series(timestamptz '2026-01-01', '2026-01-06', interval '1 day') d LEFT JOIN posts p ON p.created::date = d::date GROUP BY 1
 SELECT 1 AS one FROM authors WHERE id IN (SELECT author_id FROM posts GROUP BY 1 HAVING sum(cents) / 100 > 130) LIMIT 1
+SELECT id, body ->> 'b' AS b FROM settings
+SELECT meta ->> 'level' AS level, stddev(cents) AS a FROM posts GROUP BY 1
+SELECT id FROM settings WHERE body IS NULL -- warns: JSON's null
+SELECT DISTINCT body FROM (SELECT body FROM settings) s -- warns: JSON's null
+SELECT body ->> 'a' FROM settings -- warns: lacks the spaces
+SELECT id FROM settings WHERE couple IS NULL -- warns: a NULL field
+SELECT stddev(size) FROM settings -- warns: PostgreSQL rounds it
 SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT count(*) / sum(count(*)) OVER () FROM posts GROUP BY author_id -- warns: CAST(COUNT(*) AS DECIMAL(28,13))
 SELECT id FROM cities JOIN countries ON code = country -- warns: RTRIM

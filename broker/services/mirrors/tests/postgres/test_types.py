@@ -89,8 +89,9 @@ def test_a_copy_and_the_stream_give_the_same_values_whatever_the_databases_setti
     lines = list(mirror.broker.lines("SELECT * FROM things WHERE id = 2"))
     [types] = [[column["type"] for column in line["columns"]] for line in lines if line["type"] == "columns"]
     assert types == ["INT", *(value[3] for value in VALUES)]
-    [row] = mirror.broker.rows("SELECT * FROM things WHERE id = 2")
-    assert None not in row
+    result = mirror.broker.sql("SELECT * FROM things WHERE id = 2")
+    assert None not in result.rows[0]
+    assert ["rounded to 10 digits" in warning for warning in result.warnings] == [True]
     mirror.act("copy")
     assert mirror.wait_for("following")["copy"]["differences"] == 0
 

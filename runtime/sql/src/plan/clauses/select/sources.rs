@@ -207,6 +207,8 @@ impl Select<'_> {
             row.decodes_payload = source.has_payload();
         }
         row.decodes_connect_types = schemas::may_have_connect_types(declaration, planner.catalog);
+        row.warns_of_json_null =
+            planner.notes.uses_whole_json.get() && planner.can_advise() && declaration.is_mirrored();
         let conditions: Vec<_> = self.conditions.iter().chain(self.joins.iter().flat_map(JoinClause::values)).collect();
         let named = &mut planner.sources.borrow_mut()[stored.index];
         named.fields.clone_from(&source.fields);

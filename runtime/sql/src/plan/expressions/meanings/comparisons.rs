@@ -55,6 +55,9 @@ pub(in crate::plan) fn check_using(sides: [&Expr; 2], names: &Names<'_>) {
 pub(in crate::plan) fn check_set(columns: &[Column], compares_rows: bool, planner: &Planner<'_>) {
     let needed = if compares_rows { EQUATABLE } else { TYPES };
     for column in columns {
+        if compares_rows && column.database_type.as_ref().is_some_and(|known| known.is(DOCUMENT)) {
+            planner.notes.uses_whole_json.set(true);
+        }
         if let Some(known) = column.database_type.as_ref().filter(|known| known.roles & needed == 0) {
             let shown = Name::exact(&column.name).to_string();
             let warning = difference(&shown, known).unwrap_or_else(|| unknown_comparison(&shown));
@@ -74,6 +77,7 @@ impl Check<'_> {
             }
             return;
         }
+        self.note_whole_json(values);
         let Some(common) = common_type(values) else { return };
         // An operator measures an interval. A sort or a group would compare its months first.
         let intervals = if values.len() > 1 { INTERVAL } else { 0 };

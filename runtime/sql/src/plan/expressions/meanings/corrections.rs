@@ -27,7 +27,25 @@ const STRICT_FIELD: &str = "CASE WHEN x IS NOT NULL OR CONTAINS_ALL(y, z) THEN A
 const STRICT_ELEMENT: &str =
     "CASE WHEN x IS NOT NULL OR CONTAINS_ALL(y, '[null]') AND JSON_ARRAY_LENGTH(y) >= z THEN ARRAY[x] END";
 
+/// Where only the data show whether a result differs, the query checks its values as it runs.
+pub(super) const FIELD_TEXT: &str = "WARN_IF(x, LEFT(x, 1) IN ('{', '[') AND LEFT(TO_JSON_STRING(y), 1) <> '\"', \
+    'an object or an array, whose text lacks the spaces that PostgreSQL writes: write -> instead of ->>')";
+pub(super) const DEVIATION: &str =
+    "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it to few digits after the point')";
+pub(super) const COMPOSITE: &str = "WARN_IF(x, x LIKE '(,%' OR x LIKE '(%,)' OR x LIKE '(%,,%' OR x = '()', \
+    'a row with a NULL field, which IS NULL tests only in PostgreSQL')";
+
 impl Check<'_> {
+    /// Puts one of these checks around a value, which is `x` in the template. Its first operand is `y`.
+    pub(super) fn watch(&self, value: &mut Expr, template: &str) {
+        let operands: Vec<_> = [&*value].into_iter().chain(value.children()).collect();
+        if self.names.planner.can_advise()
+            && let Some(watched) = self.fill(template, &operands)
+        {
+            *value = watched;
+        }
+    }
+
     /// Trims the `char(n)` operands with these indexes, and applies the template of a rule. False if it cannot.
     pub(super) fn correct(&self, expr: &mut Expr, padded: &[usize], template: Option<&str>) -> bool {
         for (_, operand) in expr.children_mut().into_iter().enumerate().filter(|(index, _)| padded.contains(index)) {

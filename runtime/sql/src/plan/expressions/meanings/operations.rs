@@ -5,10 +5,11 @@
 //! get PostgreSQL's result (`corrections`).
 
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, unknown_time};
-use super::corrections::is_equality;
+use super::corrections::{COMPOSITE, DEVIATION, FIELD_TEXT, is_equality};
 use super::roles::{
-    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PRINTED, PostgresType,
-    REAL, ROW, Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, OTHER, PADDED, PRINTED,
+    PostgresType, REAL, ROW, Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, truth_of,
+    with_arrays,
 };
 use super::rules::{self, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -145,9 +146,19 @@ impl<'a> Check<'a> {
         self.warn(format!("{} is not known to give PostgreSQL's result{remedy}", self.names.shown(expr)));
     }
 
+    /// A column whose whole value is JSON's `null` counts as NULL, so its reader must warn.
+    pub(super) fn note_whole_json(&self, operands: &[Value<'_>]) {
+        if operands.iter().any(|operand| operand.is(DOCUMENT)) {
+            self.names.planner.notes.uses_whole_json.set(true);
+        }
+    }
+
     /// For an expression whose children have these types.
     fn operation(&self, expr: &mut Expr, mut types: Vec<Known>, is_rounded: bool) -> Known {
         let boolean = Some(PostgresType::new(BOOLEAN));
+        if !matches!(expr.kind, ExprKind::Field { .. } | ExprKind::Index { .. }) {
+            self.note_whole_json(&values(expr, &types));
+        }
         if self.compare_json(expr, &mut types) {
             return boolean;
         }
@@ -169,7 +180,12 @@ impl<'a> Check<'a> {
                 self.has_enough_digits(expr, &known, is_rounded).then_some(known)
             }
             ExprKind::Negate(_) => self.apply("-", expr, &types),
-            ExprKind::IsNull { .. } => self.apply("IS_NULL", expr, &types),
+            ExprKind::IsNull { .. } => {
+                if values(expr, &types)[0].is(OTHER) {
+                    self.watch(expr.children_mut().pop()?, COMPOSITE);
+                }
+                self.apply("IS_NULL", expr, &types)
+            }
             ExprKind::Like { .. } => {
                 let known = self.apply("LIKE", expr, &types)?;
                 Self::escape_with_backslash(expr);
@@ -282,6 +298,10 @@ impl<'a> Check<'a> {
                 let known = self.apply(name.trim_end_matches('s'), expr, &types)?;
                 Some(if is_extracted { known } else { PostgresType::new(DOUBLE | (known.roles & PRINTED)) })
             }
+            "STDDEV_SAMP" | "STDDEV_POP" if values(expr, &types)[0].is(INEXACT) => {
+                self.watch(expr, DEVIATION);
+                Some(PostgresType::new(INEXACT))
+            }
             name if rules::is_shared(name) => self.apply(name, expr, &types),
             _ => self.of_meaning(expr, of(expr, self.names)),
         }
@@ -358,7 +378,13 @@ impl<'a> Check<'a> {
                 return Some(PostgresType::new(BOOLEAN));
             }
             // The operator `->>`.
-            Type::String if written.is_none() && from.is(JSON) => return Some(PostgresType::new(TEXT)),
+            Type::String if written.is_none() && from.is(JSON) => {
+                // In a comparison, it keeps the form that an index has.
+                if !is_rounded {
+                    self.watch(expr, FIELD_TEXT);
+                }
+                return Some(PostgresType::new(TEXT));
+            }
             Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
             Type::String => "::TEXT",
             Type::Int | Type::BigInt => "::INT",
@@ -474,15 +500,6 @@ impl<'a> Check<'a> {
 fn shows_missing_zone(arguments: &[Value<'_>]) -> bool {
     narrowest(arguments[0].roles()) == LOCAL
         && text_of(arguments[1].expr).is_some_and(|pattern| pattern.to_ascii_uppercase().contains("TZ"))
-}
-
-/// PostgreSQL's spellings of a boolean.
-fn truth_of(text: &str) -> Option<bool> {
-    match &*text.trim().to_ascii_lowercase() {
-        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
-        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
-        _ => None,
-    }
 }
 
 /// The first children, as far as they have types.

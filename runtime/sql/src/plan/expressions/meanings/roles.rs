@@ -153,7 +153,8 @@ impl PostgresType {
     /// A string literal takes the type of the value beside it. It has the role of each type that reads it correctly.
     pub(super) fn of_literal(text: &str) -> Self {
         let roles = [
-            with_implied(TEXT | PADDED | ENUM | BOOLEAN) & !ZONE,
+            with_implied(TEXT | PADDED | ENUM) & !ZONE,
+            role_if(truth_of(text).is_some() && !text.trim().starts_with(['o', 'O', '0', '1']), BOOLEAN),
             role_if(text.trim() != "null", DOCUMENT | JSON),
             role_if(!text.is_empty(), FILLED),
             role_if(text.contains('/') || text.eq_ignore_ascii_case("UTC"), ZONE),
@@ -214,6 +215,15 @@ pub(super) fn narrowest(roles: Roles) -> Roles {
 
 pub(super) fn role_if(has_role: bool, role: Roles) -> Roles {
     if has_role { role } else { 0 }
+}
+
+/// PostgreSQL's spellings of a boolean. Without a cast, Levada reads neither `on` and `off`, nor digits.
+pub(super) fn truth_of(text: &str) -> Option<bool> {
+    match &*text.trim().to_ascii_lowercase() {
+        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
 }
 
 fn with_implied(roles: Roles) -> Roles {
