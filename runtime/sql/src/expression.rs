@@ -466,6 +466,13 @@ fn element<'a>(list: Value<'a>, index: Value<'_>) -> Result<Value<'a>, Failure> 
         (Value::Map(entries), Value::String(key)) => {
             entries.binary_search_by(|entry| (*entry.0).cmp(&key)).ok().map(|index| entries[index].1.clone())
         }
+        // As in PostgreSQL's paths, such a position counts from 0.
+        (Value::Json(json), Value::String(key))
+            if json.starts_with('[')
+                && let Ok(position) = key.parse::<i32>() =>
+        {
+            Some(element(Value::Json(json), Value::Int(i64::from(position) + i64::from(position >= 0)))?)
+        }
         (json, Value::String(key)) => Some(member(json, &key, true)?),
         (json, index @ Value::Int(_)) => Some(element(json.convert(&Type::Array(Type::Json.into()))?, index)?),
         _ => return Err(expected(&Type::Int)),

@@ -14,7 +14,7 @@ test.each([
   ],
   ["a; b 'c'';", "b 'c'';"],
   [' ; -- nothing', ''],
-  ["SELECT j #>> '{a}' FROM t; DELETE FROM t", 'DELETE FROM t'],
+  ["SELECT j->from #>> '{a}' FROM t; DELETE FROM t", 'DELETE FROM t'],
   ['#> a; b\nSELECT j #--- c; d', 'SELECT j'],
 ])('the last statement of %j is %j', (text, expected) => {
   expect(lastStatement(text).text).toBe(expected);

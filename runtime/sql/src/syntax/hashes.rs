@@ -16,7 +16,7 @@ use crate::types::Type;
 /// Parses the statements that a client sends. `#>` and `#>>` are operators in them.
 ///
 /// # Errors
-/// Also if a definition has such an operator, or if a comment that looks like one hides the `WHERE` of a change.
+/// Also if a definition has such an operator, or if a comment with `#` hides the `WHERE` of a change.
 pub fn parse_request(text: &str) -> Result<Vec<Statement>, SqlError> {
     let mut parser = Parser::with_rule(HashRule::Operator, text)?;
     parser.all_tokens().split(|token| token.is(";")).try_for_each(reject_hidden_condition)?;
@@ -39,7 +39,7 @@ pub fn check_text_to_store(text: &str) -> Result<(), SqlError> {
 }
 
 impl Parser<'_> {
-    /// One of the [`HASH_OPERATORS`], and its path. `data #>> '{a,0}'` becomes `data->'a'->>0`.
+    /// One of the [`HASH_OPERATORS`], and its path. `data #>> '{a,0}'` becomes `(data->'a')['0']` as a string.
     pub(super) fn hash_operation(&mut self, mut value: Expr) -> Result<ExprKind, SqlError> {
         let symbol = self.advance();
         if !symbol.is("#>") && !symbol.is("#>>") {
@@ -88,14 +88,15 @@ fn is_plain(step: &str) -> bool {
     !step.is_empty() && !step.contains(['"', '\\', '{', '}']) && !step.eq_ignore_ascii_case("NULL")
 }
 
-/// A number is a position from 0, or from the end if it is negative.
+/// A number can be the name of a field or a position in an array, and only an index with a string takes both.
 fn part_of(value: Expr, step: &str, span: Span) -> ExprKind {
     let value = value.into();
-    let Ok(position) = step.parse::<i32>().map(i64::from) else {
-        return ExprKind::Field { value, name: Name { text: step.to_owned(), is_quoted: true, span } };
-    };
-    let index = if position < 0 { position } else { position + 1 };
-    ExprKind::Index { value, index: Expr::new(ExprKind::Number(index.to_string()), span).into() }
+    let text = step.to_owned();
+    if step.parse::<i32>().is_ok() {
+        ExprKind::Index { value, index: Expr::new(ExprKind::String(text), span).into() }
+    } else {
+        ExprKind::Field { value, name: Name { text, is_quoted: true, span } }
+    }
 }
 
 fn reject_operators(tokens: &[Token<'_>]) -> Result<(), SqlError> {
@@ -114,9 +115,13 @@ fn reject_operators(tokens: &[Token<'_>]) -> Result<(), SqlError> {
 fn reject_hidden_condition(statement: &[Token<'_>]) -> Result<(), SqlError> {
     let is_change = statement.windows(2).any(|pair| pair[0].is("DELETE") && pair[1].is("FROM"))
         || ["UPDATE", "SET"].iter().all(|word| statement.iter().any(|token| token.is(word)));
-    let mut after_last_where = statement.iter().rev().take_while(|token| !token.is("WHERE"));
-    match after_last_where.find(|token| has_where(token.hash)) {
-        Some(token) if is_change => {
+    let mut depth = 0;
+    let has_condition = statement.iter().any(|token| {
+        depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+        depth == 0 && token.is("WHERE")
+    });
+    match statement.iter().find(|token| has_where(token.hash)) {
+        Some(token) if is_change && !has_condition => {
             let detail = format!(
                 "{} is a comment that hides a WHERE, because there is no operator #: for a comment, write --",
                 echo(&token.hash.trim().replace(char::is_control, " "))

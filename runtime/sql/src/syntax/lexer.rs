@@ -27,9 +27,11 @@ pub(super) struct Token<'a> {
     /// As it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
-    /// The text up to the end of the next comment, if that begins with `#` and looks like an operator of PostgreSQL.
-    /// Otherwise it is empty.
+    /// The text up to the end of a comment with `#` after it, if that looks like an operator of PostgreSQL or has the word
+    /// `WHERE`. Otherwise it is empty.
     pub(super) hash: &'a str,
+    /// Whether that comment looks like an operator.
+    pub(super) has_false_operator: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,15 +53,6 @@ impl Token<'_> {
     /// Whether it is this keyword, in any case, or this symbol.
     pub(super) fn is(&self, text: &str) -> bool {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(text)
-    }
-
-    /// Whether it can be the last token of an operand.
-    fn can_end_value(&self) -> bool {
-        match self.kind {
-            TokenKind::Word => !is_reserved(self.text) || ["NULL", "TRUE", "FALSE"].iter().any(|word| self.is(word)),
-            TokenKind::Number | TokenKind::QuotedName | TokenKind::String | TokenKind::Symbol(")" | "]" | "?") => true,
-            _ => false,
-        }
     }
 
     /// Its place, with its [`hash`](Self::hash).
@@ -92,9 +85,11 @@ pub(super) fn tokens_by(rule: HashRule, text: &str) -> Vec<Token<'_>> {
     while let Some(first) = text[start..].chars().next() {
         levada_model::cancellation_point();
         let rest = &text[start..];
-        let may_be_operator =
-            first == '#' && rule == HashRule::Operator && tokens.last().is_some_and(Token::can_end_value);
-        let (kind, length) = if may_be_operator && let Some(symbol) = hash_operator(rest) {
+        let follows_value = first == '#' && ends_with_value(&tokens);
+        let (kind, length) = if follows_value
+            && rule == HashRule::Operator
+            && let Some(symbol) = hash_operator(rest)
+        {
             (Some(TokenKind::Symbol(symbol)), symbol.len())
         } else {
             next(rest, first)
@@ -102,20 +97,25 @@ pub(super) fn tokens_by(rule: HashRule, text: &str) -> Vec<Token<'_>> {
         let end = start + length;
         if let Some(kind) = kind {
             let span = Span { start: start as u32, end: end as u32 };
-            tokens.push(Token { kind, text: &text[start..end], span, hash: "" });
-        } else if first == '#'
-            && let Some(last) = tokens.last_mut()
-            && last.can_end_value()
-            && looks_like_operator(last, &text[start + 1..end])
-            && (has_where(&text[start..end])
-                || text[last.span.end as usize..start].bytes().all(|byte| byte == b' ' || byte == b'\t'))
-        {
-            last.hash = &text[last.span.end as usize..end];
+            tokens.push(Token { kind, text: &text[start..end], span, hash: "", has_false_operator: false });
+        } else if follows_value && let Some(last) = tokens.last_mut() {
+            let is_in_line = text[last.span.end as usize..start].bytes().all(|byte| byte == b' ' || byte == b'\t');
+            let is_operator = is_in_line && looks_like_operator(last, &text[start + 1..end]);
+            if is_operator || (rule == HashRule::Operator && has_where(&text[start..end])) {
+                last.hash = &text[last.span.end as usize..end];
+                last.has_false_operator |= is_operator;
+            }
         }
         start = end;
     }
     let end = tokens.last().map_or(0, |last| last.span.end);
-    tokens.push(Token { kind: TokenKind::End, text: "", span: Span { start: end, end }, hash: "" });
+    tokens.push(Token {
+        kind: TokenKind::End,
+        text: "",
+        span: Span { start: end, end },
+        hash: "",
+        has_false_operator: false,
+    });
     tokens
 }
 
@@ -127,6 +127,20 @@ pub(super) fn is_word(text: &str) -> bool {
 /// Whether a comment has the word `WHERE`.
 pub(super) fn has_where(comment: &str) -> bool {
     comment.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word.eq_ignore_ascii_case("WHERE"))
+}
+
+/// Whether the last token can end an operand. After `->` and `.`, no word is reserved.
+fn ends_with_value(tokens: &[Token<'_>]) -> bool {
+    let [earlier @ .., last] = tokens else { return false };
+    match last.kind {
+        TokenKind::Word => {
+            !is_reserved(last.text)
+                || ["NULL", "TRUE", "FALSE"].iter().any(|word| last.is(word))
+                || earlier.last().is_some_and(|before| matches!(before.kind, TokenKind::Symbol("->" | "->>" | ".")))
+        }
+        TokenKind::Number | TokenKind::QuotedName | TokenKind::String | TokenKind::Symbol(")" | "]" | "?") => true,
+        _ => false,
+    }
 }
 
 /// The one with which a text begins. A line such as `#-----` has none.
@@ -148,7 +162,7 @@ fn looks_like_operator(before: &Token<'_>, comment: &str) -> bool {
     let after = rest[length..].trim_start();
     let is_operand = match kind {
         Some(TokenKind::Symbol("(" | "~")) => true,
-        Some(TokenKind::Symbol("-")) => digits(after) > 0 || rest[length..].starts_with(begins_word),
+        Some(TokenKind::Symbol("-" | "+")) => digits(after) > 0 || rest[length..].starts_with(begins_word),
         // In a sentence, another word follows.
         Some(
             TokenKind::Number | TokenKind::Word | TokenKind::QuotedName | TokenKind::String | TokenKind::Symbol("?"),

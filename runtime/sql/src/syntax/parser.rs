@@ -126,8 +126,9 @@ impl<'a> Parser<'a> {
 
     /// Returns its warnings.
     pub(super) fn end_statement(&mut self) -> Vec<String> {
-        let comments: Vec<_> = self.tokens_of_statement().iter().map(|token| token.hash.trim()).collect();
-        for comment in comments.into_iter().filter(|comment| !comment.is_empty()) {
+        let doubtful = self.tokens_of_statement().iter().filter(|token| token.has_false_operator);
+        let comments: Vec<_> = doubtful.map(|token| token.hash.trim()).collect();
+        for comment in comments {
             let remedy = match comment.starts_with("#>") || comment.starts_with("#-") {
                 true => "write value->'a'->>'b' for a part of JSON",
                 false => "there is no exclusive or of numbers",

@@ -221,11 +221,17 @@ fn an_operator_with_a_hash_starts_a_comment_only_in_a_stored_text() {
         ("UPDATE t SET flags = flags # 4 WHERE id = 1", "hides a WHERE"),
         ("UPDATE t SET flags = flags\n  # -mask where id = 1", "hides a WHERE"),
         ("UPDATE t SET flags = CASE WHEN a THEN 1 END # '4' WHERE id = 1", "hides a WHERE"),
+        ("UPDATE t SET n = n ## CASE s WHEN 'a' THEN 1 END WHERE id = 1", "hides a WHERE"),
+        ("UPDATE t SET n = (SELECT 1 FROM u WHERE a) # +4 WHERE id = 1", "hides a WHERE"),
+        ("UPDATE t SET s = data->from #- '{a}' WHERE id = 1", "no operator #-"),
     ] {
+        let span = split_statements(text).pop().expect(text).span;
+        let text = if text.starts_with("UPDATE") { &text[..span.end as usize] } else { text };
         let error = parse_request(text).expect_err(text);
         assert!(error.detail.contains(words), "{text}: {error}");
     }
-    assert!(parse_request("UPDATE t SET n = 0 # WHERE id = 1").is_ok());
+    assert!(parse_request("DELETE FROM t WHERE id = 9 # 9 (where the test row is)").is_ok());
+    assert!(parse_request("SELECT n # the rows where n is set\nFROM t").expect("a query")[0].warnings.is_empty());
 }
 
 #[test]

@@ -34,6 +34,8 @@ export function scan(text: string): Token[] {
   const pattern = new RegExp(TOKEN);
   const tokens: Token[] = [];
   let followsValue = false;
+  // The last few symbols in a row. After `->` and `.`, no word is reserved.
+  let symbols = '';
   for (let match = pattern.exec(text); match; match = pattern.exec(text)) {
     const { 0: found, index: from, groups } = match;
     const operator = followsValue ? HASH_OPERATOR.exec(found)?.[0] : undefined;
@@ -41,7 +43,9 @@ export function scan(text: string): Token[] {
     const token: Token = { kind, text: operator ?? found, from, to: from + (operator ?? found).length };
     tokens.push(token);
     pattern.lastIndex = token.to;
-    if (kind !== 'comment') followsValue = canEndValue(token);
+    if (kind === 'comment') continue;
+    followsValue = canEndValue(token) || (kind === 'word' && /(->>?|\.)$/.test(symbols));
+    symbols = kind === 'symbol' ? symbols.slice(-2) + token.text : '';
   }
   return tokens;
 }

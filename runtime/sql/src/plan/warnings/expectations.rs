@@ -78,7 +78,10 @@ impl PathFinder<'_> {
             ExprKind::Index { value, index } => {
                 self.add(index);
                 match &index.kind {
-                    ExprKind::String(text) => Some([self.follow(value)?, vec![Name::exact(text)]].concat()),
+                    // A string with a number can also be a position in an array.
+                    ExprKind::String(text) if text.parse::<i32>().is_err() => {
+                        Some([self.follow(value)?, vec![Name::exact(text)]].concat())
+                    }
                     ExprKind::Number(_) | ExprKind::Negate(_) => self.follow(value),
                     _ => self.add_all(&[value]),
                 }

@@ -56,8 +56,8 @@ fn a_statement_warns_of_a_comment_that_looks_like_an_operator() {
 fn a_json_path_with_a_hash_hides_no_condition_and_a_ticket_cannot_have_one() {
     on_one_node(async |node| {
         node.sql("CREATE TABLE t (id INT PRIMARY KEY, title STRING, data JSON) WITH (PARTITIONS=1)").await;
-        node.write("t", &[("1", r#"{"data":{"a":["x"]}}"#, 1), ("2", r#"{"title":"kept"}"#, 1)]).await;
-        node.sql("UPDATE t SET title = data #>> '{a,0}' WHERE id = 1").await;
+        node.write("t", &[("1", r#"{"data":{"from":{"2024":["x"]}}}"#, 1), ("2", r#"{"title":"kept"}"#, 1)]).await;
+        node.sql("UPDATE t SET title = data->from #>> '{2024,0}' WHERE id = 1").await;
         let titles = node.rows("SELECT title FROM t ORDER BY id").await;
         assert_eq!(titles, [json!({"title": "x"}), json!({"title": "kept"})]);
 
