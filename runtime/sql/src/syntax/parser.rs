@@ -45,6 +45,8 @@ pub(super) struct Parser<'a> {
     pub(super) needs: Needs,
     /// The word of another dialect before `JOIN` that has caused an error, and what to write instead.
     pub(super) rejected_join: Option<(&'static str, &'static str)>,
+    /// Whether the text comes from a client, and not from a stored definition or a ticket.
+    pub(super) is_request: bool,
 }
 
 /// Parses one part of the grammar.
@@ -58,7 +60,7 @@ impl<'a> Parser<'a> {
 
     pub(super) fn with_rule(rule: HashRule, text: &'a str) -> Result<Self, SqlError> {
         check_length(text.len())?;
-        Self::of_tokens(text, tokens_by(rule, text))
+        Ok(Self { is_request: rule == HashRule::Operator, ..Self::of_tokens(text, tokens_by(rule, text))? })
     }
 
     /// For a part of a document. Its packed lists have a limit of their own.
@@ -89,6 +91,7 @@ impl<'a> Parser<'a> {
             named: Vec::new(),
             needs: Needs::default(),
             rejected_join: None,
+            is_request: false,
         })
     }
 
@@ -335,8 +338,16 @@ impl<'a> Parser<'a> {
     /// The error for the next token.
     pub(super) fn unexpected(&self, expected: &str) -> SqlError {
         let token = self.peek();
+        let next = self.ahead(1);
         let detail = match token.kind {
             TokenKind::Invalid(detail) => detail.to_owned(),
+            TokenKind::Symbol("?") if next.kind == TokenKind::String || ["?", "|", "&"].contains(&next.text) => {
+                "? is a parameter, and no operator: to test for a field, write ARRAY_CONTAINS(JSON_KEYS(data), 'name')"
+                    .to_owned()
+            }
+            TokenKind::UnknownCharacter if token.text == "@" && ["@", "?"].contains(&next.text) => {
+                format!("there is no operator @{}: write @> or ->> for JSON, and ILIKE or ~* for text", next.text)
+            }
             TokenKind::UnknownCharacter => {
                 let code = token.text.chars().next().map_or(0, u32::from);
                 let text = token.text.escape_debug();

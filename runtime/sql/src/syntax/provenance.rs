@@ -54,6 +54,8 @@ pub(crate) enum WrittenType {
     LocalTime,
     /// A string. Unlike `->>`, the cast keeps the quotes of a JSON string there.
     Text,
+    /// `JSON`, for an operand of a comparison in a statement that is not stored. The cast parses a string there.
+    ComparedJson,
 }
 
 impl Provenance {

@@ -241,6 +241,67 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
     });
 }
 
+const JSON_ROWS: &str = r#"CREATE TABLE w (id INT PRIMARY KEY, data JSON);
+    INSERT INTO w VALUES (1, '{"done":true,"tags":["p"],"s":"x"}'), (2, '{"done":false,"tags":[],"s":"y"}')"#;
+
+#[test]
+fn a_compared_cast_to_json_parses_its_string_unless_the_text_is_stored() {
+    on_one_node(async |node| {
+        node.sql(JSON_ROWS).await;
+        for condition in [
+            "data->'tags' <> '[]'::jsonb",
+            "jsonb 'true' = data->'done'",
+            r#"data->'s' IN (CAST('"x"' AS JSON), '5'::json)"#,
+            "id IN (SELECT id FROM w WHERE data->'done' IS DISTINCT FROM 'false'::jsonb)",
+        ] {
+            let sql = format!("SELECT id FROM w WHERE {condition}");
+            assert_eq!(node.rows(&sql).await, [json!({"id": 1})], "{sql}");
+            assert_eq!(warnings(&node, &sql).await, "", "{sql}");
+        }
+        for (sql, remedy) in [
+            (r#"SELECT id FROM w WHERE data->'s' <> '"x"'"#, "PARSE_JSON"),
+            ("SELECT id FROM w WHERE data->'s' = 'null'::jsonb", "IS NULL"),
+            ("CREATE VIEW v AS SELECT id FROM w WHERE data->'done' <> 'true'::jsonb", "PARSE_JSON"),
+            ("CREATE MATERIALIZED VIEW m AS SELECT id FROM w WHERE data->'done' <> 'true'::jsonb", "PARSE_JSON"),
+        ] {
+            assert!(warnings(&node, sql).await.contains(remedy), "{sql}");
+        }
+        assert_eq!(node.rows("SELECT id FROM v").await.len(), 2);
+        assert_eq!(changed(&node, "DELETE FROM w WHERE data->'tags' <> '[]'::jsonb").await, 1);
+
+        node.sql("CREATE TABLE k (id JSON PRIMARY KEY, n INT); INSERT INTO k VALUES ('[1]'::jsonb, 1)").await;
+        assert_eq!(changed(&node, "UPDATE k SET n = 2 WHERE id = '[1]'::jsonb").await, 1);
+    });
+}
+
+#[test]
+fn mistakes_with_json_get_a_warning_or_a_remedy() {
+    on_one_node(async |node| {
+        node.sql(JSON_ROWS).await;
+        for (sql, warning) in [
+            (r#"SELECT id FROM w WHERE NOT data @> '{"dne":true}'"#, "did you mean done?"),
+            (r#"UPDATE w SET data = REPLACE(data::text, '"p"', '"q"') WHERE id = 1"#, "replaces the JSON in data"),
+            (r#"UPDATE w SET data = '{"done":true,}' WHERE id = 1"#, "is not valid JSON"),
+            ("INSERT INTO w VALUES (1, '[1')", "is not valid JSON"),
+            ("SELECT id FROM w WHERE data->>'dne' IS NULL", "did you mean done?"),
+        ] {
+            assert!(warnings(&node, sql).await.contains(warning), "{sql}");
+        }
+        for value in ["REPLACE(data::text, 'y', 'z')::JSON", "TO_JSON('{')"] {
+            assert_eq!(warnings(&node, &format!("UPDATE w SET data = {value} WHERE id = 2")).await, "", "{value}");
+        }
+        for (sql, remedy) in [
+            ("SELECT data - 'a' FROM w", "remove a field with FILTER"),
+            ("UPDATE w SET data = jsonb_set(data, '{z}', '1')", "data || "),
+            ("UPDATE w SET data['z'] = 1", "c || "),
+            ("SELECT id FROM w WHERE data ? 'k'", "JSON_KEYS"),
+            ("SELECT id FROM w WHERE data @@ 'k'", "no operator @@"),
+        ] {
+            assert!(node.error(sql).await.to_string().contains(remedy), "{sql}");
+        }
+    });
+}
+
 #[test]
 fn a_row_keeps_a_time_and_a_new_column_is_no_misspelling() {
     on_one_node(async |node| {

@@ -10,6 +10,7 @@ use levada_model::json;
 
 use super::names::Names;
 use super::{meanings, trees};
+use crate::faults::excerpt;
 use crate::functions::{Evaluates, Means, built_in};
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem, SubqueryKind, parse_type};
 use crate::types::Type;
@@ -91,7 +92,10 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut 
     expr.provenance = Provenance::Plain;
     expr.children_mut().into_iter().for_each(|child| write_out(child, names, warn));
     match &mut expr.kind {
-        ExprKind::String(_) if is_column => parse_literal(expr),
+        ExprKind::String(_) if is_column => {
+            warn_of_invalid_literal(expr, warn);
+            parse_literal(expr);
+        }
         ExprKind::Binary { operator: operator @ (Operator::Concat | Operator::Add), left, right } => {
             let [Some(left_type), Some(right_type)] = [type_of(left, names), type_of(right, names)] else { return };
             match (*operator, &left_type, &right_type) {
@@ -204,6 +208,17 @@ fn unify_as_json(choices: Vec<&mut Expr>, names: &Names<'_>) {
         if sql_type.is_some_and(|sql_type| !matches!(sql_type, Type::Json | Type::Null)) {
             *choice = trees::cast(choice.clone(), &Type::Json);
         }
+    }
+}
+
+fn warn_of_invalid_literal(literal: &Expr, warn: &mut dyn FnMut(String)) {
+    if let ExprKind::String(text) = &literal.kind
+        && literal.parameter().is_none()
+        && text.trim_start().starts_with(['{', '['])
+        && !spells_container(text)
+    {
+        let shown = excerpt(literal);
+        warn(format!("{shown} is not valid JSON, so it is stored as a string: correct it, or write TO_JSON(…)"));
     }
 }
 

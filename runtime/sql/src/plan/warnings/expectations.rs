@@ -2,8 +2,11 @@
 //! format.
 //! Not here: whether the records have them (`sample`).
 
+use levada_model::json;
+
 use crate::plan::expressions::names::Names;
-use crate::syntax::{Expr, ExprKind, Name, Operator};
+use crate::plan::expressions::trees;
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance};
 use crate::types::Type;
 
 /// A field of the value, or `ROWVALUE`, and then the names of the fields inside it. The elements of an array count as
@@ -110,6 +113,12 @@ impl PathFinder<'_> {
                 let fields = text.strip_prefix("$.").into_iter().flat_map(|fields| fields.split('.')).map(Name::exact);
                 return Some(path?.into_iter().chain(fields.take_while(|field| !field.is_quoted)).collect());
             }
+            [contained]
+                if name.is("CONTAINS_ALL")
+                    && let Some(path) = &path =>
+            {
+                self.add_contained(path, contained)
+            }
             _ => (),
         }
         for argument in others {
@@ -126,6 +135,37 @@ impl PathFinder<'_> {
         }
         self.found.extend(path.filter(|path| path.len() > 1));
         None
+    }
+
+    /// Adds the fields of a constant on the right side of `@>`, which may be JSON in a string.
+    fn add_contained(&mut self, path: &[Name], contained: &Expr) {
+        match &contained.kind {
+            ExprKind::Cast { value, to: Type::Json } => self.add_contained(path, value),
+            ExprKind::String(text) => {
+                if let Ok(spelled) = json::check(text.as_bytes())
+                    && let Ok(value) = trees::literal(spelled, contained.span, Provenance::Plain)
+                {
+                    self.add_fields(path, &value);
+                }
+            }
+            _ => self.add_fields(path, contained),
+        }
+    }
+
+    fn add_fields(&mut self, path: &[Name], value: &Expr) {
+        match &value.kind {
+            ExprKind::Struct(fields) => {
+                for (name, field) in fields {
+                    let path = [path, std::slice::from_ref(name)].concat();
+                    self.add_fields(&path, field);
+                    self.found.push(path);
+                }
+            }
+            ExprKind::Cast { .. } | ExprKind::Array(_) => {
+                value.children().into_iter().for_each(|part| self.add_fields(path, part));
+            }
+            _ => (),
+        }
     }
 
     fn column(&self, name: &Name) -> Option<FieldPath> {

@@ -85,6 +85,9 @@ pub(in crate::plan) fn update(
         let column = plan.columns.iter().find(|column| column.name == *member).expect("the query selects it");
         check_type(value, &column.sql_type, &assignment.column, &assignment.sql_type)?;
         sql_type.clone_from(&column.sql_type);
+        if *sql_type == Type::String && assignment.sql_type == Type::Json && target.row.columns.is_some() {
+            plan.warnings.extend(edited_text_warning(value, &assignment.column));
+        }
     }
     plan.warnings.append(&mut evaluator.warnings);
     let values = layout.columns.iter().filter(|column| column.role == ColumnRole::Value);
@@ -214,6 +217,22 @@ fn check_one_row(value: &Expr) -> Result<(), SqlError> {
 fn is_literal(value: &Expr) -> bool {
     let parts = value.parts();
     !parts.iter().any(|part| matches!(part.kind, ExprKind::Column { .. } | ExprKind::Call { .. } | ExprKind::Query(_)))
+}
+
+/// For a `STRING` that is assigned to a `JSON` column. `CONCAT` has a warning of its own.
+fn edited_text_warning(value: &Expr, column: &Name) -> Option<String> {
+    let is_concat = matches!(&value.kind, ExprKind::Call { name, .. } if name.is("CONCAT") || name.is("CONCAT_WS"));
+    let reads_column = value.parts().iter().any(|part| match &part.kind {
+        ExprKind::Column { name, .. } => name.text.eq_ignore_ascii_case(&column.text),
+        _ => false,
+    });
+    (reads_column && !is_concat).then(|| {
+        format!(
+            "{} is a string, which replaces the JSON in {column}: write (…)::JSON to parse it, or TO_JSON(…) to store \
+             the string",
+            excerpt(value)
+        )
+    })
 }
 
 /// A whole number may be too large for its column. That is checked for each row.
