@@ -6,7 +6,7 @@ export const FROM_PAGE = Symbol('FROM_PAGE');
 
 /** A string or a number in JSON. */
 const JSON_VALUE = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Marks the digits of a large integer while its line is parsed. No stored string begins with it. */
+/** Marks the digits of a large integer while JSON is parsed or written. No stored string begins with it. */
 const BIGINT_MARK = `bigint ${Math.random()} `;
 
 export class LevadaError extends Error {
@@ -166,19 +166,30 @@ function paramsText(params) {
 }
 
 /**
- * `JSON.stringify` would send a variable that was not set as NULL, and cannot write a `bigint`.
+ * `JSON.stringify` would send `NaN` and a variable that was not set as NULL, and cannot write a `bigint`.
+ * A field that is `undefined` is left out, as usual.
  * @param {unknown} value
  * @param {number} position of its `?`
  * @returns {string}
  */
 function valueText(value, position) {
-  if (typeof value === 'bigint') return String(value);
-  if (Array.isArray(value)) return `[${Array.from(value, (element) => valueText(element, position)).join()}]`;
-  const text = JSON.stringify(value);
-  if (text === undefined || (text === 'null' && value !== null)) {
-    throw new TypeError(`levada: parameter ${position} is ${String(value)}: pass null for NULL`);
-  }
-  return text;
+  /** @param {unknown} part */
+  const invalid = (part) =>
+    new TypeError(
+      `levada: parameter ${position} ${Object.is(part, value) ? 'is' : 'has'} ${String(part)}: pass null for NULL`,
+    );
+  const text = JSON.stringify(value, function (name, converted) {
+    const part = this[name];
+    if (typeof part === 'bigint') return `${BIGINT_MARK}${part}`;
+    const isMissing = converted === undefined && Array.isArray(this);
+    const isNotFinite = typeof converted === 'number' && !Number.isFinite(converted);
+    if (isMissing || isNotFinite || (converted === null && part instanceof Date)) throw invalid(part);
+    return converted;
+  });
+  if (text === undefined) throw invalid(value);
+  return text.replace(JSON_VALUE, (part) =>
+    part.startsWith(`"${BIGINT_MARK}`) ? part.slice(BIGINT_MARK.length + 1, -1) : part,
+  );
 }
 
 /**

@@ -65,15 +65,23 @@ test('an aborted call rejects with the reason of its signal', async () => {
   await expect(levada.sql('SELECT', [], { signal: AbortSignal.abort('enough') })).rejects.toBe('enough');
 });
 
-test.each([[undefined], [NaN], [[1, undefined]], [new Date('never')]])(
+test.each([[undefined], [NaN], [[1, undefined]], [new Date('never')], [{ x: NaN }], [{ x: [undefined] }]])(
   '%s is not sent as NULL',
   async (value) => {
     const fetch = serve('');
     const params = [1, value] as NonNullable<Param>[];
-    await expect(levada.sql('DELETE', params)).rejects.toThrow('parameter 2 is');
+    await expect(levada.sql('DELETE', params)).rejects.toThrow(/parameter 2 (is|has)/);
     await expect(levada.ticket({ queries: { q: { sql: 'SELECT', params } } })).rejects.toThrow(
-      'parameter 2 is',
+      /parameter 2 (is|has)/,
     );
     expect(fetch).not.toHaveBeenCalled();
   },
 );
+
+test('a bigint keeps its digits at any depth of a parameter', async () => {
+  const fetch = serve('{"type":"done"}\n');
+  await levada.sql('INSERT', [1n, { id: 2n ** 60n, in: [-3n, new Date(0)], unset: undefined }]);
+  expect(await fetch.mock.calls[0]?.[0].text()).toContain(
+    '[1,{"id":1152921504606846976,"in":[-3,"1970-01-01T00:00:00.000Z"]}]',
+  );
+});
