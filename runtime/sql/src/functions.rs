@@ -103,7 +103,7 @@ const ALIASES: &[(&str, &str, Feature)] = &[
     ("JSONB_AGG", "JSON_AGG", Feature::SqlPostgres),
 ];
 /// Functions of other products, and what to write instead.
-const ALTERNATIVES: [(&[&str], &str); 8] = [
+const ALTERNATIVES: [(&[&str], &str); 9] = [
     (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), or value = ANY (array), with one of =, <>, <, <=, > and >="),
     (&["MODE"], "GROUP BY value ORDER BY COUNT(*) DESC LIMIT 1"),
     (
@@ -121,6 +121,10 @@ const ALTERNATIVES: [(&[&str], &str); 8] = [
         "FROM TUMBLE(source, time, INTERVAL '1' MINUTE), and GROUP BY window_start, window_end",
     ),
     (&["SHA2", "DIGEST"], "SHA256(text) or MD5(text)"),
+    (
+        &["JSONB_SET", "JSON_SET", "JSONB_INSERT"],
+        r#"SET data = data || '{"name": 1}' in UPDATE, or JSONB_CONCAT(data, '{"name": 1}') in a query"#,
+    ),
     (&["TO_DATE"], "PARSE_DATE(text, pattern)"),
     (&["STRPTIME"], "PARSE_TIMESTAMP(text, pattern), with a pattern such as 'yyyy-MM-dd HH:mm'"),
     (&["STRFTIME"], "FORMAT_TIMESTAMP(time, pattern)"),

@@ -252,6 +252,12 @@ fn binary(operator: Operator, mut left: Operand, mut right: Operand, wants_inter
 
 /// Checks the operands of an arithmetic operator, and returns the type of its result.
 pub(crate) fn expect_numbers(operator: Operator, mut operands: [&mut Operand; 2]) -> Result<Type, SqlError> {
+    if operator == Operator::Subtract && *operands[0].ty() == Type::Json && *operands[1].ty() == Type::String {
+        return Err(operands[1].error(
+            "- subtracts only numbers: write CAST(… AS DOUBLE), or remove a field with \
+             FILTER(CAST(data AS MAP<STRING, JSON>), (k, v) => k <> 'name')",
+        ));
+    }
     operands.iter_mut().for_each(|operand| operand.measure_interval());
     let ty = arithmetic_type(operator, operands[0].ty(), operands[1].ty());
     for operand in operands {

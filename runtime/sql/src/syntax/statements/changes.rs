@@ -129,7 +129,10 @@ impl Parser<'_> {
     fn assignment(&mut self) -> Result<(Name, Expr), SqlError> {
         let name = self.name()?;
         let advice = if self.is_at("->") || self.is_at("[") {
-            Some("SET takes a whole column, and no part of one: for a STRUCT, write c = STRUCT(x := 5, y := c->y)")
+            Some(
+                "SET takes a whole column, and no part of one: for a STRUCT, write c = STRUCT(x := 5, y := c->y), and \
+                 for JSON, write c = c || '{\"x\": 5}'",
+            )
         } else {
             self.is_at(".").then_some("SET takes a whole column, without the name of its table: write column = value")
         };
