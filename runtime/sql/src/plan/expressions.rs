@@ -3,6 +3,7 @@
 
 pub(super) mod assigned_json;
 pub(super) mod clock;
+mod compared_json;
 pub(super) mod lists;
 pub(super) mod meanings;
 pub(super) mod module_calls;

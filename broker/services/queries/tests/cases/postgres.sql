@@ -44,6 +44,7 @@ SELECT id, tags && ? AS v FROM x; -- params: [["b", "z"]] -- rows: [true, false,
 SELECT id, CARDINALITY(COALESCE(tags, '{}')) AS v FROM x; -- rows: [3, 0, 0] -- only: declared
 SELECT id, data @> '{"a": 1, "b": [{"d": 2}], "e": null}' AS v FROM x; -- rows: [true, false, null]
 SELECT id, data @> '{"b": 3}'::jsonb OR data @> '{"z": null}' OR data @> '[1]' AS v FROM x; -- rows: [false, false, null]
+-- warning: no field z
 SELECT id, '"a"' <@ data AS v FROM x; -- rows: [false, true, null]
 SELECT id, data @> ? AS v FROM x; -- params: [{"a": 1}] -- rows: [true, false, null]
 SELECT data @> 'a' FROM x; -- error: the string is not JSON

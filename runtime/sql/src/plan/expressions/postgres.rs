@@ -9,7 +9,7 @@ use levada_model::Feature;
 
 use super::meanings::{DatabaseMeaning, Meaning};
 use super::names::Names;
-use super::{lists, trees};
+use super::{compared_json, lists, trees};
 use crate::error::{Span, SqlError};
 use crate::functions::{Means, Takes, uuid_text};
 use crate::intervals::is_comparison;
@@ -32,6 +32,7 @@ pub(in crate::plan) fn is_quantifier(function: &Name) -> bool {
 pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
     expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
     read_array_texts(expr, names);
+    compared_json::write_out(expr, names);
     *expr = match &expr.kind {
         ExprKind::Call { name, arguments, .. }
             if let Some(to) = NamedType::of(name)

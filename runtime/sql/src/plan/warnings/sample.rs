@@ -242,7 +242,7 @@ struct Members<'a> {
 
 impl<'a> Members<'a> {
     fn add(&mut self, value: &'a str) {
-        self.is_incomplete |= value.starts_with("\"{");
+        self.is_incomplete |= value.starts_with("\"{") && matches!(opened(value), Cow::Owned(_));
         for element in json::elements(value) {
             if !self.count_one() {
                 return;
