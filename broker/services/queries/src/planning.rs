@@ -6,7 +6,7 @@ use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
 use levada_model::{Feature, Principal, Warning};
 use levada_sql::SqlError;
-use levada_sql::plan::{Plan, Settings, topics_to_sample};
+use levada_sql::plan::{Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
 use levada_threads::boxed;
 use serde_json::value::RawValue;
