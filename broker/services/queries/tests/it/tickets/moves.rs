@@ -31,7 +31,8 @@ const QUERIES: [&str; 8] = [
     "card, body FROM notes WHERE card IN (SELECT id FROM cards WHERE team = ?)",
     "card, body FROM notes WHERE kind = ? OR card IN (SELECT id FROM cards WHERE team = ?)",
     "card, body FROM notes n WHERE EXISTS (SELECT 1 FROM cards c WHERE c.id = n.card AND c.team = ?)",
-    "n.card, n.body FROM cards c LEFT JOIN notes n ON n.card = c.id WHERE c.team = ? AND c.id < 4 ORDER BY c.id LIMIT 3",
+    "n.card, n.body FROM cards c LEFT JOIN notes n ON n.card = c.id WHERE c.team = ? AND c.id < 4 \
+     ORDER BY c.id LIMIT 3",
     "n.card, MIN(n.body) AS body FROM cards c JOIN notes n ON n.card = c.id WHERE c.team = ? GROUP BY n.card",
 ];
 
