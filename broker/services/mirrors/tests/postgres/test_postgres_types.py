@@ -55,6 +55,7 @@ SELECT id FROM settings WHERE body IS NULL -- warns: JSON's null
 SELECT DISTINCT body FROM (SELECT body FROM settings) s -- warns: JSON's null
 SELECT body ->> 'a' FROM settings -- warns: lacks the spaces
 SELECT id FROM settings WHERE couple IS NULL -- warns: a NULL field
+SELECT upper(name || 'ß') FROM authors -- warns: most locales
 SELECT stddev(size) FROM settings -- warns: PostgreSQL rounds it
 SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT count(*) / sum(count(*)) OVER () FROM posts GROUP BY author_id -- warns: CAST(COUNT(*) AS DECIMAL(28,13))

@@ -30,8 +30,6 @@ const STRICT_ELEMENT: &str =
 /// Where only the data show whether a result differs, the query checks its values as it runs.
 pub(super) const FIELD_TEXT: &str = "WARN_IF(x, LEFT(x, 1) IN ('{', '[') AND LEFT(TO_JSON_STRING(y), 1) <> '\"', \
     'an object or an array, whose text lacks the spaces that PostgreSQL writes: write -> instead of ->>')";
-pub(super) const DEVIATION: &str =
-    "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it to few digits after the point')";
 pub(super) const COMPOSITE: &str = "WARN_IF(x, x LIKE '(,%' OR x LIKE '(%,)' OR x LIKE '(%,,%' OR x = '()', \
     'a row with a NULL field, which IS NULL tests only in PostgreSQL')";
 

@@ -5,7 +5,7 @@
 //! get PostgreSQL's result (`corrections`).
 
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, unknown_time};
-use super::corrections::{COMPOSITE, DEVIATION, FIELD_TEXT, is_equality};
+use super::corrections::{COMPOSITE, FIELD_TEXT, is_equality};
 use super::roles::{
     ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, OTHER, PADDED, PRINTED,
     PostgresType, REAL, ROW, Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, truth_of,
@@ -163,6 +163,12 @@ impl<'a> Check<'a> {
             return boolean;
         }
         match &expr.kind {
+            ExprKind::Between { value, low, high, .. }
+                if text_of(value).is_some() && text_of(low).is_some() != text_of(high).is_some() =>
+            {
+                self.warn_of_result(expr, Some("PostgreSQL compares two literals as strings, so cast the first one"));
+                boolean
+            }
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
                 self.compare(usage, &values(expr, &types));
@@ -223,7 +229,7 @@ impl<'a> Check<'a> {
                 let is_serialized = types.iter().flatten().all(|field| field.roles & with_arrays(SERIALIZED) != 0);
                 Some(PostgresType::new(ROW | role_if(is_serialized, SERIALIZED)))
             }
-            ExprKind::Call { .. } | ExprKind::Over(_) => self.call(expr, types),
+            ExprKind::Call { .. } | ExprKind::Over(_) => self.call(expr, types, is_rounded),
             ExprKind::Query(subquery) => {
                 let columns = self.names.subquery_columns(subquery);
                 let usage = match subquery.kind {
@@ -241,7 +247,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn call(&self, expr: &mut Expr, mut types: Vec<Known>) -> Known {
+    fn call(&self, expr: &mut Expr, mut types: Vec<Known>, is_rounded: bool) -> Known {
         let (name, arguments, clauses) = match &mut expr.kind {
             ExprKind::Call { name, arguments, clauses } => (&*name, &*arguments, clauses),
             ExprKind::Over(call) => {
@@ -298,11 +304,17 @@ impl<'a> Check<'a> {
                 let known = self.apply(name.trim_end_matches('s'), expr, &types)?;
                 Some(if is_extracted { known } else { PostgresType::new(DOUBLE | (known.roles & PRINTED)) })
             }
-            "STDDEV_SAMP" | "STDDEV_POP" if values(expr, &types)[0].is(INEXACT) => {
-                self.watch(expr, DEVIATION);
-                Some(PostgresType::new(INEXACT))
+            name if rules::is_shared(name) => {
+                let known = self.apply(name, expr, &types)?;
+                // In a comparison, a string keeps the form that an index has.
+                if !(is_rounded && known.is(TEXT))
+                    && let Some(Some(first)) = types.first()
+                    && let Some(template) = rules::watch(name, first.roles)
+                {
+                    self.watch(expr, template);
+                }
+                Some(known)
             }
-            name if rules::is_shared(name) => self.apply(name, expr, &types),
             _ => self.of_meaning(expr, of(expr, self.names)),
         }
     }
@@ -399,7 +411,8 @@ impl<'a> Check<'a> {
             Type::Null | Type::Array(_) | Type::Map(_) | Type::Struct(_) => return None,
         };
         let mut known = PostgresType::of_sql(to, is_local.then_some(&Meaning::LocalTime));
-        if element.is_time() && is_literal(value) {
+        // A string with the roles of a time is a choice among literals.
+        if element.is_time() && (is_literal(value) || (from.is(TEXT) && from.is(MOMENT))) {
             if from.roles & narrowest(known.roles) == 0 {
                 self.warn(unknown_time(&self.names.shown(expr)));
             }

@@ -186,6 +186,14 @@ const REMEDIES: [(&str, &str); 10] = [
     ("TO_JSON JSON_AGG JSON_BUILD_ARRAY JSON_BUILD_OBJECT", "a time always ends with +00:00, so write TO_CHAR"),
 ];
 
+/// The functions that are right for most values with these roles. Their query checks each result `x`, and its operand
+/// `y`.
+const WATCHED: [(&str, Roles, &str); 3] = [
+    ("STDDEV_SAMP STDDEV_POP", INEXACT, "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it')"),
+    ("EXP", INEXACT, "WARN_IF(x, x < 1e-300, 'too small for a DOUBLE')"),
+    ("UPPER LOWER", CHARS | PADDED, "WARN_IF(x, LEN(x) > LEN(y), 'longer than its string, unlike in most locales')"),
+];
+
 pub(super) struct Rule {
     /// With spaces between them.
     names: &'static str,
@@ -223,6 +231,12 @@ pub(super) fn find(name: &str, operands: &[Roles]) -> Option<&'static Rule> {
             && has_name(rule.names, name)
             && operands.iter().enumerate().all(|(index, roles)| rule.accepts(index, *roles))
     })
+}
+
+/// The template that checks the results of a function whose first operand has these roles.
+pub(super) fn watch(name: &str, operand: Roles) -> Option<&'static str> {
+    let found = WATCHED.iter().find(|(names, roles, _)| has_name(names, name) && operand & roles != 0);
+    found.map(|(.., template)| *template)
 }
 
 pub(super) fn remedy(name: &str) -> Option<&'static str> {
