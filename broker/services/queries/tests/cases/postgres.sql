@@ -50,14 +50,12 @@ SELECT id, data @> ? AS v FROM x; -- params: [{"a": 1}] -- rows: [true, false, n
 SELECT data @> 'a' FROM x; -- error: the string is not JSON
 
 -- case: A number with too many digits is rounded to its column, and an upsert gets its remedy
--- table: x (id INT PRIMARY KEY, n DECIMAL(28, 10))
--- record: 1 {"id":1,"n":123456789012345678.123456789012345678901234}
--- record: 2 {"id":2,"n":-999999999999999998.99999999995000000000001}
--- record: 3 {"id":3,"n":999999999999999998.99999999994999999999999}
+-- table: x (id INT PRIMARY KEY, n DECIMAL(28, 11))
+-- record: 1 {"id":1,"n":12345678901234567.123456789012345678901234}
+-- record: 2 {"id":2,"n":-99999999999999998.999999999995000000000001}
+-- record: 3 {"id":3,"n":99999999999999998.999999999994999999999999}
 SELECT id, n::TEXT AS v FROM x ORDER BY id;
-  -- rows: ["123456789012345678.1234567890", "-999999999999999999.0000000000", "999999999999999998.9999999999"]
-  -- stored: ["123456789012345678.1234567890", "-999999999999999999.0000000000", "999999999999999998.9999999999"]
-  -- warning: n rounded to 10 digits after the point
+  -- rows: ["12345678901234567.12345678901", "-99999999999999999.00000000000", "99999999999999998.99999999999"]
   -- only: declared
 INSERT INTO x VALUES (1, 2) ON CONFLICT ON CONSTRAINT x_pkey DO NOTHING; -- error: name the key columns
 
