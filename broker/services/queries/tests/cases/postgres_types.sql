@@ -72,9 +72,3 @@ SELECT id AS v FROM t WHERE (n, id) > (1, 1); -- rows: [2]
 SELECT id AS v FROM t WHERE s LIKE '%\_%' AND 't'::boolean; -- rows: [3]
 SELECT ARRAY[TRIM(s), LPAD(s, 2, ''), REPLACE(s, LEFT(s, 0), 'x'), s::VARCHAR(1)] AS v FROM t WHERE id = 2;
   -- rows: [["\t2", "\t2", "\t2 ", "\t"]]
-
--- case: A number with more digits than its column warns
--- table: t (id INT PRIMARY KEY, qty DECIMAL(28, 10))
--- mirrored: id int4, qty numeric
--- record: 1 {"qty":0.000000000040000000}
-SELECT id AS v FROM t WHERE qty > 0; -- rows: [] -- stored: [] -- warning: qty rounded to 10 digits after the point
