@@ -56,6 +56,9 @@ SELECT DISTINCT body FROM (SELECT body FROM settings) s -- warns: JSON's null
 SELECT body ->> 'a' FROM settings -- warns: lacks the spaces
 SELECT id FROM settings WHERE couple IS NULL -- warns: a NULL field
 SELECT upper(name || 'ß') FROM authors -- warns: most locales
+SELECT power(0.001, score * 100.0) FROM posts -- warns: too small
+SELECT cos(exp(price * 2)) FROM posts -- warns: an angle
+SELECT '{ab}' BETWEEN '{}' AND ARRAY[title] FROM posts -- warns: two literals
 SELECT stddev(size) FROM settings -- warns: PostgreSQL rounds it
 SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT count(*) / sum(count(*)) OVER () FROM posts GROUP BY author_id -- warns: CAST(COUNT(*) AS DECIMAL(28,13))

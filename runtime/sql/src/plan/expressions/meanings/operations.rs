@@ -163,9 +163,7 @@ impl<'a> Check<'a> {
             return boolean;
         }
         match &expr.kind {
-            ExprKind::Between { value, low, high, .. }
-                if text_of(value).is_some() && text_of(low).is_some() != text_of(high).is_some() =>
-            {
+            ExprKind::Between { value, low, high, .. } if was_string(value) && was_string(low) != was_string(high) => {
                 self.warn_of_result(expr, Some("PostgreSQL compares two literals as strings, so cast the first one"));
                 boolean
             }
@@ -507,6 +505,11 @@ impl<'a> Check<'a> {
         let meaning = meaning.filter(Meaning::is_of_database)?;
         Some(PostgresType::of_sql(&self.names.result_type(expr).ok()?, Some(&meaning)))
     }
+}
+
+/// Whether it can have been written as a string literal. By now, one beside an array is the cast of its elements.
+fn was_string(expr: &Expr) -> bool {
+    text_of(expr).is_some() || matches!(&expr.kind, ExprKind::Cast { value, to: Type::Array(_) } if is_literal(value))
 }
 
 /// Whether `TO_CHAR` with these arguments asks for the zone of a local time.

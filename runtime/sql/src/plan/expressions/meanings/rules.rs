@@ -188,9 +188,10 @@ const REMEDIES: [(&str, &str); 10] = [
 
 /// The functions that are right for most values with these roles. Their query checks each result `x`, and its operand
 /// `y`.
-const WATCHED: [(&str, Roles, &str); 3] = [
+const WATCHED: [(&str, Roles, &str); 4] = [
     ("STDDEV_SAMP STDDEV_POP", INEXACT, "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it')"),
-    ("EXP", INEXACT, "WARN_IF(x, x < 1e-300, 'too small for a DOUBLE')"),
+    ("EXP POWER", INEXACT, "WARN_IF(x, ABS(x) < 1e-300 AND y <> 0, 'too small for a DOUBLE')"),
+    ("SIN COS TAN COT", INEXACT, "WARN_IF(x, ABS(y) > 10000 AND y % 1 <> 0, 'of an angle whose last digits count')"),
     ("UPPER LOWER", CHARS | PADDED, "WARN_IF(x, LEN(x) > LEN(y), 'longer than its string, unlike in most locales')"),
 ];
 
