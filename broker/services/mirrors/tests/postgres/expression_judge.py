@@ -39,7 +39,7 @@ REFUSALS = {"sql-syntax", "invalid-sql", "sql-too-large"}
 # The warnings that are about the query or its values. Any other warning fails the test, so that it cannot excuse a difference.
 WARNINGS = {"advice", "null-value", "misread"}
 # The errors of PostgreSQL that a value can cause.
-ROW_ERRORS = (psycopg.DataError, psycopg.errors.ProgramLimitExceeded)
+ROW_ERRORS = (psycopg.DataError, psycopg.NotSupportedError, psycopg.errors.ProgramLimitExceeded)
 INTERVAL = re.compile(r"(?:(\S+) years? ?)?(?:(\S+) mons? ?)?(?:(\S+) days? ?)?(?:([-+]?)(\d+):(\d+):([\d.]+))?")
 
 
@@ -115,7 +115,7 @@ class Judge:
             # An error with a position is in a literal.
             if error.diag.statement_position:
                 return None
-        except (psycopg.ProgrammingError, psycopg.NotSupportedError):
+        except psycopg.ProgrammingError:
             return None
         valid = [row for row in range(ROWS) if self._try_rows(query, table, [row])]
         runnable = self._try_rows(query, table, valid) if valid else None
