@@ -95,8 +95,8 @@ impl PartParser<'_> {
     }
 }
 
-/// Parses statements with `;` between them. A text of only comments has none. Each `#` starts a comment, as in all stored
-/// texts. A client's text needs [`parse_request`].
+/// Parses statements with `;` between them. A text of only comments has none. Each `#` starts a comment, as in all
+/// stored texts. A client's text needs [`parse_request`].
 pub fn parse_statements(text: &str) -> Result<Vec<Statement>, SqlError> {
     Parser::new(text)?.statements()
 }

@@ -1,7 +1,7 @@
 //! The two meanings of `#`: it starts a comment, and it starts some operators of PostgreSQL.
 //!
-//! The text of a definition or a ticket is stored and parsed again, also by earlier releases, in which each `#` starts a
-//! comment. So only a statement that is not stored can have these operators, and a stored text keeps its meaning.
+//! The text of a definition or a ticket is stored and parsed again, also by earlier releases, in which each `#` starts
+//! a comment. So only a statement that is not stored can have these operators, and a stored text keeps its meaning.
 
 use levada_api::echo;
 

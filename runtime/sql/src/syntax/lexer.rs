@@ -9,7 +9,8 @@ const SYMBOLS: [&str; 34] = [
     ")", "[", "]", ",", ";", ".", "?", "+", "-", "*", "/", "%", "=", "<", ">",
 ];
 
-/// PostgreSQL's operators that begin with `#`. `#` itself and `##` are missing, because so many comments begin with them.
+/// PostgreSQL's operators that begin with `#`. `#` itself and `##` are missing, because so many comments begin with
+/// them.
 pub(super) const HASH_OPERATORS: [&str; 4] = ["#>>", "#>", "#-", "#="];
 
 /// What one of the [`HASH_OPERATORS`] is after a value.
@@ -27,8 +28,8 @@ pub(super) struct Token<'a> {
     /// As it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
-    /// The text up to the end of a comment with `#` after it, if that looks like an operator of PostgreSQL or has the word
-    /// `WHERE`. Otherwise it is empty.
+    /// The text up to the end of a comment with `#` after it, if that looks like an operator of PostgreSQL or has the
+    /// word `WHERE`. Otherwise it is empty.
     pub(super) hash: &'a str,
     /// Whether that comment looks like an operator.
     pub(super) has_false_operator: bool,

@@ -64,7 +64,8 @@ impl Parser<'_> {
         Ok(if symbol.text.starts_with('!') { ExprKind::Not(self.node(call, start)?.into()) } else { call })
     }
 
-    /// The number of words of the type, if a literal such as `jsonb '{}'` comes next. Those of times have their own rule.
+    /// The number of words of the type, if a literal such as `jsonb '{}'` comes next. Literals of times have their
+    /// own rule.
     pub(super) fn typed_literal_words(&self) -> Option<usize> {
         let words = if self.is_at("DOUBLE PRECISION") { 2 } else { 1 };
         let is_typed = self.ahead(words).kind == TokenKind::String

@@ -234,8 +234,8 @@ impl Parser<'_> {
         self.close(")").and(Ok(names))
     }
 
-    /// What follows `FROM`. PostgreSQL prints the joins of a view as `((a JOIN b ON …) JOIN c ON …)`. Joins run from left
-    /// to right, so such parentheses change nothing.
+    /// What follows `FROM`. PostgreSQL prints the joins of a view as `((a JOIN b ON …) JOIN c ON …)`. Joins run from
+    /// left to right, so such parentheses change nothing.
     pub(super) fn source_and_joins(&mut self) -> Result<(Source, Vec<Join>), SqlError> {
         let mut open = self.open_joins();
         let first = self.source()?;

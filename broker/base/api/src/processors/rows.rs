@@ -44,7 +44,8 @@ pub struct ProcessorRow {
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_connect_types: bool,
     /// Whether a `JSON` column with the value `null` causes advice. A mirror leaves out the columns that are NULL, so
-    /// such a value is JSON's `null` in the database. A query over a mirrored table sets this field, unless it is stored.
+    /// such a value is JSON's `null` in the database. A query over a mirrored table sets this field, unless it is
+    /// stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub warns_of_json_null: bool,
 }
