@@ -38,8 +38,8 @@ export function scan(text: string): Token[] {
   let symbols = '';
   for (let match = pattern.exec(text); match; match = pattern.exec(text)) {
     const { 0: found, index: from, groups } = match;
-    const operator = followsValue ? HASH_OPERATOR.exec(found)?.[0] : undefined;
-    const kind = operator ? 'symbol' : (KINDS.find((kind) => groups?.[kind]) ?? 'symbol');
+    const operator: string | undefined = followsValue ? HASH_OPERATOR.exec(found)?.[0] : undefined;
+    const kind: Token['kind'] = operator ? 'symbol' : (KINDS.find((kind) => groups?.[kind]) ?? 'symbol');
     const token: Token = { kind, text: operator ?? found, from, to: from + (operator ?? found).length };
     tokens.push(token);
     pattern.lastIndex = token.to;
