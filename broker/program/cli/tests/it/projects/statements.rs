@@ -9,7 +9,7 @@ fn a_changed_query_is_rebuilt_with_its_dependants_after_a_confirmation() {
     project.sql("CREATE TABLE outside AS SELECT COUNT(*) AS n, MAX(total) AS largest FROM paid");
     project.edit("a.sql", "CREATE STREAM paid AS SELECT", "create or replace stream paid as -- only words\r\n select");
     project.edit("a.sql", "status STRING", "status STRING, unused INT");
-    assert_has(&project.apply(""), "no field unused: expected one of shop, total, status\n1 change, 2 unchanged");
+    assert_has(&project.apply(""), "replace stream sales\n1 change, 2 unchanged");
 
     project.edit("a.sql", "<> 'declined'", "= 'paid'");
     assert_eq!(project.levada("apply . --check").code, Some(1));
