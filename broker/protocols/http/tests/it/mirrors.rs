@@ -15,7 +15,7 @@ const NULL: &str = "null";
 /// A table without a key, as the catalog describes it.
 const TABLE: &str = r#"{"id": 2, "schema": "public", "name": "notes", "identity": "d", "role": "app", "may_use_schema": true,
     "has_policies": false, "is_partitioned": false, "is_via_root": false, "columns": [], "indexes": [], "partitions": [],
-    "version": ""}"#;
+    "version": "", "storage": {"history": "", "column_count": 0, "files": [], "filled_columns": []}}"#;
 /// A part of a query, and its row. The first that fits counts. Any other query has no rows.
 const ANSWERS: [(&str, &[&str]); 8] = [
     ("'server_version_num'", &["1", "150000"]),
