@@ -64,6 +64,7 @@ pub use work::cancellation::{
     before_long_step, cancellation_point, cancellation_point_now, in_background, pause_point, run_briefly, run_while,
 };
 pub use work::clock::{Clock, ManualClock, SystemClock, TimeRange};
+pub use work::ordered::{self, CollectTree};
 pub use work::rare_warning::RareWarning;
 pub use work::rate::{Rate, RateMeter};
 pub use work::split_mix::SplitMix;

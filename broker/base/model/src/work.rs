@@ -4,6 +4,7 @@
 pub(crate) mod backoff;
 pub(crate) mod cancellation;
 pub(crate) mod clock;
+pub mod ordered;
 pub(crate) mod rare_warning;
 pub(crate) mod rate;
 pub(crate) mod split_mix;
