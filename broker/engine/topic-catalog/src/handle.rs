@@ -261,6 +261,11 @@ impl PartitionHandle {
         self.view.read().appended()
     }
 
+    /// The replica on this node, if it may serve reads up to its own marks.
+    pub fn readable_replica(&self) -> Option<Arc<Partition>> {
+        self.view.read().current().cloned()
+    }
+
     /// The replica on this node, if it leads.
     pub fn leading(&self) -> Option<Arc<Partition>> {
         self.view.read().leading().cloned()

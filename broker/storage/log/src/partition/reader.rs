@@ -16,7 +16,7 @@ use super::segment::Segment;
 use super::state::State;
 use super::types::{AbortedTransaction, Damage, PlantedFaults, ReadChunk};
 use super::walk::{Step, WINDOW_BYTES_MIN, Walk};
-use crate::{Batch, BatchHeader, DiskStorage, EvictionCause, StorageError};
+use crate::{Batch, BatchHeader, DiskStorage, EvictionCause, RecordRef, StorageError};
 use gathering::Gathering;
 
 /// A reader of one partition's log; cheap to clone. Calls read files and so may block.
@@ -68,6 +68,26 @@ impl LogReader {
         })
     }
 
+    /// The records at some ascending offsets below `bound`, also those of open and aborted transactions. Unlike
+    /// [`read`](Self::read), it reads only the headers of the batches between an index entry and a wanted batch.
+    ///
+    /// The list ends after `max_bytes` of batches, and before an offset that cannot be read. Only `read` tells why.
+    pub fn records_at(&self, offsets: &[Offset], max_bytes: usize, bound: Offset) -> Vec<RecordRef> {
+        let mut unread = &offsets[..offsets.partition_point(|offset| *offset < bound)];
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        while bytes < max_bytes
+            && let Some(batch) = unread.first().and_then(|offset| self.batch_holding(*offset))
+            && let Ok(records) = batch.records()
+        {
+            let wanted;
+            (wanted, unread) = unread.split_at(unread.partition_point(|offset| *offset < batch.header().next_offset()));
+            found.extend(records.map_while(Result::ok).filter(|read| wanted.binary_search(&read.offset).is_ok()));
+            bytes += batch.header().size_bytes;
+        }
+        found
+    }
+
     /// Reads batches as they are stored, for the log of a follower
     /// ([`PartitionLog::append_stored`](crate::PartitionLog::append_stored)): also those without records, and those
     /// that stand for lost ones. It may begin at [`first_stored`](Self::first_stored).
@@ -108,6 +128,16 @@ impl LogReader {
     /// When `from` is below the log start, or the file system fails.
     pub fn aborted(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, ReadError> {
         self.unless_removed(from, |segments| Ok(aborted_in(&self.state, segments, from, to)?.aborted))
+    }
+
+    fn batch_holding(&self, offset: Offset) -> Option<Batch> {
+        let segments = self.state.segments();
+        let segment = segment_at(&segments, offset)?;
+        let boundary = segment.locate(&self.state, offset).ok()?;
+        self.state.note_used(segment);
+        let mut walk = segment.walk(&self.state, boundary, 0).ok()?;
+        walk.skip_unchecked(|after| after.offset <= offset)?;
+        walk.next_intact().ok()?
     }
 
     /// Reads the batches that are wanted, by their headers, and skips the others.
