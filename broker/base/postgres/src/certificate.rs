@@ -2,133 +2,158 @@
 //! accepts beyond webpki. Not here: whether to trust it (`tls`).
 
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
+use yasna::models::ObjectIdentifier;
+use yasna::tags::{TAG_SEQUENCE, TAG_SET, TAG_UTCTIME};
+use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag, TagClass, parse_der};
 
-const VERSION_TAG: u8 = 0xa0;
-const EXTENSIONS_TAG: u8 = 0xa3;
-const UTC_TIME_TAG: u8 = 0x17;
-const COMMON_NAME: &[u8] = &[0x55, 4, 3];
-const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
-const DNS_NAME_TAG: u8 = 0x82;
-const ADDRESS_TAG: u8 = 0x87;
-/// The start of the identifiers of SHA-2.
-const SHA_2: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2];
+const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
+const ALTERNATIVE_NAMES: &[u64] = &[2, 5, 29, 17];
+const DNS_NAME: u64 = 2;
+const ADDRESS: u64 = 7;
+/// The kinds of alternative names without parts: the two above, an email address, a URI and a registered id.
+const PLAIN_NAMES: [u64; 5] = [DNS_NAME, ADDRESS, 1, 6, 8];
 
-/// A parsed certificate of any version.
+/// A parsed certificate of any version. Its fields are in DER.
+#[derive(Default)]
 pub struct Certificate<'a> {
     whole: &'a [u8],
     /// What the issuer has signed.
     pub(crate) signed: &'a [u8],
-    /// The contents of the signature's `AlgorithmIdentifier`.
-    pub(crate) algorithm: &'a [u8],
-    pub(crate) signature: &'a [u8],
+    /// The identifier of the signature's algorithm, and its parameters.
+    pub(crate) algorithm: Vec<&'a [u8]>,
+    /// Only its bits.
+    pub(crate) signature: Vec<u8>,
     pub(crate) issuer: &'a [u8],
     pub(crate) subject: &'a [u8],
-    /// The whole `SubjectPublicKeyInfo`.
+    /// The `SubjectPublicKeyInfo`.
     pub(crate) key: &'a [u8],
     validity: &'a [u8],
     extensions: &'a [u8],
 }
 
-/// A value of DER.
-#[derive(Clone, Copy)]
-struct Element<'a> {
-    tag: u8,
-    contents: &'a [u8],
-    whole: &'a [u8],
-}
-
 impl<'a> Certificate<'a> {
-    /// None if a field is missing.
+    /// None if a field is missing or damaged.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
-        let mut parts = elements(elements(der).next()?.contents);
-        let signed = parts.next()?;
-        // It begins with the serial number and a copy of the algorithm.
-        let mut fields = elements(signed.contents).skip_while(|field| field.tag == VERSION_TAG).skip(2);
-        Some(Self {
-            whole: der,
-            signed: signed.whole,
-            algorithm: parts.next()?.contents,
-            signature: parts.next()?.contents.strip_prefix(&[0])?,
-            issuer: fields.next()?.contents,
-            validity: fields.next()?.contents,
-            subject: fields.next()?.contents,
-            key: fields.next()?.whole,
-            extensions: fields.find(|field| field.tag == EXTENSIONS_TAG).map_or(&[], |field| field.contents),
-        })
+        let mut certificate = Self { whole: der, ..Self::default() };
+        parse_der(der, |reader| reader.read_sequence(|fields| certificate.read(fields))).ok()?;
+        Some(certificate)
     }
 
     /// The data of `tls-server-end-point` (RFC 5929, 4.1). None if the signature has no single hash, as Ed25519.
     pub fn binding_hash(&self) -> Option<Vec<u8>> {
-        // The last number in the identifier of the hash.
-        let hash = match elements(self.algorithm).next()?.contents {
-            [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, rsa] => match rsa {
-                4 | 5 | 11 => 1,
-                12..=14 => rsa - 10,
-                // PSS names its hash in its parameters.
-                10 => *self.algorithm.windows(SHA_2.len() + 1).find(|bytes| bytes.starts_with(SHA_2))?.last()?,
-                _ => return None,
-            },
-            [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, ecdsa @ ..] => match ecdsa {
-                [1] | [3, 2] => 1,
-                [3, 3] => 2,
-                [3, 4] => 3,
-                [3, 1] => 4,
-                _ => return None,
-            },
-            _ => return None,
-        };
-        match hash {
-            1 => Some(Sha256::digest(self.whole).to_vec()),
-            2 => Some(Sha384::digest(self.whole).to_vec()),
-            3 => Some(Sha512::digest(self.whole).to_vec()),
-            4 => Some(Sha224::digest(self.whole).to_vec()),
-            _ => None,
+        let mut identifier = first_identifier(self.algorithm.first()?)?;
+        // RSASSA-PSS names its hash in its parameters.
+        if matches!(identifier[..], [1, 2, 840, 113_549, 1, 1, 10]) {
+            identifier = first_identifier(self.algorithm.get(1)?)?;
         }
+        // The patterns are those of RSA, ECDSA and the hash alone. SHA-256 also stands for MD5 and SHA-1.
+        Some(match identifier[..] {
+            [1, 2, 840, 113_549, 1, 1, 4 | 5 | 11]
+            | [1, 2, 840, 10045, 4, 1]
+            | [1, 2, 840, 10045, 4, 3, 2]
+            | [2, 16, 840, 1, 101, 3, 4, 2, 1] => Sha256::digest(self.whole).to_vec(),
+            [1, 2, 840, 113_549, 1, 1, 12] | [1, 2, 840, 10045, 4, 3, 3] | [2, 16, 840, 1, 101, 3, 4, 2, 2] => {
+                Sha384::digest(self.whole).to_vec()
+            }
+            [1, 2, 840, 113_549, 1, 1, 13] | [1, 2, 840, 10045, 4, 3, 4] | [2, 16, 840, 1, 101, 3, 4, 2, 3] => {
+                Sha512::digest(self.whole).to_vec()
+            }
+            [1, 2, 840, 113_549, 1, 1, 14] | [1, 2, 840, 10045, 4, 3, 1] | [2, 16, 840, 1, 101, 3, 4, 2, 4] => {
+                Sha224::digest(self.whole).to_vec()
+            }
+            _ => return None,
+        })
     }
 
     /// `now` has the form `20260131120000`, in UTC.
     pub fn is_valid_at(&self, now: &[u8]) -> bool {
-        let mut times = elements(self.validity).map(|time| {
-            let century: &[u8] = match time.contents.first() {
-                _ if time.tag != UTC_TIME_TAG => b"",
-                Some(b'5'..) => b"19",
-                _ => b"20",
-            };
-            [century, time.contents.strip_suffix(b"Z").unwrap_or(time.contents)].concat()
-        });
-        times.next().is_some_and(|start| *start <= *now) && times.next().is_some_and(|end| *now <= *end)
+        let times = parse_der(self.validity, |reader| reader.collect_sequence_of(read_time));
+        matches!(times.as_deref(), Ok([start, end]) if **start <= *now && *now <= **end)
     }
 
     /// The common name, if it counts. As for `psql`, it does so without an alternative name of the host's kind.
-    pub fn common_name(&self, is_address: bool) -> Option<&'a str> {
-        let tag = if is_address { ADDRESS_TAG } else { DNS_NAME_TAG };
-        let extensions = elements(self.extensions).flat_map(|list| elements(list.contents));
-        let names = value_of(extensions, ALTERNATIVE_NAMES).and_then(|names| elements(names).next());
-        if names.is_some_and(|names| elements(names.contents).any(|name| name.tag == tag)) {
-            return None;
+    pub fn common_name(&self, is_address: bool) -> Option<String> {
+        if let Some(names) = value_of(self.extensions, ALTERNATIVE_NAMES) {
+            let kinds = parse_der(&names, |reader| reader.collect_sequence_of(read_kind_of_name)).ok()?;
+            if kinds.contains(if is_address { &ADDRESS } else { &DNS_NAME }) {
+                return None;
+            }
         }
-        let attributes = elements(self.subject).flat_map(|set| elements(set.contents));
-        str::from_utf8(value_of(attributes, COMMON_NAME)?).ok()
+        String::from_utf8(value_of(self.subject, COMMON_NAME)?).ok()
+    }
+
+    fn read(&mut self, fields: &mut BERReaderSeq<'a, '_>) -> ASN1Result<()> {
+        let ((), signed) = fields.next().read_with_buffer(|reader| reader.read_sequence(|tbs| self.read_signed(tbs)))?;
+        self.signed = signed;
+        self.algorithm = read_parts(fields.next())?;
+        self.signature = fields.next().read_bitvec_bytes()?.0;
+        Ok(())
+    }
+
+    fn read_signed(&mut self, fields: &mut BERReaderSeq<'a, '_>) -> ASN1Result<()> {
+        let _version = fields.read_optional(|reader| reader.read_tagged(Tag::context(0), read_encoded))?;
+        let _serial_number = read_encoded(fields.next())?;
+        let _algorithm = read_encoded(fields.next())?;
+        for field in [&mut self.issuer, &mut self.validity, &mut self.subject, &mut self.key] {
+            *field = read_encoded(fields.next())?;
+        }
+        for unique_id in [Tag::context(1), Tag::context(2)] {
+            fields.read_optional(|reader| reader.read_tagged_implicit(unique_id, |reader| reader.read_bytes()))?;
+        }
+        self.extensions = fields.read_optional(read_encoded)?.unwrap_or_default();
+        Ok(())
     }
 }
 
-/// The last part of the first entry that begins with this identifier.
-fn value_of<'a>(mut entries: impl Iterator<Item = Element<'a>>, identifier: &[u8]) -> Option<&'a [u8]> {
-    let entry = entries.find(|entry| elements(entry.contents).next().is_some_and(|id| id.contents == identifier))?;
-    Some(elements(entry.contents).last()?.contents)
+/// The contents of the last part of the first entry with this identifier, in a name or in the extensions.
+fn value_of(groups: &[u8], identifier: &[u64]) -> Option<Vec<u8>> {
+    let mut entries = parts_of(groups).into_iter().flat_map(parts_of);
+    let entry = entries.find(|entry| first_identifier(entry).is_some_and(|own| own == identifier))?;
+    parse_der(parts_of(entry).last()?, read_contents).ok()
 }
 
-/// The values in these bytes, up to the first damaged one.
-fn elements(mut bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
-    std::iter::from_fn(move || {
-        let (start, length) = match *bytes.get(1..)? {
-            [length @ 0..=0x7f, ..] => (2, usize::from(length)),
-            [0x81, length, ..] => (3, usize::from(length)),
-            [0x82, high, low, ..] => (4, usize::from(u16::from_be_bytes([high, low]))),
-            _ => return None,
-        };
-        let (whole, rest) = bytes.split_at_checked(start + length)?;
-        bytes = rest;
-        Some(Element { tag: whole[0], contents: &whole[start..], whole })
-    })
+/// The object identifier with which a value begins, at any depth.
+fn first_identifier(der: &[u8]) -> Option<Vec<u64>> {
+    let own = parse_der(der, |reader| reader.read_oid()).ok();
+    own.map(ObjectIdentifier::into_components).or_else(|| first_identifier(parts_of(der).first()?))
+}
+
+fn parts_of(der: &[u8]) -> Vec<&[u8]> {
+    parse_der(der, read_parts).unwrap_or_default()
+}
+
+/// The digits of a time, with its century.
+fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<Vec<u8>> {
+    let has_century = reader.lookahead_tag()? != TAG_UTCTIME;
+    let time = read_contents(reader)?;
+    let century: &[u8] = match time.first() {
+        _ if has_century => b"",
+        Some(b'5'..) => b"19",
+        _ => b"20",
+    };
+    Ok([century, time.strip_suffix(b"Z").unwrap_or(&time)].concat())
+}
+
+fn read_kind_of_name(reader: BERReader<'_, '_>) -> ASN1Result<u64> {
+    let kind = reader.lookahead_tag()?.tag_number;
+    if PLAIN_NAMES.contains(&kind) { read_contents(reader).map(|_| kind) } else { read_parts(reader).map(|_| kind) }
+}
+
+/// Any value without implicit tags. yasna's own `read_der` panics on a length near `usize::MAX`.
+fn read_encoded<'a>(reader: BERReader<'a, '_>) -> ASN1Result<&'a [u8]> {
+    let tag = reader.lookahead_tag()?;
+    let has_parts = [TAG_SEQUENCE, TAG_SET].contains(&tag) || tag.tag_class == TagClass::ContextSpecific;
+    let read = reader
+        .read_with_buffer(|reader| if has_parts { read_parts(reader).map(drop) } else { read_contents(reader).map(drop) });
+    Ok(read?.1)
+}
+
+fn read_parts<'a>(reader: BERReader<'a, '_>) -> ASN1Result<Vec<&'a [u8]>> {
+    let tag = reader.lookahead_tag()?;
+    reader.read_tagged_implicit(tag, |reader| reader.collect_sequence_of(read_encoded))
+}
+
+fn read_contents(reader: BERReader<'_, '_>) -> ASN1Result<Vec<u8>> {
+    let tag = reader.lookahead_tag()?;
+    reader.read_tagged_implicit(tag, |reader| reader.read_bytes())
 }

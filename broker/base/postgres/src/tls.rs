@@ -95,11 +95,12 @@ impl Verifier {
     /// The check of a certificate that webpki cannot check. One of the mirror's own authorities must have signed it
     /// directly.
     fn check_directly(&self, certificate: &Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+        let algorithm_id = certificate.algorithm.concat();
         let mut roots = self.own_roots.iter().filter_map(|root| Certificate::parse(root));
         let is_signed = roots.any(|root| {
             let algorithms = self.algorithms.all.iter().copied();
-            let fitting = algorithms.filter(|algorithm| *algorithm.signature_alg_id() == *certificate.algorithm);
-            root.subject == certificate.issuer && has_signed(&root, fitting, certificate.signed, certificate.signature)
+            let fitting = algorithms.filter(|algorithm| *algorithm.signature_alg_id() == *algorithm_id);
+            root.subject == certificate.issuer && has_signed(&root, fitting, certificate.signed, &certificate.signature)
         });
         if !is_signed {
             return Err(CertificateError::UnknownIssuer.into());
@@ -131,7 +132,7 @@ impl ServerCertVerifier for Verifier {
         if self.checks_name {
             let result = ParsedCertificate::try_from(der).and_then(|parsed| verify_server_name(&parsed, name));
             match (result, certificate.common_name(matches!(name, ServerName::IpAddress(_)))) {
-                (Err(_), Some(common_name)) if !self.own_roots.is_empty() => check_common_name(common_name, name)?,
+                (Err(_), Some(common_name)) if !self.own_roots.is_empty() => check_common_name(&common_name, name)?,
                 (result, _) => result?,
             }
         }

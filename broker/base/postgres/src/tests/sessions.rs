@@ -95,6 +95,12 @@ async fn sslmode_and_ca_decide_which_certificates_are_trusted() {
     assert!(check_ca("ca.pem").is_err() && check_ca(&(ca.pem() + &key.serialize_pem())).is_err());
 }
 
+#[test]
+fn a_certificate_with_a_length_that_overflows_is_refused() {
+    let field = [&[2, 0x88][..], &(u64::MAX - 11).to_be_bytes()].concat();
+    assert!(crate::Certificate::parse(&[&[0x30, 12, 0x30, 10][..], &field].concat()).is_none());
+}
+
 #[tokio::test]
 async fn scram_binds_the_channel_if_both_ends_can() {
     let key = KeyPair::generate().unwrap();
