@@ -12,7 +12,7 @@ SELECT coalesce(sum(hashtextextended(part, 0)), 0), pg_current_snapshot() FROM (
     UNION ALL
     -- The rights of a role also change with its memberships.
     SELECT concat_ws(' ', id, has_table_privilege(id, 'SELECT'), has_any_column_privilege(id, 'SELECT'),
-        row_security_active(id),
+        row_security_active(id), EXISTS (SELECT FROM pg_inherits WHERE inhparent = id),
         (SELECT sum(hashint8(xmin::text::int8)) FROM pg_attribute WHERE attrelid = id AND attnum > 0))
     FROM listed
     UNION ALL

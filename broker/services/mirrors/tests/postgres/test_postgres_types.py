@@ -83,7 +83,8 @@ def test_only_a_query_that_can_differ_from_postgresql_warns_and_its_csv_is_compl
 
 
 def test_a_table_warns_as_long_as_another_one_inherits_from_it(mirror: Mirror) -> None:
-    mirror.start("CREATE TABLE events (id int PRIMARY KEY); INSERT INTO events VALUES (1)")
+    # The child is not published, so its own rows in the catalog show no change.
+    mirror.start("CREATE TABLE events (id int PRIMARY KEY); INSERT INTO events VALUES (1); CREATE PUBLICATION levada FOR TABLE events")
     query = "SELECT count(*) FROM events"
     assert not mirror.broker.sql(query).warnings
 
