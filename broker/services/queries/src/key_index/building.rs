@@ -1,5 +1,5 @@
 //! Adds the records of a topic to its key index, and moves the entries that exceed the memory to a file. Not here: the
-//! search in an index (`key_index`).
+//! search in an index (`search`).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
