@@ -191,12 +191,9 @@ impl<'a> ChangeWriter<'a> {
         let mut bytes = 0;
         while !unread.is_empty() && bytes < READ_AHEAD_BYTES {
             let mut last_read = unread[0];
-            for read in self.writer.read_back(index, unread).await?.take_records() {
-                let read = read.map_err(Halt::wait)?;
+            for read in self.writer.read_back(index, unread).await? {
                 last_read = read.offset;
-                if let Some((key, value)) = read.record.key.zip(read.record.value)
-                    && unread.binary_search(&last_read).is_ok()
-                {
+                if let Some((key, value)) = read.record.key.zip(read.record.value) {
                     bytes += value.len();
                     self.open_keys.keep_read_value(index, &key, &value);
                 }

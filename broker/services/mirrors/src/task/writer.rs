@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{
-    AcceptedAppend, FetchRequest, Fetched, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic,
+    AcceptedAppend, FetchRequest, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic,
     TopicPartition, TransactionHandle, TransactionOutcome,
 };
-use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
+use levada_log::{BatchBuilder, NewBatch, RecordRef, SequenceCheck};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;
 use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Sequence, Timestamp, TransactionalId};
 use levada_partition::NewAppend;
+use levada_threads::run_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::halt::Halt;
@@ -25,7 +26,9 @@ const SEND_BYTES: usize = 256 << 10;
 const LARGE_ROW_BYTES: usize = 1 << 10;
 /// A batch ends after so many bytes of large rows. An update that keeps a large value reads its row's whole batch.
 const LARGE_BATCH_BYTES: usize = 16 << 10;
-/// Reading past so many large rows costs about as much as another read.
+/// Most bytes of batches that are read back at once.
+const READ_BYTES: usize = 1 << 20;
+/// Reading past so many large rows costs about as much as another fetch.
 const NEAR_OFFSETS: u64 = 32;
 /// About what a record takes in a batch besides its key and value.
 const RECORD_BYTES: usize = 10;
@@ -182,24 +185,36 @@ impl Writer {
         offset < self.outputs[table].partition.high_watermark()
     }
 
-    /// Reads from the first of some ascending offsets, also in the open transaction. It continues while they are near
-    /// each other, up to a size.
-    pub(super) async fn read_back(&mut self, table: usize, offsets: &[Offset]) -> Result<Fetched, Halt> {
-        let near = offsets.windows(2).take_while(|pair| pair[1].0 - pair[0].0 <= NEAR_OFFSETS).count();
-        if !self.has_stored(table, offsets[near]) {
+    /// The records at the first of some ascending offsets, also in the open transaction, up to a size.
+    pub(super) async fn read_back(&mut self, table: usize, offsets: &[Offset]) -> Result<Vec<RecordRef>, Halt> {
+        if offsets.last().is_some_and(|last| !self.has_stored(table, *last)) {
             self.send().await?;
             self.wait_for_all().await?;
         }
+        let Output { topic, partition, .. } = &self.outputs[table];
+        // A fetch for each scattered row would cost several times as much as its update.
+        if let Some(replica) = partition.readable_replica() {
+            let offsets = offsets.to_vec();
+            let read = move || replica.reader().records_at(&offsets, READ_BYTES, replica.high_watermark());
+            let records = run_blocking(read).await;
+            if !records.is_empty() {
+                return Ok(records);
+            }
+        }
+        let near = offsets.windows(2).take_while(|pair| pair[1].0 - pair[0].0 <= NEAR_OFFSETS).count();
         let request = FetchRequest {
             from: StartPosition::Offset(offsets[0]),
             max_records: (offsets[near].0 - offsets[0].0) as usize + 1,
-            max_bytes: if near == 0 { LARGE_ROW_BYTES } else { SEND_BYTES },
+            max_bytes: if near == 0 { LARGE_ROW_BYTES } else { READ_BYTES },
             wait: Duration::from_secs(1),
             isolation: Isolation::ReadUncommitted,
             filter: None,
             form: ReadForm::Records,
         };
-        Ok(self.context.engine.fetch_from(&self.outputs[table].topic, PartitionIndex(0), request).await?)
+        let mut fetched = self.context.engine.fetch_from(topic, PartitionIndex(0), request).await?;
+        let mut records = fetched.take_records().collect::<Result<Vec<_>, _>>().map_err(Halt::wait)?;
+        records.retain(|read| offsets.binary_search(&read.offset).is_ok());
+        Ok(records)
     }
 
     /// Commits the written records with these of the internal topic. After an error, the outcome is not known.

@@ -174,6 +174,17 @@ def test_an_update_keeps_a_large_value_that_the_stream_omits(mirror: Mirror) -> 
     mirror.assert_equal("notes")
 
 
+def test_updates_in_random_order_keep_the_large_values_that_are_only_in_the_files(mirror: Mirror) -> None:
+    rows = "INSERT INTO notes SELECT id, 0, repeat(md5(id::text), 100) FROM generate_series(10, 600) id"
+    mirror.start(f"{NOTES}; {rows}")
+    mirror.broker.stop()
+    mirror.database.run("""DO $$ DECLARE wanted int; BEGIN FOR wanted IN SELECT id FROM notes WHERE id % 3 > 0 ORDER BY md5(id::text)
+        LOOP UPDATE notes SET n = 1 WHERE id = wanted; END LOOP; END $$""")
+    mirror.broker.start()
+    mirror.assert_equal("notes")
+    assert mirror.status()["copy"] is None
+
+
 def test_a_row_that_enters_the_filter_gets_its_large_value_by_a_copy(mirror: Mirror) -> None:
     mirror.start(f"{NOTES}; CREATE PUBLICATION levada FOR TABLE notes WHERE (id > 2)")
     mirror.database.run("UPDATE notes SET id = 4 WHERE id = 1")
