@@ -83,7 +83,8 @@ impl<'a> Certificate<'a> {
     }
 
     fn read(&mut self, fields: &mut BERReaderSeq<'a, '_>) -> ASN1Result<()> {
-        let ((), signed) = fields.next().read_with_buffer(|reader| reader.read_sequence(|tbs| self.read_signed(tbs)))?;
+        let ((), signed) =
+            fields.next().read_with_buffer(|reader| reader.read_sequence(|tbs| self.read_signed(tbs)))?;
         self.signed = signed;
         self.algorithm = read_parts(fields.next())?;
         self.signature = fields.next().read_bitvec_bytes()?.0;
@@ -143,8 +144,10 @@ fn read_kind_of_name(reader: BERReader<'_, '_>) -> ASN1Result<u64> {
 fn read_encoded<'a>(reader: BERReader<'a, '_>) -> ASN1Result<&'a [u8]> {
     let tag = reader.lookahead_tag()?;
     let has_parts = [TAG_SEQUENCE, TAG_SET].contains(&tag) || tag.tag_class == TagClass::ContextSpecific;
-    let read = reader
-        .read_with_buffer(|reader| if has_parts { read_parts(reader).map(drop) } else { read_contents(reader).map(drop) });
+    let read =
+        reader.read_with_buffer(
+            |reader| if has_parts { read_parts(reader).map(drop) } else { read_contents(reader).map(drop) },
+        );
     Ok(read?.1)
 }
 

@@ -70,11 +70,16 @@ impl Connection {
 }
 
 impl Description {
+    /// Whether the two differ at most in their files, partitions and history, as before and after a `TRUNCATE`.
+    pub fn has_shape_of(&self, other: &Self) -> bool {
+        let Self { partitions, version, storage, .. } = other.clone();
+        Self { partitions, version, storage, ..self.clone() } == *other
+    }
+
     /// Whether the table has the same rows as with the `old` description, except for those of new partitions.
     pub(crate) fn extends(&self, old: &Self) -> bool {
         let Some((kept, added)) = self.columns.split_at_checked(old.columns.len()) else { return false };
-        let Self { columns, partitions, version, storage, .. } = old.clone();
-        let is_rest_equal = Self { columns, partitions, version, storage, ..self.clone() } == *old;
+        let is_rest_equal = Self { columns: old.columns.clone(), ..self.clone() }.has_shape_of(old);
         let keeps_storage = match (&self.storage, &old.storage) {
             _ if added.is_empty() && self.version == old.version => true,
             (Some(new), Some(old)) => new.extends(old, added),

@@ -186,18 +186,14 @@ async fn copy_and_follow(
     if let Some(cause) = cause_for_all.clone().or_else(|| tables.first_cause()) {
         progress.begin_copy(cause, tables.marked().len());
         let mut session = CopySession::begin(context, catalog, new_slot.is_some()).await?;
-        let overtaken = tables.live.iter().filter(|table| lessons.has_overtaken(table.topic.name()));
-        session.lock_early(catalog, overtaken.map(|table| &table.stored.description).collect()).await?;
         progress.set_reason(None);
         // A snapshot waits for open transactions. The tables that have changed meanwhile join the copy, because a
         // copy that began again for each of them might never end.
         let described = session.describe(context, publication.id).await?;
         if described.tables != publication.tables {
             tables = open_tables(&placement, Arc::new(described), progress, writer).await?;
-            tables.hurry_changed(&publication);
         }
-        lessons.note_snapshot(session.wait);
-        let copied = Copier { context, progress, catalog, tables: &mut tables, writer }.run(session).await?;
+        let copied = Copier { context, progress, catalog, lessons, tables: &mut tables, writer }.run(session).await?;
         // No table needs the changes before the snapshot.
         if tables.live.iter().all(|table| table.copy_cause.is_some()) {
             source.position = copied.position;

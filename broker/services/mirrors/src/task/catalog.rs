@@ -22,8 +22,8 @@ const SLOT_WAIT: Duration = Duration::from_secs(5);
 /// Membership in a role can mend a table's fault, and changes no catalog of the sum. So faults are read again this
 /// often.
 const FAULT_CHECK: Duration = Duration::from_secs(2);
-/// The longest time for which a copy keeps its early locks although a statement waits for them.
-const EARLY_LOCK_TIME: Duration = Duration::from_millis(500);
+/// How long a statement may wait for a copy that has early locks.
+const EARLY_LOCK_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) struct Catalog {
     connection: Mutex<Connection>,
@@ -31,8 +31,7 @@ pub(super) struct Catalog {
     described: Mutex<Option<Described>>,
     /// The process of the running copy.
     copy_session: WatchedValue<Option<i32>>,
-    /// The copy does not give way before this time.
-    gives_way_at: parking_lot::Mutex<Instant>,
+    has_early_locks: AtomicBool,
     has_given_way: AtomicBool,
 }
 
@@ -49,7 +48,7 @@ impl Catalog {
             publication: context.publication.clone(),
             described: Mutex::default(),
             copy_session: WatchedValue::new(None),
-            gives_way_at: Instant::now().into(),
+            has_early_locks: AtomicBool::new(false),
             has_given_way: AtomicBool::new(false),
         })
     }
@@ -131,13 +130,14 @@ impl Catalog {
         }
     }
 
-    pub(super) fn delay_giving_way(&self) {
-        *self.gives_way_at.lock() = Instant::now() + EARLY_LOCK_TIME;
+    pub(super) fn set_early_locks(&self, has_early_locks: bool) {
+        self.has_early_locks.store(has_early_locks, Ordering::SeqCst);
     }
 
-    /// Returns false if the copy may keep its locks for now, or has ended its session by itself.
-    pub(super) async fn give_way(&self) -> Result<bool, PostgresError> {
-        if Instant::now() < *self.gives_way_at.lock() {
+    /// A statement has `waited` for the copy. Returns false if the copy may keep its locks for now, or has ended its
+    /// session by itself.
+    pub(super) async fn give_way(&self, waited: Duration) -> Result<bool, PostgresError> {
+        if waited < EARLY_LOCK_WAIT && self.has_early_locks.load(Ordering::SeqCst) {
             return Ok(false);
         }
         let is_running = self.copy_session.read(|session| {

@@ -4,12 +4,11 @@
 //! Not here: giving way to the application (`watch`), and the changes of the other tables up to the snapshot
 //! (`follow`).
 
-use std::cmp::Reverse;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use levada_model::{Offset, Timestamp};
-use levada_postgres::{Connection, Description, Lsn, PostgresError, Publication};
+use levada_postgres::{Connection, Lsn, PostgresError, Publication};
 use levada_processors::{Comparison, DifferencePage, Side};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
@@ -17,6 +16,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::Catalog;
+use super::decisions::Lessons;
 use super::halt::Halt;
 use super::progress::Progress;
 use super::tables::Tables;
@@ -37,6 +37,7 @@ pub(super) struct Copier<'a> {
     pub(super) context: &'a MirrorContext,
     pub(super) progress: &'a Progress,
     pub(super) catalog: &'a Catalog,
+    pub(super) lessons: &'a mut Lessons,
     pub(super) tables: &'a mut Tables,
     pub(super) writer: &'a mut Writer,
 }
@@ -46,9 +47,7 @@ pub(super) struct CopySession {
     connection: Connection,
     snapshot: Snapshot,
     /// How long the database has delayed the snapshot.
-    pub(super) wait: Duration,
-    /// The ids of the tables that it has locked before their turn.
-    locked: Vec<u32>,
+    wait: Duration,
 }
 
 /// What a copy has seen of the database.
@@ -58,6 +57,15 @@ pub(super) struct Snapshot {
     pub(super) position: Lsn,
     /// It has all commits before this time.
     pub(super) as_of: Timestamp,
+}
+
+/// A table in the order of a copy.
+#[derive(Clone, Copy)]
+struct Turn {
+    index: usize,
+    estimated_rows: Option<u64>,
+    /// Whether the copy has locked it directly after the snapshot.
+    is_locked: bool,
 }
 
 /// Which records one pass over a comparison writes.
@@ -82,20 +90,7 @@ impl CopySession {
         let as_of = context.engine.now();
         // With the process, so that the name differs from that of a session which has not ended yet.
         let position = connection.begin_snapshot(&format!("{slot}_{}", connection.process_id())).await?;
-        Ok(Self { connection, snapshot: Snapshot { position, as_of }, wait: began.elapsed(), locked: Vec::new() })
-    }
-
-    /// Locks tables at once, so that their next `TRUNCATE` waits until the copy has read them.
-    pub(super) async fn lock_early(&mut self, catalog: &Catalog, tables: Vec<&Description>) -> Result<(), Halt> {
-        if !tables.is_empty() {
-            catalog.delay_giving_way();
-        }
-        for table in tables {
-            if self.connection.lock_table(table).await? {
-                self.locked.push(table.id);
-            }
-        }
-        Ok(())
+        Ok(Self { connection, snapshot: Snapshot { position, as_of }, wait: began.elapsed() })
     }
 
     /// The publication with this id, as the snapshot has it.
@@ -109,33 +104,37 @@ impl CopySession {
 impl Copier<'_> {
     /// The tables must have the descriptions of the snapshot.
     pub(super) async fn run(mut self, session: CopySession) -> Result<Snapshot, Halt> {
-        let CopySession { mut connection, snapshot, locked, .. } = session;
-        let mut marked = Vec::new();
-        for index in self.tables.marked() {
-            marked.push((index, connection.estimate_rows(&self.tables.live[index].stored.description).await?));
+        let CopySession { mut connection, snapshot, wait } = session;
+        let indexes = self.tables.marked();
+        let descriptions = indexes.iter().map(|index| self.tables.live[*index].stored.description.clone());
+        self.lessons.note_snapshot(wait, descriptions.collect())?;
+        let mut turns = Vec::new();
+        for index in indexes {
+            let description = &self.tables.live[index].stored.description;
+            let estimated_rows = connection.estimate_rows(description).await?;
+            turns.push(Turn { index, estimated_rows, is_locked: self.lessons.has_overtaken(description.id) });
         }
-        let estimated_rows = marked.iter().filter_map(|(_, rows)| *rows).reduce(u64::saturating_add);
-        self.progress.set_copy_size(marked.len(), estimated_rows);
-        // A table that is truncated before its turn ends the copy. Tables that are truncated often are small.
-        marked.sort_by_key(|(index, rows)| (Reverse(self.tables.live[*index].urgency), *rows));
-        let indexes = marked.into_iter().map(|(index, _)| index);
-        let (early, others): (Vec<_>, Vec<_>) =
-            indexes.partition(|index| locked.contains(&self.tables.live[*index].stored.description.id));
-        for index in early {
-            self.copy_table(&mut connection, index).await?;
+        let estimated_rows = turns.iter().filter_map(|turn| turn.estimated_rows).reduce(u64::saturating_add);
+        self.progress.set_copy_size(turns.len(), estimated_rows);
+        // A table that is truncated before its turn ends the copy. One that was just truncated has no estimate.
+        turns.sort_by_key(|turn| (!turn.is_locked, turn.estimated_rows));
+        // The next `TRUNCATE` waits for an early lock. Only the newest lock can be released.
+        for turn in turns.iter_mut().rev().filter(|turn| turn.is_locked) {
+            self.catalog.set_early_locks(true);
+            turn.is_locked = connection.lock_table(&self.tables.live[turn.index].stored.description).await?;
         }
-        for _ in locked {
-            connection.unlock_table().await?;
-        }
-        for index in others {
-            self.copy_table(&mut connection, index).await?;
+        let last_locked = turns.iter().rposition(|turn| turn.is_locked);
+        for (number, turn) in turns.into_iter().enumerate() {
+            self.catalog.set_early_locks(Some(number) <= last_locked);
+            self.copy_table(&mut connection, turn).await?;
         }
         self.catalog.set_copy_session(None);
         connection.close().await;
         Ok(snapshot)
     }
 
-    async fn copy_table(&mut self, connection: &mut Connection, index: usize) -> Result<(), Halt> {
+    async fn copy_table(&mut self, connection: &mut Connection, turn: Turn) -> Result<(), Halt> {
+        let index = turn.index;
         let topic = self.tables.live[index].topic.clone();
         self.progress.count_copied(topic.name(), 0, 0);
         let old_end = self.writer.end(index);
@@ -143,6 +142,10 @@ impl Copier<'_> {
         if let Err(error) = self.read_table(connection, index, &mut comparison).await? {
             return Err(self.explain(index, error).await?);
         }
+        if turn.is_locked {
+            connection.unlock_table().await?;
+        }
+        self.lessons.note_read(self.tables.live[index].stored.description.id);
         if let Some(comparison) = comparison {
             tokio::select! {
                 biased;

@@ -1,6 +1,7 @@
 //! The decisions of a mirror's task that need no I/O: whether a slot continues, what earlier attempts have shown, when
 //! a commit is due, and whether the sender has sent all that it can.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,8 +14,10 @@ use super::halt::Halt;
 
 /// After so many streams that have ended before they caught up, the changes themselves count as the cause.
 const BROKEN_STREAMS_MAX: u32 = 5;
-/// A table whose copy has failed is tried again after this time, or when its description changes.
+/// A table whose copy has failed is tried again after this time, or when its shape changes.
 const COPY_RETRY: Duration = Duration::from_secs(60);
+/// A table that has overtaken so many copies in a row fails, so that the copy of the other tables can commit.
+const OVERTAKEN_COPIES_MAX: u32 = 6;
 /// The longest random delay after a copy that did not finish.
 const SNAPSHOT_JITTER_MAX: Duration = Duration::from_secs(5);
 /// The shortest time between two commits with changes.
@@ -45,10 +48,12 @@ pub(super) struct Source {
 /// What earlier attempts have shown. It need not be stored: a new task reads the same changes, and learns the same.
 #[derive(Default)]
 pub(super) struct Lessons {
-    /// The tables that need a copy, with the causes. The newest is last.
-    copy_causes: Vec<(TopicName, String)>,
-    /// The tables that have changed between the snapshot of a copy and their turn in it.
-    overtaking: Vec<TopicName>,
+    /// The tables that need a copy, with the causes.
+    copy_causes: BTreeMap<TopicName, String>,
+    /// The tables that the last copy has not read, as its snapshot had them.
+    unread: Vec<Description>,
+    /// By the id of a table: how many copies it has *overtaken*, by a truncation before the copy had read it.
+    overtaken_copies: BTreeMap<u32, u32>,
     /// While a copy has its snapshot and no commit: how long it has waited for the snapshot.
     snapshot_wait: Option<Duration>,
     failed_copies: Vec<FailedCopy>,
@@ -145,19 +150,12 @@ impl Lessons {
     pub(super) fn learn(&mut self, halt: Halt) {
         let now = Instant::now();
         self.failed_copies.retain(|failed| failed.retry_at > now);
-        if self.snapshot_wait.take().is_some() {
-            match &halt {
-                Halt::NeedsCopy(table, _) if !self.overtaking.contains(table) => self.overtaking.push(table.clone()),
-                Halt::NeedsCopy(..) => {}
-                // The copy may have given way because one of these tables is too large for an early lock.
-                _ => self.overtaking.clear(),
-            }
+        self.snapshot_wait = None;
+        if halt.is_failure() {
+            self.unread.clear();
         }
         match halt {
-            Halt::NeedsCopy(table, cause) => {
-                self.copy_causes.retain(|(marked, _)| *marked != table);
-                self.copy_causes.push((table, cause));
-            }
+            Halt::NeedsCopy(table, cause) => drop(self.copy_causes.insert(table, cause)),
             Halt::Uncopyable(description, cause) => {
                 self.failed_copies.push(FailedCopy { description: *description, cause, retry_at: now + COPY_RETRY });
             }
@@ -184,9 +182,27 @@ impl Lessons {
         self.broken_streams = 0;
     }
 
-    /// A copy has got its snapshot after this wait.
-    pub(super) fn note_snapshot(&mut self, wait: Duration) {
+    /// A copy of these tables has got its snapshot after this wait. Fails if one of them overtakes each copy.
+    pub(super) fn note_snapshot(&mut self, wait: Duration, tables: Vec<Description>) -> Result<(), Halt> {
         self.snapshot_wait = Some(wait);
+        for old in std::mem::take(&mut self.unread) {
+            // A migration changes the shape, and ends by itself.
+            let Some(new) = tables.iter().find(|new| **new != old && new.has_shape_of(&old)) else { continue };
+            let count = self.overtaken_copies.entry(new.id).or_default();
+            *count += 1;
+            if *count >= OVERTAKEN_COPIES_MAX {
+                let cause = "it is truncated or rewritten more often than the mirror can read it; empty it with DELETE";
+                return Err(Halt::Uncopyable(Box::new(new.clone()), cause.to_owned()));
+            }
+        }
+        self.unread = tables;
+        Ok(())
+    }
+
+    /// The copy has read all rows of a table.
+    pub(super) fn note_read(&mut self, id: u32) {
+        self.unread.retain(|table| table.id != id);
+        self.overtaken_copies.entry(id).and_modify(|count| *count = 1);
     }
 
     /// The delay after a copy that did not finish. A snapshot comes when a long transaction ends. If such transactions
@@ -196,29 +212,28 @@ impl Lessons {
         Duration::from_millis(random.checked_rem(range.as_millis() as u64).unwrap_or(0))
     }
 
-    /// Whether a change of this table has ended a copy since the last one that has committed.
-    pub(super) fn has_overtaken(&self, table: &TopicName) -> bool {
-        self.overtaking.contains(table)
+    /// Whether this table has overtaken a copy since its own last copy.
+    pub(super) fn has_overtaken(&self, id: u32) -> bool {
+        self.overtaken_copies.contains_key(&id)
     }
 
     /// A copy has committed.
     pub(super) fn note_copy(&mut self) {
         self.snapshot_wait = None;
-        self.overtaking.clear();
+        // The next try of a failed table ends after one copy.
+        self.overtaken_copies.retain(|_, count| *count >= OVERTAKEN_COPIES_MAX);
         self.copy_causes.clear();
         self.new_slot = None;
         self.broken_streams = 0;
     }
 
-    /// Why a table needs a copy, and a number that is higher for a newer cause.
-    pub(super) fn copy_cause_of(&self, table: &TopicName) -> Option<(usize, &str)> {
-        let index = self.copy_causes.iter().position(|(marked, _)| marked == table)?;
-        Some((index, &self.copy_causes[index].1))
+    pub(super) fn copy_cause_of(&self, table: &TopicName) -> Option<&str> {
+        self.copy_causes.get(table).map(String::as_str)
     }
 
     /// Why a table cannot be copied, and when to try again.
     pub(super) fn failure_of(&self, description: &Description) -> Option<(&str, Instant)> {
-        let failed = self.failed_copies.iter().find(|failed| failed.description == *description)?;
+        let failed = self.failed_copies.iter().find(|failed| failed.description.has_shape_of(description))?;
         Some((&failed.cause, failed.retry_at))
     }
 
@@ -321,32 +336,25 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_that_ends_a_copy_gives_its_table_an_early_lock_and_delays_the_next_snapshot() {
-        let table = TopicName::new("a").unwrap();
+    fn a_table_that_changes_before_each_copy_has_read_it_gets_an_early_lock_and_finally_fails() {
+        let table_with = |id: u32, version: u32| -> Description {
+            let fields = serde_json::json!({
+                "id": id, "schema": "public", "name": "t", "columns": [], "key": [], "left_out": [],
+                "is_partitioned": false, "partitions": [], "version": version.to_string(), "warnings": [],
+            });
+            serde_json::from_value(fields).unwrap()
+        };
         let mut lessons = Lessons::default();
-        lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
-        assert_eq!((lessons.has_overtaken(&table), lessons.snapshot_jitter(4_700)), (false, Duration::ZERO));
-
-        lessons.note_snapshot(Duration::from_secs(4));
-        assert_eq!(lessons.snapshot_jitter(4_700), Duration::from_millis(700));
-        lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
-        assert!(lessons.has_overtaken(&table));
-
-        lessons.note_snapshot(Duration::ZERO);
-        lessons.learn(Halt::gave_way());
-        assert!(!lessons.has_overtaken(&table));
-    }
-
-    #[test]
-    fn causes_of_copies_stay_over_attempts_and_the_newest_has_the_highest_number() {
-        let [first, second] = ["a", "b"].map(|name| TopicName::new(name).unwrap());
-        let mut lessons = Lessons::default();
-        for table in [&first, &second, &first] {
-            lessons.learn(Halt::NeedsCopy(table.clone(), String::new()));
-            lessons.learn(Halt::gave_way());
+        for copy in 0..=OVERTAKEN_COPIES_MAX {
+            // The copy reads the first table in time, and the third one does not change.
+            let tables = vec![table_with(1, copy), table_with(2, copy), table_with(3, 0)];
+            let noted = lessons.note_snapshot(Duration::from_secs(4), tables);
+            assert_eq!(noted.is_err(), copy == OVERTAKEN_COPIES_MAX);
+            assert_eq!([1, 2, 3].map(|id| lessons.has_overtaken(id)), [false, copy > 0, false]);
+            assert_eq!(lessons.snapshot_jitter(4_700), Duration::from_millis(700));
+            lessons.note_read(1);
+            lessons.learn(noted.err().unwrap_or_else(Halt::gave_way));
         }
-        assert!(lessons.copy_cause_of(&first).unwrap().0 > lessons.copy_cause_of(&second).unwrap().0);
-        lessons.note_copy();
-        assert_eq!(lessons.copy_cause_of(&first), None);
+        assert_eq!([1, 2, 3].map(|id| lessons.failure_of(&table_with(id, 99)).is_some()), [false, true, false]);
     }
 }

@@ -63,8 +63,6 @@ pub(super) struct LiveTable {
     pub(super) converter: Converter,
     /// Why it needs a copy.
     pub(super) copy_cause: Option<String>,
-    /// Tables with a higher one are copied earlier. A table that has just changed may well change again soon.
-    pub(super) urgency: Option<usize>,
 }
 
 impl Tables {
@@ -132,13 +130,6 @@ impl Tables {
         self.live.iter().any(|table| table.stored.undeclared_erasure(image.migrations_of(table.topic.name())).is_some())
     }
 
-    /// Gives the highest urgency to the tables that have changed since the `earlier` publication.
-    pub(super) fn hurry_changed(&mut self, earlier: &Publication) {
-        for table in self.live.iter_mut().filter(|table| !earlier.tables.contains(&table.stored.description)) {
-            table.urgency = Some(usize::MAX);
-        }
-    }
-
     /// Checks that the attempt may commit, if `latest` was read after the last change that it has written. The tables
     /// adopt its harmless changes.
     pub(super) async fn verify(
@@ -151,7 +142,13 @@ impl Tables {
             for table in &mut self.live {
                 self.is_changed |= table.adopt(context, catalog, &latest).await?;
             }
-            if latest.id != self.publication.id || self.others_in(&latest).ne(self.others_in(&self.publication)) {
+            // The truncations of a failed table must not keep the other tables from committing.
+            let has_same_others = latest.tables.len() == self.publication.tables.len()
+                && self
+                    .others_in(&latest)
+                    .zip(self.others_in(&self.publication))
+                    .all(|(new, old)| new.has_shape_of(old));
+            if latest.id != self.publication.id || !has_same_others {
                 return Err(Halt::Again("the tables of the publication have changed".to_owned()));
             }
             self.publication = latest;
@@ -288,7 +285,6 @@ impl LiveTable {
             partition,
             converter: Converter::new(description),
             copy_cause: None,
-            urgency: None,
         }
     }
 
@@ -340,9 +336,7 @@ impl LiveTable {
         let migrations = placement.context.engine.image().migrations_of(self.topic.name()).cloned();
         self.stored.plan_erasure(last.map(|(last, _)| last), migrations.as_ref(), self.partition.high_watermark());
         let description = &self.stored.description;
-        let learned = placement.lessons.copy_cause_of(self.topic.name());
-        self.urgency = learned.map(|(urgency, _)| urgency);
-        let cause = match (placement.cause_for_all.or(learned.map(|(_, cause)| cause)), last) {
+        let cause = match (placement.cause_for_all.or(placement.lessons.copy_cause_of(self.topic.name())), last) {
             (Some(cause), _) => cause,
             (None, None) => "it has not been copied",
             (None, Some((last, end))) => {

@@ -114,10 +114,12 @@ async fn committed_position(catalog: &Catalog) -> Result<Lsn, Halt> {
 async fn give_way(progress: &Progress, catalog: &Catalog) -> Result<Infallible, Halt> {
     let mut blockers_read_at = Instant::now();
     let mut is_blocked = false;
+    let mut waited_for_since = None;
     loop {
         let process = catalog.copy_session().await;
-        let is_waited_for = catalog.connection().await.is_waited_for(process).await?;
-        if is_waited_for && catalog.give_way().await? {
+        if !catalog.connection().await.is_waited_for(process).await? {
+            waited_for_since = None;
+        } else if catalog.give_way(waited_for_since.get_or_insert_with(Instant::now).elapsed()).await? {
             return Err(Halt::gave_way());
         }
         if blockers_read_at.elapsed() > BLOCKER_INTERVAL || is_blocked {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{
-    AcceptedAppend, FetchRequest, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic,
-    TopicPartition, TransactionHandle, TransactionOutcome,
+    AcceptedAppend, FetchRequest, Isolation, PartitionHandle, Producer, ReadForm, StartPosition, Topic, TopicPartition,
+    TransactionHandle, TransactionOutcome,
 };
 use levada_log::{BatchBuilder, NewBatch, RecordRef, SequenceCheck};
 use levada_model::limits::MIRROR_TRANSACTION_TIMEOUT_MS;

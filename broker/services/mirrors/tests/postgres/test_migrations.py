@@ -126,6 +126,31 @@ def test_a_table_that_is_truncated_between_the_snapshot_and_its_turn_is_copied_a
     assert mirror.status()["copy"]["tables"] == 2
 
 
+def test_a_table_that_is_truncated_before_each_copy_has_read_it_fails_and_the_others_continue(mirror: Mirror, relay: Relay) -> None:
+    """The fixture `database` checks how long each `TRUNCATE` has waited."""
+    database = mirror.database
+    mirror.start(SHOP, database.url(port=relay.port))
+    # The relay stops each copy of `visits` at the marker. The stream lacks that row, because it came with its partition.
+    database.run(f"{create_alone(10)}; INSERT INTO visits_10 VALUES (10, '{Relay.MARKER}'); {attach(10)}")
+
+    def has_failed() -> bool:
+        if relay.has_stopped.is_set():
+            relay.has_stopped.clear()
+            database.run("TRUNCATE visits_0; UPDATE orders SET name = reverse(name)")
+        return mirror.table("visits")["state"] == "failed"
+
+    until(has_failed, mirror.status)
+    assert "DELETE" in mirror.broker.failure("SELECT * FROM visits")["detail"]
+    database.run("TRUNCATE visits_0; UPDATE orders SET name = 'Eve'")
+    mirror.assert_equal("orders")
+    assert mirror.table("visits")["state"] == "failed"
+
+    relay.release()
+    mirror.act("copy")
+    mirror.wait_for_table("visits", "ready")
+    mirror.assert_equal("orders", "visits")
+
+
 @pytest.mark.slow
 def test_a_column_that_leaves_the_publication_leaves_all_replicas_also_after_a_restart(
     database: Postgres, start_broker: Callable[..., Broker]
