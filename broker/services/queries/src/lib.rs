@@ -12,6 +12,7 @@ mod changes;
 mod dry_run;
 mod error;
 mod feed;
+mod hidden_records;
 mod holder;
 mod key_index;
 mod lines;

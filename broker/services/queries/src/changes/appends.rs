@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::records::Replacement;
 use super::returning::ChangedRow;
 use super::selection::StoredRow;
-use super::transactions::wait_for_bound;
 use super::{Change, Row};
 use crate::error::QueryCause;
+use crate::hidden_records::wait_for_bound;
 use crate::key_index::{IndexForm, IndexedPartition, Snapshot, WantedRows};
 use crate::tombstones::pass_millisecond;
 
@@ -117,7 +117,7 @@ impl Change<'_> {
         let end = partition.high_watermark();
         // The index ends at an open transaction, which can be far from the end.
         if partition.last_stable_offset() < end {
-            let keys = group.iter().map(|row| row.key.clone()).collect();
+            let keys = group.iter().map(|row| row.hash).collect();
             if self.wait_for_keys(partition, from..end, keys, Instant::now() + self.context.wait()).await? {
                 return Ok(false);
             }

@@ -4,22 +4,14 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_engine::{Fetched, Isolation, PartitionHandle, refresh_marks};
-use levada_model::{Offset, RecordPart, Warning, WarningCode};
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use levada_engine::{Isolation, PartitionHandle, refresh_marks};
+use levada_model::{Offset, Warning, WarningCode};
+use tokio::time::Instant;
 
 use super::Change;
 use crate::error::QueryCause;
-use crate::key_index::KeyForm;
-use crate::tombstones::read_uncommitted;
-
-/// The search for the last record that has one of some keys.
-struct LastRecord {
-    form: KeyForm,
-    keys: HashSet<Vec<u8>>,
-    offset: Option<Offset>,
-}
+use crate::hidden_records::{HiddenSearch, wait_for_bound};
+use crate::key_index::KeyHash;
 
 impl Change<'_> {
     /// Waits until the query can see the records that were stored before the statement, as far as they may concern it.
@@ -35,7 +27,8 @@ impl Change<'_> {
                 continue;
             }
             if let Some(keys) = &self.plan.keys {
-                self.wait_for_keys(&partition, stable..end, keys.iter().cloned().collect(), deadline).await?;
+                let keys = keys.iter().map(|key| self.service.indexes.hasher.hash(key)).collect();
+                self.wait_for_keys(&partition, stable..end, keys, deadline).await?;
             } else if !wait_for_bound(&partition, Isolation::ReadCommitted, end, deadline).await {
                 let cause = format!(
                     "the statement has not seen the records of {} behind an open transaction: end that \
@@ -53,14 +46,14 @@ impl Change<'_> {
         &self,
         partition: &PartitionHandle,
         offsets: Range<Offset>,
-        keys: HashSet<Vec<u8>>,
+        keys: HashSet<KeyHash>,
         deadline: Instant,
     ) -> Result<bool, QueryCause> {
-        let search = LastRecord { form: self.form.clone(), keys, offset: None };
-        let offsets = (partition.index(), offsets);
-        let search = read_uncommitted(self.service, self.who, &self.topic, offsets, search, LastRecord::add).await?;
-        let Some(last) = search.offset else { return Ok(false) };
-        if wait_for_bound(partition, Isolation::ReadCommitted, last.advance(1), deadline).await {
+        let Self { service, who, topic, form, .. } = self;
+        let is_wanted = Arc::new(move |key: KeyHash| keys.contains(&key));
+        let search = HiddenSearch { service, who, topic, form: form.clone(), is_wanted };
+        let Some(last) = search.find(partition, offsets).await?.pop() else { return Ok(false) };
+        if wait_for_bound(partition, Isolation::ReadCommitted, last.offset.advance(1), deadline).await {
             return Ok(true);
         }
         Err(QueryCause::Busy(format!(
@@ -69,36 +62,5 @@ impl Change<'_> {
             self.plan.name,
             partition.index()
         )))
-    }
-}
-
-impl LastRecord {
-    fn add(&mut self, fetched: &Fetched) {
-        for stored in fetched.records().flatten() {
-            levada_model::cancellation_point();
-            let Some(key) = &stored.record.key else { continue };
-            if self.keys.contains(&*self.form.key(key, stored.record.frame_header(RecordPart::Key))) {
-                self.offset = Some(stored.offset);
-            }
-        }
-    }
-}
-
-/// Returns whether readers with this isolation can read up to `end` before the deadline.
-pub(super) async fn wait_for_bound(
-    partition: &PartitionHandle,
-    isolation: Isolation,
-    end: Offset,
-    deadline: Instant,
-) -> bool {
-    let woken = Arc::new(Notify::new());
-    loop {
-        let _waiter = partition.waiters().register(isolation, Offset(end.0.saturating_sub(1)), &woken);
-        if partition.bound(isolation) >= end {
-            return true;
-        }
-        if timeout_at(deadline, woken.notified()).await.is_err() {
-            return false;
-        }
     }
 }

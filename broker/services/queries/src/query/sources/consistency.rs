@@ -1,15 +1,17 @@
 //! Gives the one-time or live query of a ticket only rows that have existed together. Otherwise it could read a card
 //! while the card belongs to one team, and then a note that the card has got after its move to another team.
 //!
-//! Before any source is open, the query notes the [`Ends`] of all its partitions. A row that lies before these ends,
-//! and that an index names as current afterwards, was current in between. If an index names a later row, the query
-//! begins another attempt at new ends. That one finds its rows from what the indexes have [named](Named) in all
-//! attempts, and from the log since the first ends. A row is *doubtful* if these do not tell its version. The query
-//! then begins again, and the last attempt leaves the row out with a warning.
+//! Before any source is open, the query notes the [`Ends`] of all its partitions. If none of its rows changes until all
+//! tables are open, these rows have existed together. Otherwise the query begins another attempt at new ends. That one
+//! finds its rows from what the indexes have [named](Named) in all attempts, and from the log since the first ends. A
+//! row is *doubtful* if these do not tell its version. The query then begins again, and the last attempt leaves the row
+//! out with a warning.
 //!
 //! Not here: how the stages begin again (`stages`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
 
 use levada_engine::{Topic, refresh_marks};
 use levada_extension::CallBatch;
@@ -17,9 +19,11 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
 use levada_model::{Offset, PartitionIndex, Principal, TopicId};
 use levada_processors::{ReadSize, RouteReader};
 use levada_sql::{Route, RouteValue};
+use levada_threads::boxed;
 
 use super::{Begin, QueryKind, Source, Sources};
 use crate::error::QueryCause;
+use crate::hidden_records::HiddenSearch;
 use crate::key_index::{KeyForm, KeyHash, Place};
 use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::{Reader, retain_records};
@@ -27,8 +31,6 @@ use crate::reader::{Reader, retain_records};
 const READ_SIZE: ReadSize = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };
 /// How often a query begins again. Each attempt knows more versions than the one before.
 const RETRIES_MAX: u32 = 7;
-/// The same for rows that move within the window. They are safe to leave out, but their partners would miss them.
-const MOVE_RETRIES_MAX: u32 = 3;
 
 /// Which records one attempt of a query may read.
 #[derive(Default)]
@@ -49,9 +51,10 @@ pub(super) struct Consistency {
     has_failed: bool,
 }
 
-/// The ends of some partitions. Their leaders answer one by one, so these ends need not be from one instant.
+/// For some partitions, the offsets that an open transaction hides. A query reads up to the first of them. The leaders
+/// answer one by one, so these ends need not be from one instant.
 #[derive(Clone, Default)]
-struct Ends(BTreeMap<(TopicId, PartitionIndex), Offset>);
+struct Ends(BTreeMap<(TopicId, PartitionIndex), Range<Offset>>);
 
 /// Three readings of the ends, one after the other. The query reads its sources at the middle one, so it cannot tell
 /// the order of the records between the other two.
@@ -59,6 +62,8 @@ struct Window {
     before: Ends,
     at: Ends,
     after: Ends,
+    /// Whether the middle reading is as good as one instant, so that only the hidden records of the others matter.
+    is_instant: bool,
 }
 
 /// The records of a window that the query reads, or those that it does not read. A record of the first half may have
@@ -73,20 +78,11 @@ enum Half {
 #[derive(Clone, Default)]
 struct Named {
     rows: Vec<Place>,
+    keys: KeyForm,
     /// The values that were looked up.
     values: BTreeSet<RouteValue>,
     /// Whether it has named all rows that any attempt can select.
     is_complete: bool,
-}
-
-/// Whether a source selects a record.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Selected {
-    No,
-    /// An earlier attempt has asked the index for such rows.
-    Again,
-    /// None has, so the version that the record replaces may be unknown.
-    Newly,
 }
 
 /// A table at the middle of a window.
@@ -97,8 +93,8 @@ struct Versions {
     moved: HashSet<KeyHash>,
     /// All changes of rows within the window.
     changes: Vec<(KeyHash, Half)>,
-    /// The keys whose version was replaced before an index could name it.
-    unknown: HashSet<KeyHash>,
+    /// The keys whose version may have been replaced before an index could name it, or by a hidden record.
+    doubtful: HashSet<KeyHash>,
 }
 
 impl Consistency {
@@ -107,7 +103,7 @@ impl Consistency {
         let is_needed = who.acts_for_ticket()
             && kind == QueryKind::Bounded
             && sources.len() > 1
-            && sources.iter().any(|source| matches!(source.begin, Begin::CurrentRows | Begin::LookedUpRows))
+            && sources.iter().any(Source::is_scanned)
             && sources.iter().any(|source| source.cut.is_none());
         is_needed.then(Box::default)
     }
@@ -121,7 +117,7 @@ impl Consistency {
     /// compacted records. Returns their number.
     pub(super) fn drop_later_rows(&self, index: usize, topic: &Topic, batch: &mut CallBatch) -> u64 {
         let Some(partition) = batch.sections.first().map(|section| section.partition) else { return 0 };
-        let end = self.window().before.of(topic, partition);
+        let [end, ..] = self.window().offsets(topic, partition);
         if self.has_failed || batch.records().flatten().all(|record| record.offset < end) {
             return 0;
         }
@@ -139,25 +135,27 @@ impl Consistency {
             || !scan.places_mut().iter().all(|place| self.start.cover(&source.topic, place))
     }
 
-    /// Lets a scan give the versions that are certain. Returns the number of doubtful rows.
-    fn choose(&mut self, index: usize, source: &Source, scan: &mut TableScan, versions: Versions) -> usize {
-        let Versions { mut rows, moved, mut changes, unknown: mut doubtful } = versions;
+    /// Lets a scan give the versions that are certain. Returns the keys of the doubtful rows.
+    fn choose(&mut self, index: usize, source: &Source, scan: &mut TableScan, versions: Versions) -> HashSet<KeyHash> {
+        let Versions { mut rows, mut moved, mut changes, mut doubtful } = versions;
+        // A row that is left out cannot make the rows of other sources doubtful.
         changes.retain(|(key, _)| !moved.contains(key));
-        if matches!(source.begin, Begin::LookedUpRows) {
-            // The row that has looked it up may still be in the result.
-            doubtful.extend(moved.iter().filter(|key| rows.contains_key(*key)));
-        }
         let conflicts = changes.iter().filter(|(_, half)| self.changed_halves.iter().any(|other| other != half));
         doubtful.extend(conflicts.map(|(key, _)| key));
         self.changed_halves.extend(changes.iter().map(|(_, half)| half));
-        self.has_failed |= !doubtful.is_empty() && self.retries < RETRIES_MAX;
-        self.has_failed |= !moved.is_empty() && source.cut.is_none() && self.retries < MOVE_RETRIES_MAX;
-        rows.retain(|key, _| !moved.contains(key) && !doubtful.contains(key));
+        if source.cut.is_some() {
+            // Each attempt reads the same commit, so none would do better.
+            moved.retain(|key| rows.contains_key(key));
+        } else {
+            self.has_failed |= self.retries < RETRIES_MAX && !(doubtful.is_empty() && moved.is_empty());
+        }
+        doubtful.extend(moved);
+        rows.retain(|key, _| !doubtful.contains(key));
         let mut rows: Vec<_> = rows.into_values().collect();
         rows.sort_unstable_by_key(Place::at);
         *scan.places_mut() = rows.clone().into();
         self.rows.insert(index, rows);
-        doubtful.len()
+        doubtful
     }
 
     fn window(&self) -> &Window {
@@ -168,27 +166,52 @@ impl Consistency {
 impl Ends {
     /// A later partition has no record before them.
     fn of(&self, topic: &Topic, partition: PartitionIndex) -> Offset {
-        self.0.get(&(topic.id(), partition)).copied().unwrap_or(Offset(0))
+        self.0.get(&(topic.id(), partition)).map_or(Offset(0), |hidden| hidden.start)
     }
 
     fn cover(&self, topic: &Topic, place: &Place) -> bool {
         place.offset < self.of(topic, place.partition)
     }
 
-    /// Whether this node knows of later records.
+    /// Whether this node knows of later records, hidden or not.
     fn are_passed_in(&self, topic: &Topic) -> bool {
         let state = topic.state_full();
-        state.partitions().any(|partition| partition.last_stable_offset() > self.of(topic, partition.index()))
+        state.partitions().any(|partition| partition.high_watermark() > self.of(topic, partition.index()))
     }
 
-    fn count_changes(&self, earlier: &Self) -> usize {
-        self.0.iter().filter(|(partition, end)| earlier.0.get(*partition) != Some(*end)).count()
+    /// The topic of each partition that has grown.
+    fn grown_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = TopicId> {
+        let grown = self.0.iter().filter(|(id, now)| earlier.0.get(*id).is_none_or(|old| old.start != now.start));
+        grown.map(|((topic, _), _)| *topic)
     }
 }
 
 impl Window {
-    fn instant(at: Ends) -> Self {
-        Self { before: at.clone(), after: at.clone(), at }
+    /// The start, the middle and the end in one partition.
+    fn offsets(&self, topic: &Topic, partition: PartitionIndex) -> [Offset; 3] {
+        let readings = if self.is_instant { [&self.at; 3] } else { [&self.before, &self.at, &self.after] };
+        readings.map(|ends| ends.of(topic, partition))
+    }
+
+    /// The offsets that the query does not read, although they may be older than what it reads in other partitions.
+    fn hidden(&self, topic: &Topic, partition: PartitionIndex) -> Option<Range<Offset>> {
+        let readings = [&self.after, &self.at].into_iter().filter_map(|ends| ends.0.get(&(topic.id(), partition)));
+        let end = readings.filter(|hidden| !hidden.is_empty()).map(|hidden| hidden.end).max()?;
+        Some(self.at.of(topic, partition)..end)
+    }
+}
+
+impl Named {
+    /// Whether the index has already named all rows that the source selects now.
+    fn covers(&self, source: &Source) -> bool {
+        self.is_complete
+            || source.selection.term().is_some_and(|term| term.values.iter().all(|value| self.values.contains(value)))
+    }
+}
+
+impl Source {
+    fn is_scanned(&self) -> bool {
+        matches!(self.begin, Begin::CurrentRows | Begin::LookedUpRows)
     }
 }
 
@@ -197,7 +220,8 @@ impl Sources {
     pub(super) async fn fix_window(&mut self) -> Result<(), QueryCause> {
         if self.consistency.as_ref().is_some_and(|consistency| consistency.window.is_none()) {
             let start = self.read_ends().await?;
-            let window = Some(Window::instant(start.clone()));
+            let window =
+                Some(Window { before: start.clone(), at: start.clone(), after: start.clone(), is_instant: true });
             self.consistency = Some(Box::new(Consistency { start, window, ..Consistency::default() }));
         }
         Ok(())
@@ -209,10 +233,11 @@ impl Sources {
         let source = &self.sources[index];
         let mut named = consistency.named.get(&index).cloned().unwrap_or_default();
         named.rows.extend(scan.places_mut().iter());
-        let is_first = consistency.retries == 0;
-        let mut versions = Versions::default();
-        if !is_first || consistency.start.are_passed_in(&source.topic) {
-            versions = Box::pin(self.find_versions_at(consistency, source, &named, scan.key_form().clone())).await?;
+        named.keys = scan.key_form().clone();
+        let mut versions = None;
+        if consistency.retries > 0 {
+            let is_covered = source.cut.is_some() || named.covers(source);
+            versions = Some(self.find_versions_in(consistency.window(), source, &named, is_covered).await?);
         }
         match (&source.begin, source.selection.term()) {
             _ if scan.has_pages() => (),
@@ -221,14 +246,29 @@ impl Sources {
         }
         let consistency = self.consistency.as_deref_mut().expect("it has one");
         consistency.named.insert(index, named);
-        if is_first {
-            // An index does not name a row that was deleted before it answered.
-            consistency.has_failed |= !versions.unknown.is_empty() || consistency.has_later_rows(source, scan);
-        } else if scan.has_pages() {
+        match versions {
+            None => {
+                consistency.has_failed |= consistency.has_later_rows(source, scan);
+                let is_last = consistency.named.len() == self.sources.iter().filter(|table| table.is_scanned()).count();
+                if is_last && !consistency.has_failed && self.have_rows_changed().await? {
+                    self.consistency.as_deref_mut().expect("it has one").has_failed = true;
+                }
+            }
             // A later page could have the rows of the log again. Its reading drops and counts the later rows.
-            scan.places_mut().retain(|place| source.cut.is_none() || !versions.moved.contains(&place.key));
-        } else {
-            self.doubtful += consistency.choose(index, source, scan, versions) as u64;
+            Some(versions) if scan.has_pages() => {
+                let places = scan.places_mut();
+                let count = places.len();
+                places.retain(|place| source.cut.is_none() || !versions.moved.contains(&place.key));
+                self.doubtful += (count - places.len()) as u64;
+            }
+            Some(versions) => {
+                let doubtful = consistency.choose(index, source, scan, versions);
+                self.doubtful += doubtful.len() as u64;
+                // A live query computes again when a hidden record of these keys appears.
+                if let Some(notes) = &mut self.sources[index].notes {
+                    notes.keys.extend(doubtful);
+                }
+            }
         }
         Ok(())
     }
@@ -248,13 +288,13 @@ impl Sources {
         let at = self.read_ends().await?;
         let after = self.read_ends().await?;
         // The records of one partition have an order.
-        let window = if after.count_changes(&before) <= 1 { Window::instant(at) } else { Window { before, at, after } };
+        let is_instant = after.grown_since(&before).count() <= 1;
+        let window = Window { before, at, after, is_instant };
         let mut changed_halves = HashSet::new();
         for Source { topic, begin, cut, .. } in &self.sources {
             if matches!(begin, Begin::Stream(..) | Begin::History) && cut.is_none() {
                 for partition in topic.state_full().partitions() {
-                    let [before, at, after] =
-                        [&window.before, &window.at, &window.after].map(|ends| ends.of(topic, partition.index()));
+                    let [before, at, after] = window.offsets(topic, partition.index());
                     changed_halves.extend((before < at).then_some(Half::First));
                     changed_halves.extend((at < after).then_some(Half::Second));
                 }
@@ -282,21 +322,57 @@ impl Sources {
             }
         }
         refresh_marks(partitions.values()).await?;
-        Ok(Ends(partitions.into_iter().map(|(id, partition)| (id, partition.last_stable_offset())).collect()))
+        let hidden = partitions
+            .into_iter()
+            .map(|(id, partition)| (id, partition.last_stable_offset()..partition.high_watermark()));
+        Ok(Ends(hidden.collect()))
+    }
+
+    /// For the first attempt, when all tables are open. An index does not name a row that has left before it answered,
+    /// and the log does not show what a record replaces. But if no other row has changed either, all rows are those of
+    /// the present.
+    #[boxed]
+    async fn have_rows_changed(&self) -> Result<bool, QueryCause> {
+        let Consistency { start, named, .. } = self.consistency.as_deref().expect("it has one");
+        let tables = named.iter().map(|(index, named)| (&self.sources[*index], named));
+        let tables: Vec<_> = tables.filter(|(table, _)| table.cut.is_none()).collect();
+        if !tables.iter().any(|(table, _)| start.are_passed_in(&table.topic)) {
+            return Ok(false);
+        }
+        let after = self.read_ends().await?;
+        let grown: BTreeSet<_> = after.grown_since(start).collect();
+        let has_grown = |source: &Source| source.cut.is_none() && grown.contains(&source.topic.id());
+        // Streams stop at the first ends, so they are older than the present.
+        if self.sources.iter().any(|source| !source.is_scanned() && has_grown(source))
+            && tables.iter().any(|(table, _)| has_grown(table))
+        {
+            return Ok(true);
+        }
+        let window = Window { before: start.clone(), at: start.clone(), after, is_instant: false };
+        for (table, named) in tables {
+            let Versions { moved, changes, doubtful, .. } = self.find_versions_in(&window, table, named, true).await?;
+            if !(moved.is_empty() && changes.is_empty() && doubtful.is_empty()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Applies the records since the first attempt to the rows that were named. The table of a mirror stays at its
-    /// commit, and only loses the rows that have moved since.
-    async fn find_versions_at(
+    /// commit, and only loses the rows that have moved since. Unless `is_covered`, the index was asked for some rows
+    /// only after the window, so any record since its middle may have replaced one of them.
+    #[boxed]
+    async fn find_versions_in(
         &self,
-        consistency: &Consistency,
+        window: &Window,
         source: &Source,
         named: &Named,
-        mut keys: KeyForm,
+        is_covered: bool,
     ) -> Result<Versions, QueryCause> {
         let Source { topic, begin, cut, selection, .. } = source;
+        let start = &self.consistency.as_deref().expect("it has one").start;
+        let mut keys = named.keys.clone();
         let hasher = &self.service.indexes.hasher;
-        let window = consistency.window();
         let can_move = !selection.terms().is_empty() && (cut.is_some() || matches!(begin, Begin::CurrentRows));
         let wanted_keys: Option<HashSet<_>> = match selection {
             RowSelection::Keys(wanted) => {
@@ -304,40 +380,36 @@ impl Sources {
             }
             RowSelection::All | RowSelection::Term(_) | RowSelection::Union(_) => None,
         };
-        let old_rows = named.rows.iter().filter(|place| cut.is_some() || consistency.start.cover(topic, place));
+        let old_rows = named.rows.iter().filter(|place| cut.is_some() || start.cover(topic, place));
         let mut versions =
             Versions { rows: old_rows.map(|place| (place.key, *place)).collect(), ..Versions::default() };
         // For each key in the log so far: a hash of its value, if it is a row.
         let mut contents = HashMap::new();
         for partition in topic.state_full().partitions() {
             let index = partition.index();
-            let [start, before, at] = match cut {
-                Some(cut) if can_move => [cut.end; 3],
+            let [before, at, after] = window.offsets(topic, index);
+            let [first, before, at, after] = match cut {
+                Some(cut) if can_move => [cut.end, cut.end, cut.end, after],
                 Some(_) => break,
-                None => [&consistency.start, &window.before, &window.at].map(|ends| ends.of(topic, index)),
+                None => [start.of(topic, index), before, at, after],
             };
-            let after = window.after.of(topic, index);
-            // Otherwise it must see each record that has replaced a row before the index answered.
-            let has_old_rows = named.is_complete || cut.is_some();
-            let end = if has_old_rows { after } else { partition.last_stable_offset() };
-            let mut reader = Reader::new(topic, partition, start.max(partition.log_start()));
+            let end = if is_covered { after } else { partition.last_stable_offset() };
+            let mut reader = Reader::new(topic, partition, first.max(partition.log_start()));
             while reader.next < end {
                 let batch = reader.read(&self.service.processors, self.principal(), end, READ_SIZE).await?.batch;
-                let are_selected = self.are_selected(source, named, &batch).await?;
-                for (record, selected) in batch.records().flatten().zip(are_selected) {
+                let are_selected = self.are_selected(source, &batch).await?;
+                for (record, is_selected) in batch.records().flatten().zip(are_selected) {
                     let Some(key) = keys.key_of(&record).map(|key| hasher.hash(&key)) else { continue };
                     if wanted_keys.as_ref().is_some_and(|wanted| !wanted.contains(&key)) {
                         continue;
                     }
                     let offset = record.offset;
-                    let content =
-                        if selected == Selected::No { None } else { record.value.map(|value| hasher.hash(value)) };
+                    let content = if is_selected { record.value.map(|value| hasher.hash(value)) } else { None };
                     let previous = contents.insert(key, content);
                     let was_row = previous.map_or(versions.rows.contains_key(&key), |previous| previous.is_some());
-                    let replaces_unknown =
-                        previous.is_none() && !was_row && !has_old_rows && selected == Selected::Newly;
+                    let replaces_unknown = previous.is_none() && !was_row && !is_covered;
                     if replaces_unknown && offset >= at {
-                        versions.unknown.insert(key);
+                        versions.doubtful.insert(key);
                     } else if (before..after).contains(&offset) && (was_row || replaces_unknown || content.is_some()) {
                         if can_move && was_row != content.is_some() {
                             versions.moved.insert(key);
@@ -353,34 +425,44 @@ impl Sources {
                 }
             }
         }
+        if cut.is_none() {
+            versions.doubtful.extend(self.find_hidden_changes(window, topic, keys, &versions.rows).await?);
+        }
         Ok(versions)
     }
 
-    /// For each record, whether the index of the source would name it. A tombstone counts as the row that it may have
-    /// deleted.
-    async fn are_selected(
+    /// The keys of those rows that an open transaction keeps at a version which is no longer current.
+    async fn find_hidden_changes(
         &self,
-        source: &Source,
-        named: &Named,
-        batch: &CallBatch,
-    ) -> Result<Vec<Selected>, QueryCause> {
+        window: &Window,
+        topic: &Topic,
+        form: KeyForm,
+        rows: &HashMap<KeyHash, Place>,
+    ) -> Result<Vec<KeyHash>, QueryCause> {
+        let mut changed = Vec::new();
+        for partition in topic.state_full().partitions() {
+            let Some(offsets) = window.hidden(topic, partition.index()) else { continue };
+            let keys: HashSet<_> = rows.keys().copied().collect();
+            let is_wanted = Arc::new(move |key: KeyHash| keys.contains(&key));
+            let search =
+                HiddenSearch { service: &self.service, who: self.principal(), topic, form: form.clone(), is_wanted };
+            changed.extend(search.find_effective(partition, offsets).await?.iter().map(|record| record.key));
+        }
+        Ok(changed)
+    }
+
+    /// For each record, whether the index of the source would name it.
+    async fn are_selected(&self, source: &Source, batch: &CallBatch) -> Result<Vec<bool>, QueryCause> {
         let terms = source.selection.terms();
-        let novelty = |is_known: bool| if is_known { Selected::Again } else { Selected::Newly };
-        let mut are_selected =
-            vec![if terms.is_empty() { Selected::Newly } else { Selected::No }; batch.record_count()];
+        let mut are_selected = vec![terms.is_empty(); batch.record_count()];
         for term in terms {
-            let of_any_value = novelty(term.values.iter().all(|value| named.values.contains(value)));
             let column = RouteReader::new(&self.service.engine, source.topic.name(), &term.column);
-            let routes = column.read(self.principal(), batch).await?;
-            for ((selected, routed), record) in are_selected.iter_mut().zip(routes).zip(batch.records().flatten()) {
-                *selected = (*selected).max(match routed.route {
-                    Route::Value(value) if term.values.binary_search(&value).is_ok() => {
-                        novelty(named.values.contains(&value))
-                    }
-                    Route::All => of_any_value,
-                    Route::Nobody if record.value.is_none() => of_any_value,
-                    Route::Value(_) | Route::Nobody => Selected::No,
-                });
+            for (is_selected, routed) in are_selected.iter_mut().zip(column.read(self.principal(), batch).await?) {
+                *is_selected |= match routed.route {
+                    Route::Value(value) => term.values.binary_search(&value).is_ok(),
+                    Route::All => true,
+                    Route::Nobody => false,
+                };
             }
         }
         Ok(are_selected)

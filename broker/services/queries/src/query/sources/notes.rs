@@ -26,7 +26,7 @@ const KEYS_MAX: usize = 100_000;
 pub(in crate::query) struct SourceNotes {
     selector: Option<RoutingTerm>,
     /// Of the rows of a table, because the record that takes a row away has none of the selected values.
-    keys: Vec<KeyHash>,
+    pub(super) keys: Vec<KeyHash>,
     form: KeyForm,
     times: Vec<TimeNotes>,
 }
