@@ -23,7 +23,6 @@ use std::io::{self, Write as _};
 use levada_history::Dice;
 use levada_soak::{quick_or_full, seeds};
 
-use self::events::EVENTS;
 use self::shop::Shop;
 
 /// With it, the short form compacts before it rebuilds, unless another seed is selected.
@@ -34,10 +33,6 @@ type Pairs = BTreeSet<(&'static str, &'static str)>;
 
 #[test]
 fn each_reader_has_the_acknowledged_writes_or_the_user_was_told() {
-    // A build without Node.js runs no scripts.
-    if levada_dashboard::INTERPRETER.is_none() {
-        return;
-    }
     let is_long = quick_or_full(false, true);
     let mut met = Pairs::new();
     for seed in seeds(1) {
@@ -51,7 +46,7 @@ fn each_reader_has_the_acknowledged_writes_or_the_user_was_told() {
 /// Runs one lifetime. It continues after a violation, and fails at its end with all of them.
 fn live(seed: u64, is_long: bool) -> Pairs {
     let mut dice = Dice::new(SEED_OFFSET + seed);
-    let events = shuffled(&mut dice, EVENTS.iter().filter(|event| is_long || event.is_in_short_form).collect());
+    let events = shuffled(&mut dice, events::all().filter(|event| is_long || event.is_in_short_form).collect());
     let mut shop = Shop::open(seed, dice);
     let mut met = Pairs::new();
     // The broker can name only the groups that have read once.
@@ -87,7 +82,7 @@ fn assert_all_met(met: &Pairs) {
     let mut lines: Vec<_> = (1..).zip(&names).map(|(number, name)| format!("{number:3} {name}")).collect();
     lines.push((1..=names.len()).map(|number| format!("{number:3}")).collect());
     let mut missing = Vec::new();
-    for event in EVENTS {
+    for event in events::all() {
         let pairs = names.iter().map(|name| (event.name, *name));
         let marks: String = pairs.clone().map(|pair| if met.contains(&pair) { "  x" } else { "  -" }).collect();
         lines.push(format!("{marks}  {}", event.name));

@@ -10,13 +10,13 @@ use super::consumers::{place_of, read_topic, receive};
 use super::database;
 use super::deployment::apply;
 use super::kafka::{self, Kafka};
-use super::project::{LARGE, ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK};
+use super::project::{LARGE, ORDERS, PAID, Project, QUEUE, RETURNS, VISITS, WEBHOOK, has_scripts};
 use super::shop::Shop;
 use super::site::{Login, MEMORY_BYTES, NODES, Site, list, text};
 use super::writers::{check_out, track};
 use crate::program::slowly;
 
-pub(super) const EVENTS: &[Event] = &[
+const EVENTS: &[Event] = &[
     short("days pass: compaction, the expiry of tombstones and the tier", pass_days),
     long("weeks pass: retention", pass_weeks),
     long("all nodes restart", |shop| shop.site.restart()),
@@ -32,12 +32,14 @@ pub(super) const EVENTS: &[Event] = &[
     long("apply changes a processor", edit_processor),
     long("apply removes results, and adds them again", remove_and_add_results),
     long("apply reverts the last edit", revert),
-    long("apply has a broken function", break_function),
     short("a worker rejects a record, and the user redrives it", reject_and_redrive),
     long("a worker rejects a record, and the user returns it to that queue", reject_and_return),
-    long("a decoder rejects a request, and the user redrives it", break_decoder_and_redrive),
     long("a backup and a restore", back_up_and_restore),
     long("the other team fills the memory for ids", fill_memory_for_ids),
+];
+const SCRIPT_EVENTS: &[Event] = &[
+    long("apply has a broken function", break_function),
+    long("a decoder rejects a request, and the user redrives it", break_decoder_and_redrive),
 ];
 
 /// The most that the weeks of a lifetime last: more than the default retention.
@@ -53,6 +55,10 @@ pub(super) struct Event {
     pub(super) name: &'static str,
     pub(super) is_in_short_form: bool,
     pub(super) happen: fn(&mut Shop),
+}
+
+pub(super) fn all() -> impl Iterator<Item = &'static Event> {
+    EVENTS.iter().chain(if has_scripts() { SCRIPT_EVENTS } else { &[] })
 }
 
 const fn short(name: &'static str, happen: fn(&mut Shop)) -> Event {

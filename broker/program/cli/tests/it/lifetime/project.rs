@@ -48,6 +48,12 @@ pub(super) const VISITS_VIEW: &str = "shop_visits_view";
 pub(super) const QUEUE: &str = "shop_shipping";
 pub(super) const WEBHOOK: &str = "shop_mail";
 
+const MODULES: &str = "[modules.shop_filter]
+file = 'filter.js'
+record_ms = 5000
+[modules.shop_decoder]
+file = 'decoder.js'
+record_ms = 5000";
 /// Keeps the sales with a large `n`.
 const FILTER_SCRIPT: &str = "import { transform } from 'levada';
 export default transform({ transform: ({ value }, config) => (value.n >= config.least ? 'pass' : 'drop') });";
@@ -107,25 +113,27 @@ impl Project {
 
     /// Each result comes after its source.
     pub(super) fn results(&self) -> Vec<Definition> {
-        let body = if self.has_broken_function { "return n.x.y" } else { "return n" };
-        let function = format!("CREATE FUNCTION shop_units(n INT) RETURNS INT LANGUAGE JAVASCRIPT AS $$ {body} $$;");
-        let sums = self.sums(SUMS, PAID, "shop_units(n)");
         let more = if self.has_more_columns { ", o.status" } else { "" };
         let join = format!(
             "CREATE STREAM {PRICED} WITH (TABLE_HISTORY='1 DAY') AS
              SELECT o.item, o.id, o.n * COALESCE(p.price, 1) AS n{more}
              FROM {ORDERS} o LEFT JOIN {PRICES} p ON o.item = p.item;"
         );
+        let least = self.least_large;
+        let step = if has_scripts() {
+            format!("transform = {{ module = 'shop_filter', config = {{ least = {least} }} }}")
+        } else {
+            format!("filter = {{ json = '/n', greater = {} }}", least - 1)
+        };
         let processor = format!(
             "[processors.{LARGE}]
              sources = [{{ topic = '{PAID}' }}]
-             steps = [{{ transform = {{ module = 'shop_filter', config = {{ least = {} }} }} }}]
-             sink = {{ topic = '{LARGE}' }}",
-            self.least_large
+             steps = [{{ {step} }}]
+             sink = {{ topic = '{LARGE}' }}"
         );
         let mut results = vec![
             self.filtered(PAID, ORDERS),
-            Definition { text: format!("{function}\n{}", sums.text), ..sums },
+            if has_scripts() { self.sums_with_function() } else { self.sums(SUMS, PAID, "n") },
             Definition { name: PRICED, source: ORDERS, text: join },
             Definition { name: LARGE, source: PAID, text: processor },
             self.sums(LARGE_SUMS, LARGE, "n"),
@@ -172,6 +180,13 @@ impl Project {
         Definition { name, source, text }
     }
 
+    fn sums_with_function(&self) -> Definition {
+        let body = if self.has_broken_function { "return n.x.y" } else { "return n" };
+        let function = format!("CREATE FUNCTION shop_units(n INT) RETURNS INT LANGUAGE JAVASCRIPT AS $$ {body} $$;");
+        let sums = self.sums(SUMS, PAID, "shop_units(n)");
+        Definition { text: format!("{function}\n{}", sums.text), ..sums }
+    }
+
     fn statements(&self) -> String {
         let columns = "item STRING KEY, id INT, n INT, status STRING";
         let unused = if self.has_unused_column { ", note STRING" } else { "" };
@@ -205,6 +220,11 @@ impl Project {
         let partitions = self.partitions;
         let customer_partitions = self.customer_partitions();
         let member = if self.has_broken_decoder { "sael" } else { "sale" };
+        let (modules, decoding) = if has_scripts() {
+            (MODULES, format!("decoder = {{ module = 'shop_decoder', config = {{ member = '{member}' }} }}"))
+        } else {
+            ("", "options = { key_pointer = '/item' }".to_owned())
+        };
         let processor = self.results().into_iter().find(|result| result.name == LARGE).expect("it is there").text;
         format!(
             r#"[topics.{ORDERS}]
@@ -228,12 +248,7 @@ impl Project {
             iceberg.commit.ms = 300
             "iceberg.schema" = {{ properties = {{ id = {{ type = "integer" }}, n = {{ type = "integer" }} }} }}
 
-            [modules.shop_filter]
-            file = "filter.js"
-            record_ms = 5000
-            [modules.shop_decoder]
-            file = "decoder.js"
-            record_ms = 5000
+            {modules}
             {processor}
 
             [queues.{QUEUE}]
@@ -247,7 +262,7 @@ impl Project {
             topic = "{ORDERS}"
             secret = {{ env = "INLET_SECRET" }}
             id = "header:x-id"
-            decoder = {{ module = "shop_decoder", config = {{ member = "{member}" }} }}
+            {decoding}
             [inlets.shop_tracking]
             topic = "{VISITS}"
             secret = {{ env = "INLET_SECRET" }}
@@ -256,6 +271,11 @@ impl Project {
             "#
         )
     }
+}
+
+/// A build without Node.js runs no scripts. The shop then gets the same results from built-in steps.
+pub(super) fn has_scripts() -> bool {
+    levada_dashboard::INTERPRETER.is_some()
 }
 
 /// None if the name is no materialized view.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::database;
 use super::kafka::{self, Kafka};
 use super::model::Sale;
-use super::project::{CUSTOMERS, ORDERS, PRICES, RETURNS, VISITS};
+use super::project::{CUSTOMERS, ORDERS, PRICES, RETURNS, VISITS, has_scripts};
 use super::shop::Shop;
 use super::site::{INLET_SECRET, Login, Request};
 
@@ -46,7 +46,8 @@ pub(super) fn load(shop: &mut Shop) {
 pub(super) fn check_out(shop: &mut Shop) -> Result<(), String> {
     let sale = draw_sale(shop);
     let line = format!("POST /in/shop_checkout/{INLET_SECRET}");
-    let body = json!({ "sale": value_of(&sale), "card": "4111111111111111" });
+    let value = value_of(&sale);
+    let body = if has_scripts() { json!({ "sale": value, "card": "4111111111111111" }) } else { value };
     let request = Request { login: Login::Outsider, line, header: Some(("x-id", sale.id.to_string())), body };
     send(shop, request, &[(ORDERS, sale)])
 }
