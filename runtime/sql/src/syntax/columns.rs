@@ -135,6 +135,8 @@ impl Parser<'_> {
             Some(length.map_or(WrittenType::Narrower, WrittenType::Varchar))
         } else if self.is_at("REAL") {
             Some(WrittenType::Real)
+        } else if self.is_at("BYTEA") {
+            Some(WrittenType::Bytea)
         } else if has_size || self.is_at("CHAR") {
             Some(WrittenType::Narrower)
         } else if self.is_at("TIMESTAMP") && !self.ahead(1).is("WITH") {

@@ -24,7 +24,7 @@ impl Expr {
     pub(crate) fn is_plain_read(&self) -> bool {
         match &self.kind {
             ExprKind::Field { value, .. } => value.is_plain_read(),
-            ExprKind::Call { name, arguments, .. } if name.is("FROM_BYTES") => {
+            ExprKind::Call { name, arguments, .. } if name.is("FROM_BYTES") || name.is("JSON_CONTAINER") => {
                 matches!(&arguments[..], [bytes, Self { kind: ExprKind::String(_), .. }] if bytes.is_plain_read())
             }
             kind => matches!(kind, ExprKind::Column { .. }),

@@ -324,6 +324,7 @@ impl Parser<'_> {
             TokenKind::Word if self.is_at("CAST (") => return self.cast(),
             TokenKind::Word if self.is_at("CUBE_EXPLODE (") => Self::cube_explode,
             TokenKind::Word if self.is_at_interval() => Self::interval,
+            TokenKind::Word if self.is_at_escape_string() => Self::escape_string,
             TokenKind::Word if let Some(words) = self.typed_literal_words() => return self.typed_literal(words),
             TokenKind::Word if self.is_at_worded_call() => Self::worded_call,
             TokenKind::Word if self.is_at("ARRAY [") || self.is_at("MAP (") || self.is_at("STRUCT (") => {

@@ -85,6 +85,35 @@ impl Parser<'_> {
         Ok(Expr { span: self.since(start), ..cast })
     }
 
+    pub(super) fn is_at_escape_string(&self) -> bool {
+        self.is_at("E") && self.ahead(1).kind == TokenKind::String && self.ahead(1).span.start == self.peek().span.end
+    }
+
+    /// A string such as `E'a\tb'`. The lexer ends it at `\'`, so that escape is an error, as are the numeric ones.
+    pub(super) fn escape_string(&mut self) -> Result<ExprKind, SqlError> {
+        self.needs.add(Feature::SqlPostgresForms);
+        self.advance();
+        let token = self.advance();
+        let written = token.unquoted();
+        let mut rest = written.as_str();
+        let mut text = String::new();
+        while let Some((before, after)) = rest.split_once('\\') {
+            text.push_str(before);
+            text.push(match after.chars().next() {
+                Some('\\') => '\\',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('t') => '\t',
+                _ => {
+                    let detail = r"unknown escape: expected \\, \n, \r or \t. For a quote, write ''";
+                    return Err(SqlError::syntax(token.span, detail));
+                }
+            });
+            rest = &after[1..];
+        }
+        Ok(ExprKind::String(text + rest))
+    }
+
     /// Whether the type of a cast comes next, and is a [`NamedType`].
     pub(super) fn is_at_named_type(&self) -> bool {
         let is_built_in = type_names().iter().any(|name| self.is_at(name));

@@ -52,6 +52,8 @@ pub(crate) enum WrittenType {
     Varchar(u32),
     /// `TIMESTAMP` without a time zone.
     LocalTime,
+    /// `BYTEA`. Unlike `BYTES`, it takes the bytes of a string there, and not base64.
+    Bytea,
     /// A string. Unlike `->>`, the cast keeps the quotes of a JSON string there.
     Text,
     /// `JSON`, for an operand of a comparison in a statement that is not stored. The cast parses a string there.
