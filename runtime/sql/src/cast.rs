@@ -92,9 +92,7 @@ impl<'a> Value<'a> {
             return Ok(Self::String(text));
         }
         let text = text.trim();
-        if *ty == Type::ANY_DIGITS {
-            doubts.warn_of_lost_digits(text);
-        }
+        doubts.warn_of_lost_digits(text, ty);
         let value = match ty {
             Type::Boolean => parse_boolean(text).map(Self::Boolean),
             Type::Int | Type::BigInt => match parse_integer(text) {

@@ -29,6 +29,7 @@ pub struct Faults {
     too_large: Option<String>,
     entries: Vec<Entry>,
     pub(crate) stated_times: StatedTimes,
+    pub(crate) watched_digits: WatchedDigits,
     /// By the numbers that [`note_kind`](Self::note_kind) gets.
     kinds: Vec<(usize, SeenKinds)>,
 }
@@ -52,6 +53,14 @@ pub struct Fault {
 #[derive(Debug, Default)]
 pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
 
+/// Which columns cause advice if their values have more digits than their types.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WatchedDigits {
+    /// The columns of [`Type::ANY_DIGITS`].
+    pub(crate) of_numbers: bool,
+    pub(crate) of_times: bool,
+}
+
 #[derive(Debug)]
 struct Entry {
     reason: String,
@@ -74,8 +83,13 @@ impl Faults {
             too_large: None,
             entries: Vec::new(),
             stated_times: StatedTimes::default(),
+            watched_digits: WatchedDigits::default(),
             kinds: Vec::new(),
         }
+    }
+
+    pub(crate) fn watching(self, watched_digits: WatchedDigits) -> Self {
+        Self { watched_digits, ..self }
     }
 
     /// Begins the next record.

@@ -11,6 +11,9 @@ use crate::value::{Failure, Value};
 
 pub(crate) const NO_DATE: &str = "expected a date like 2026-01-31, or days since 1970";
 pub(crate) const NO_TIMESTAMP: &str = "expected a time like 2026-01-31T12:00:00Z, or milliseconds since 1970";
+const IS_ROUNDED: &str = "rounded to 10 digits after the point, which is all that SQL keeps";
+const HAS_MICROSECONDS: &str = "that has microseconds, but times are compared in milliseconds: join on a key, or write \
+                                DATE_TRUNC('millisecond', …) around each side";
 
 /// What a conversion does with a number that becomes a time, and is probably in another unit.
 pub(crate) enum Doubts<'d> {
@@ -60,14 +63,19 @@ impl<'d> Doubts<'d> {
         if let Self::Counted(_, faults) = self { faults.stated_times.get(number, ty) } else { None }
     }
 
-    /// Counts a record whose column of [`Type::ANY_DIGITS`] has more digits after the point than that type.
-    pub(crate) fn warn_of_lost_digits(&mut self, number: &str) {
-        let lost = number.split_once('.').and_then(|(_, fraction)| fraction.get(usize::from(ANY_DIGITS_SCALE)..));
-        if let Self::Counted(subject @ Subject { role: Role::Column, .. }, faults) = self
-            && lost.is_some_and(|digits| digits.bytes().any(|digit| digit != b'0'))
-        {
-            let reason = format!("rounded to {ANY_DIGITS_SCALE} digits after the point, which is all that SQL keeps");
-            faults.advise(&subject.to_string(), &reason, &Value::Json(number.into()));
+    /// Counts a record whose column has more digits after the point than its type, if the query watches these.
+    #[inline]
+    pub(crate) fn warn_of_lost_digits(&mut self, text: &str, ty: &Type) {
+        let Self::Counted(subject @ Subject { role: Role::Column, .. }, faults) = self else { return };
+        let (kept, reason) = match ty {
+            Type::Timestamp | Type::Time if faults.watched_digits.of_times => (3, HAS_MICROSECONDS),
+            _ if faults.watched_digits.of_numbers && *ty == Type::ANY_DIGITS => (ANY_DIGITS_SCALE, IS_ROUNDED),
+            _ => return,
+        };
+        let fraction = text.split_once('.').unwrap_or_default().1.bytes().take_while(u8::is_ascii_digit);
+        if fraction.skip(kept.into()).any(|digit| digit != b'0') {
+            let shown = if ty.is_time() { Value::String(text.into()) } else { Value::Json(text.into()) };
+            faults.advise(&subject.to_string(), reason, &shown);
         }
     }
 

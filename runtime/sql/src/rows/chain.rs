@@ -16,7 +16,7 @@ use super::program::{Column, Load, Operation, Place, Reader, Spread};
 use crate::binder::bind_as;
 use crate::error::SqlError;
 use crate::expression::Bound;
-use crate::faults::excerpt;
+use crate::faults::{WatchedDigits, excerpt};
 use crate::formats::{KeyLayout, Layout, ValueLayout, invalid};
 use crate::syntax::{ColumnRole, Name, PartParser, differs_only_by_case};
 use crate::time_pattern::TimePattern;
@@ -142,6 +142,8 @@ impl RowChain {
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
         chain.reader.decodes_payload = row.decodes_payload;
         chain.reader.warns_of_json_null = row.warns_of_json_null;
+        chain.reader.watched_digits =
+            WatchedDigits { of_numbers: row.warns_of_lost_digits, of_times: row.warns_of_microseconds };
         chain.has_non_finite = row.format.value.schema_type().is_some();
         if !chain.has_non_finite && !row.decodes_connect_types {
             chain.cut_parts = None;
@@ -292,6 +294,7 @@ impl RowChain {
                 value_columns: None,
                 decodes_payload: false,
                 warns_of_json_null: false,
+                watched_digits: WatchedDigits::default(),
                 fields,
                 time: None,
             },

@@ -12,6 +12,7 @@ use levada_model::{Needs, json};
 use super::fields::Fields;
 use super::group_rows::GroupRowEnd;
 use crate::expression::Bound;
+use crate::faults::WatchedDigits;
 use crate::formats::{KeyLayout, ValueLayout, encoded};
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
@@ -49,6 +50,7 @@ pub(super) struct Reader {
     pub(super) decodes_payload: bool,
     /// Whether a `JSON` column with the value `null` causes advice.
     pub(super) warns_of_json_null: bool,
+    pub(super) watched_digits: WatchedDigits,
     pub(super) fields: Fields,
     pub(super) time: Option<(Box<Load>, Option<TimePattern>)>,
 }

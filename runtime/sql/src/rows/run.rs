@@ -107,7 +107,7 @@ impl<'a> Run<'a> {
             key_values: Vec::new(),
             slots: vec![Value::Null; program.slots],
             may_return_placeholder: false,
-            faults: Faults::new(now),
+            faults: Faults::new(now).watching(program.reader.watched_digits),
             outputs: Outputs::default(),
             outcome: RowOutcome { passed, ..RowOutcome::default() },
         }

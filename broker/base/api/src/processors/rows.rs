@@ -48,6 +48,14 @@ pub struct ProcessorRow {
     /// stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub warns_of_json_null: bool,
+    /// Whether a `DECIMAL(28, 10)` column causes advice if its value has more digits after the point. A query sets this
+    /// field for a mirrored table with such a column, unless the query is stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warns_of_lost_digits: bool,
+    /// Whether a time with microseconds causes advice. A query sets this field if it compares the times of mirrored
+    /// tables with each other, unless the query is stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warns_of_microseconds: bool,
 }
 
 /// Whether a topic's records are read as a stream or a table.

@@ -133,8 +133,10 @@ pub(crate) fn features_of_rows(spec: &ProcessorSpec) -> Vec<DocumentFeature> {
     for (part, _) in rows.iter().filter(|(_, row)| row.decodes_payload) {
         features.push(DocumentFeature::at(Feature::RowOptions, format!("{part}/row/decodes_payload")));
     }
-    for (part, _) in rows.iter().filter(|(_, row)| row.warns_of_json_null) {
-        features.push(DocumentFeature::at(Feature::SqlJsonValues, format!("{part}/row/warns_of_json_null")));
+    for (part, row) in &rows {
+        if row.warns_of_json_null || row.warns_of_lost_digits || row.warns_of_microseconds {
+            features.push(DocumentFeature::at(Feature::SqlJsonValues, format!("{part}/row")));
+        }
     }
     if decodes_connect_types(spec) {
         features.push(Feature::ConnectTypes.into());

@@ -41,6 +41,8 @@ pub(in crate::plan) struct Notes {
     checked_types: RefCell<Vec<Option<PostgresType>>>,
     /// Whether the query uses a JSON value of the database in a way that tells JSON's `null` from NULL.
     pub(in crate::plan) uses_whole_json: Cell<bool>,
+    /// Whether it compares times of the database with each other, so that their microseconds count.
+    pub(in crate::plan) compares_fine_times: Cell<bool>,
     /// Whether the planner has rewritten an expression to get PostgreSQL's result.
     pub(in crate::plan) is_corrected: Cell<bool>,
     /// Whether it must warn instead, because the rewritten query has no plan.

@@ -19,6 +19,7 @@ use crate::plan::statements::schemas;
 use crate::plan::types::TopicRead;
 use crate::plan::warnings::expectations;
 use crate::syntax::{Expr, ExprKind, JoinCondition, Name, Operator, Source, SourceInput};
+use crate::types::Type;
 
 impl Select<'_> {
     pub(super) fn add_source(&mut self, source: &Source) -> Result<(), SqlError> {
@@ -207,8 +208,12 @@ impl Select<'_> {
             row.decodes_payload = source.has_payload();
         }
         row.decodes_connect_types = schemas::may_have_connect_types(declaration, planner.catalog);
-        row.warns_of_json_null =
-            planner.notes.uses_whole_json.get() && planner.can_advise() && declaration.is_mirrored();
+        if declaration.is_mirrored() && planner.mode != Mode::Persistent {
+            row.warns_of_json_null = planner.notes.uses_whole_json.get() && planner.can_advise();
+            row.warns_of_microseconds = planner.notes.compares_fine_times.get();
+            row.warns_of_lost_digits =
+                source.columns.iter().any(|column| column.sql_type.contains(|part| *part == Type::ANY_DIGITS));
+        }
         let conditions: Vec<_> = self.conditions.iter().chain(self.joins.iter().flat_map(JoinClause::values)).collect();
         let named = &mut planner.sources.borrow_mut()[stored.index];
         named.fields.clone_from(&source.fields);
