@@ -20,6 +20,7 @@ mod formats;
 #[cfg(test)]
 mod function_tests;
 mod functions;
+mod interner;
 mod intervals;
 mod like;
 pub mod limits;

@@ -9,6 +9,7 @@ use levada_engine::{EngineHandle, Permit, PermitPool};
 use levada_model::{Principal, TopicName};
 use levada_processors::{CompiledDocument, ProcessorService};
 use levada_sql::limits::{SQL_LIVE_COMPUTATIONS_MAX, SQL_QUERIES_MAX, SQL_VIEWERS_MAX, SQL_WAIT_MS};
+use levada_sql::syntax::Statement;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
@@ -35,6 +36,8 @@ pub struct QueryService {
     pub(crate) live_runs: LiveRuns,
     /// Their viewers are the live runs of tickets with memberships.
     pub(crate) outer_runs: LiveRuns,
+    /// By the hash of a request's text, while a live run keeps it. A statement has `?` in place of the values.
+    pub(crate) live_statements: WeakMap<KeyHash, Statement>,
     /// By the hash of a principal's name and a document, while a live run keeps it.
     pub(crate) compiled: WeakMap<KeyHash, OnceCell<CompiledDocument>>,
     /// By the name of a principal: the turns of its live runs that only the clock has woken.
@@ -87,6 +90,7 @@ impl QueryService {
             runs: Runs::default(),
             live_runs: LiveRuns::default(),
             outer_runs: LiveRuns::default(),
+            live_statements: WeakMap::default(),
             compiled: WeakMap::default(),
             clock_turns: WeakMap::default(),
             row_secret: RandomState::new(),

@@ -27,6 +27,7 @@ use crate::cast::expected;
 use crate::conversion::Conversion;
 use crate::expression::{Arguments, Bound, Node};
 use crate::faults::Faults;
+use crate::interner::Interner;
 use crate::syntax::{Expr, ExprKind, List, Name, Operator, parse_expression};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -53,7 +54,7 @@ struct CompiledColumn {
 }
 
 /// How the values of a column are compared.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 enum Purpose {
     /// By `=`.
     Equality(Option<Conversion>),
@@ -228,11 +229,14 @@ impl RoutingColumn {
     }
 
     fn of_program(row: &ProcessorRow, text: String, purpose: Purpose, mut program: RowProgram) -> Self {
+        static COLUMNS: Interner<(String, Purpose, ProcessorRow), CompiledColumn> = Interner::new();
         if !needs_value(&program) {
             program.reader.value = None;
             program.reader.time = None;
         }
-        Self(Arc::new([Arc::new(CompiledColumn { row: row.clone(), text, purpose, program })]))
+        let source = (text.clone(), purpose.clone(), row.clone());
+        let column = Arc::new(CompiledColumn { row: row.clone(), text, purpose, program });
+        Self(Arc::new([COLUMNS.intern(source, column)]))
     }
 
     /// How the records of its source are read.

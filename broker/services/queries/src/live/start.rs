@@ -38,7 +38,11 @@ pub(crate) async fn start(
     let member = service.live_runs.join(hash, &context.who, &prepared, service.engine.now());
     if member.is_first() {
         let context = context.again_for(common_principal(&context.who));
-        LiveQuery::spawn(service, &member.run, context, statement, Audience::Viewers)?;
+        // The text of a ticket has a parser of its own.
+        let text = format!("{} {}", context.page_params.is_some(), context.request.sql);
+        let text_hash = service.indexes.hasher.hash(text.as_bytes());
+        let statement = service.live_statements.get_or_insert_with(text_hash, || Statement::clone(statement));
+        LiveQuery::spawn(service, &member.run, context, &statement, Audience::Viewers)?;
     }
     let viewer = LiveViewer::new(permissions, member, columns.clone(), permit);
     Ok(SqlLines::of_live_query(std::mem::take(&mut context.lines), viewer))

@@ -134,7 +134,8 @@ pub(crate) async fn prepare_plan(
     if properties.sharing != Sharing::None && request.cursor.is_none() {
         prepared.run_hash = Some(run_hash(service, &context.who, &prepared, &documents).await);
     }
-    Ok(prepared)
+    // A node keeps the plans of very many live queries. A clone has no spare capacity, which is half of a new plan.
+    Ok(if statement.is_live { prepared.clone() } else { prepared })
 }
 
 fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {

@@ -384,6 +384,38 @@ fn a_push_query_that_reads_the_clock_is_advised_to_be_live() {
 }
 
 #[test]
+fn runs_with_one_text_never_get_the_parameters_of_another() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 10), ('b', 2, 20), ('c', 3, 30)")).await;
+        // The runs share the statement, the columns of the terms, and each aggregate without a parameter.
+        let cases = [
+            ("SELECT SUM(n) AS n FROM t WHERE shop = ?", [11, 20, 30]),
+            ("SELECT SUM(n) FILTER (WHERE shop = ?) AS n FROM t", [11, 20, 30]),
+            ("SELECT SUM(n) + ? AS n FROM t", [62, 63, 64]),
+            ("SELECT SUM(n) AS n FROM t GROUP BY shop HAVING MAX(shop) = ?", [11, 20, 30]),
+            ("SELECT SUM(b.n) AS n FROM t a JOIN t b ON b.shop = a.shop + ? - 1 WHERE a.id = 'a'", [11, 20, 30]),
+        ];
+        let mut pages = Vec::new();
+        for (sql, results) in cases {
+            for (shop, result) in (1..).zip(results) {
+                let params = vec![serde_json::value::to_raw_value::<i32>(&shop).unwrap()];
+                let request = SqlRequest { params, ..sql_request(&format!("LIVE {sql}")) };
+                pages.push((Page::open_as(&node, &me(), request).await, sql, result));
+            }
+        }
+        node.sql("INSERT INTO t VALUES ('d', 1, 1)").await;
+        // With a new declaration, each run plans again from the statement that it shares.
+        for change in ["SELECT 1", "CREATE OR REPLACE TABLE t (id STRING PRIMARY KEY, shop INT, n INT, more INT)"] {
+            node.sql(change).await;
+            for (page, sql, result) in &mut pages {
+                page.sync().await;
+                assert_eq!(page.column("n"), json!([result]), "{sql}, after {change}");
+            }
+        }
+    });
+}
+
+#[test]
 fn only_memory_limits_the_number_of_runs() {
     on_one_node(async |node| {
         let node = node.with_sql_memory(1 << 20);
