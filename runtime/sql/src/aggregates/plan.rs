@@ -15,6 +15,7 @@ use crate::binder::{Scope, bind, bind_as};
 use crate::error::{Span, SqlError};
 use crate::expression::Bound;
 use crate::functions;
+use crate::interner::Interner;
 use crate::limits::SQL_MODULE_AGGREGATES_MAX;
 use crate::rows::RowDecoder;
 use crate::syntax::{Expr, ExprKind, Name, PartParser, SelectItem};
@@ -103,6 +104,7 @@ impl AggregatePlan {
     /// # Errors
     /// With a span in the text of the wrong field.
     pub fn of_document(sql: &SqlAggregate, is_windowed: bool) -> Result<Self, SqlError> {
+        static PLANS: Interner<String, Plan> = Interner::new();
         let mut needs = Needs::default();
         let definitions = PartParser(&mut needs).columns(&sql.input)?;
         let keys = definitions.iter().filter(|column| column.role.is_key());
@@ -145,7 +147,8 @@ impl AggregatePlan {
         };
         let having = sql.having.as_deref().map(|having| PartParser(&mut needs).expression(having)).transpose()?;
         scope.note_needs(needs);
-        scope.finish(&columns, having.as_ref())
+        let source = serde_json::to_string(&(sql, is_windowed)).expect("plain data has a JSON form");
+        Ok(Self(PLANS.intern(source, scope.finish(&columns, having.as_ref())?.0)))
     }
 
     /// The features of its SQL.

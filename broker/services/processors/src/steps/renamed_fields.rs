@@ -41,6 +41,9 @@ impl RenamedFields {
     pub(super) fn new(mut reads: Vec<(ProcessorRow, Vec<ProcessorStep>)>) -> Option<Self> {
         // A value with a schema is decoded whatever format the row has.
         reads.retain(|(row, _)| !row.format.unwrapped);
+        // Each live query keeps these lists.
+        reads.shrink_to_fit();
+        reads.iter_mut().for_each(|(_, steps)| steps.shrink_to_fit());
         (!reads.is_empty()).then(|| Self { reads, compared: Mutex::default() })
     }
 

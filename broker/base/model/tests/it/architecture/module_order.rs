@@ -425,6 +425,7 @@ const ORDERS: &[Order] = &[
             "functions",
             "slips",
             "binder",
+            "interner",
             "rows",
             "aggregates",
             "over",
