@@ -84,8 +84,8 @@ pub(crate) async fn compute(
     stages.begin_round().await?;
     let clock_uses = &prepared.plan.live.clock_uses;
     let is_continued = earlier.groups.is_some();
-    let log_starts = if is_continued || (prepared.keeps_groups && service.indexes.memory.is_half_free()) {
-        Some(stages.continue_groups(earlier.groups, clock_uses, now, share.bytes_max()).await)
+    let coverage = if is_continued || (prepared.keeps_groups && service.indexes.memory.is_half_free()) {
+        stages.continue_groups(earlier.groups, clock_uses, now, share.bytes_max()).await
     } else {
         None
     };
@@ -109,7 +109,7 @@ pub(crate) async fn compute(
         if traces_flaws { stages.aggregate().flawed_values(&warnings) } else { FlawedValues::default() };
     let replaced = if is_continued { stages.aggregate().take_replaced_rows() } else { None };
     let extent = replaced.map_or(Extent::All, Extent::ChangedGroups);
-    let mut kept = log_starts.and_then(|log_starts| stages.take_groups(log_starts, now));
+    let mut kept = coverage.and_then(|coverage| stages.take_groups(coverage, now));
     // A warning may be about the row of any group.
     if let Some(kept) = &mut kept
         && prepared.is_materialized

@@ -156,6 +156,11 @@ impl TableScan {
         &mut self.places
     }
 
+    /// Whether its [places](Self::places_mut) are all selected rows, and no row must be compared with the others.
+    pub(super) fn can_skip_rows(&self) -> bool {
+        self.pages.is_none() && self.bound.is_none() && self.twin_search.is_none()
+    }
+
     /// Whether the file of its index has further places.
     pub(super) fn has_pages(&self) -> bool {
         self.pages.as_ref().is_some_and(|pages| !pages.has_ended())

@@ -27,7 +27,7 @@ use crate::types::Type;
 pub struct LivePlan {
     /// The clock changes the result only through these values.
     pub clock_uses: Vec<ClockUse>,
-    /// Whether the aggregate over its only stream can keep its groups from one computation to the next.
+    /// Whether the aggregate over its only source can keep its groups from one computation to the next.
     pub keeps_groups: bool,
 }
 
@@ -92,8 +92,8 @@ impl fmt::Debug for ClockUse {
 
 impl LivePlan {
     pub(in crate::plan) fn new(result: &Relation, now: Timestamp) -> Self {
-        let aggregate = aggregate_of_stream(result);
-        let grouped = aggregate.as_ref().map(|(rows, _)| rows.inputs_first()).unwrap_or_default();
+        let aggregate = aggregate_of_source(result);
+        let grouped = aggregate.as_ref().map(|(_, rows, _)| rows.inputs_first()).unwrap_or_default();
         let mut clock_uses = Vec::new();
         for rows in result.inputs_first() {
             let is_grouped = grouped.iter().any(|relation| ptr::eq(*relation, rows));
@@ -109,21 +109,21 @@ impl LivePlan {
         let moving =
             clock_uses.iter().filter(|usage| usage.effect != GroupEffect::None && usage.changes_each_second(now));
         let moving: Vec<_> = moving.map(|usage| usage.effect).collect();
-        let keeps_groups = aggregate.is_some_and(|(_, calls)| match moving[..] {
+        let keeps_groups = aggregate.is_some_and(|(scan, _, calls)| match moving[..] {
             [] => calls.ignores_order(),
-            [GroupEffect::Expires { .. }] => calls.can_subtract_states(),
+            [GroupEffect::Expires { .. }] => !scan.shape.is_table() && calls.can_subtract_states(),
             _ => false,
         });
         Self { clock_uses, keeps_groups }
     }
 }
 
-/// The aggregate without a window directly over the query's only source, if that is a stream.
-fn aggregate_of_stream(result: &Relation) -> Option<(&Relation, AggregatePlan)> {
+/// The query's only source, the aggregate without a window directly over that source, and the plan of the aggregate.
+fn aggregate_of_source(result: &Relation) -> Option<(&Relation, &Relation, AggregatePlan)> {
     let all = result.inputs_first();
     let mut scans = all.iter().enumerate().filter(|(_, rows)| matches!(rows.operation, Operation::Scan(_)));
     let (at, scan) = scans.next()?;
-    if scans.next().is_some() || scan.shape.is_table() {
+    if scans.next().is_some() {
         return None;
     }
     // A relation with one input directly follows that input.
@@ -132,7 +132,7 @@ fn aggregate_of_stream(result: &Relation) -> Option<(&Relation, AggregatePlan)> 
         .find(|relation| !matches!(relation.operation, Operation::Filter(_) | Operation::Project(_)))?;
     match &rows.operation {
         Operation::Aggregate(aggregate) if aggregate.window.is_none() && aggregate.calls.module.is_none() => {
-            Some((*rows, AggregatePlan::of_document(&aggregate.calls, false).ok()?))
+            Some((*scan, *rows, AggregatePlan::of_document(&aggregate.calls, false).ok()?))
         }
         _ => None,
     }

@@ -10,8 +10,8 @@ use levada_sql::plan::{GroupEffect, LivePlan};
 use levada_sql::{Route, RoutingTerm};
 use levada_threads::run_schema_work;
 
-use super::{Begin, PartKind, Source, Sources};
-use crate::key_index::{KeyForm, KeyHash, KeyHasher};
+use super::{Begin, Part, PartKind, Source, Sources};
+use crate::key_index::{KeyForm, KeyHash, KeyHasher, Place};
 use crate::query::table_scan::RowSelection;
 use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
@@ -139,6 +139,24 @@ impl Sources {
     /// What the round has read of each source.
     pub(in crate::query) fn take_reads(&mut self) -> Vec<SourceRead> {
         self.sources.iter_mut().filter_map(|source| source.take_read(&self.service.indexes.hasher)).collect()
+    }
+
+    /// The rows that the first source is about to read, which are none in a stream. None if it cannot
+    /// [skip](Self::skip_rows) any.
+    pub(in crate::query) fn skippable_rows(&mut self) -> Option<Vec<Place>> {
+        let PartKind::Scan(Some(scan)) = &mut self.parts[0].kind else { return Some(Vec::new()) };
+        (scan.can_skip_rows() && scan.left() <= KEYS_MAX).then(|| scan.places_mut().iter().copied().collect())
+    }
+
+    /// Leaves some of these rows unread, and still notes their keys. They must be in the same order.
+    pub(in crate::query) fn skip_rows(&mut self, rows: &[Place]) {
+        if let Part { source, kind: PartKind::Scan(Some(scan)) } = &mut self.parts[0]
+            && let Some(notes) = &mut self.sources[*source].notes
+        {
+            let mut skipped = rows.iter().peekable();
+            scan.places_mut().retain(|place| skipped.next_if_eq(&place).is_none());
+            notes.keys.extend(rows.iter().map(|row| row.key));
+        }
     }
 
     /// One for each partition of each source.

@@ -7,6 +7,7 @@ use levada_processors::{KeptGroups, MemoryRun};
 use levada_sql::plan::{ClockUse, GroupEffect};
 
 use super::{Run, Stages};
+use crate::key_index::Place;
 use crate::query::sources::SECOND_MS;
 use crate::reader::Reader;
 
@@ -17,26 +18,36 @@ const PARTIALS_PART: usize = 4;
 pub(crate) struct KeptAggregate {
     pub(in crate::query) groups: KeptGroups,
     as_of: Timestamp,
-    /// For each partition, the position after the records that the groups have.
+    coverage: Coverage,
+}
+
+/// Which records the groups of a computation have.
+pub(in crate::query) struct Coverage {
+    /// One for each partition, to notice an unclean election. In a stream, it is after the records of the groups.
     readers: Vec<Reader>,
+    /// Only for a stream.
     log_starts: Vec<Offset>,
+    /// Only for a table, in the order of partitions and offsets.
+    rows: Vec<Place>,
 }
 
 impl Stages {
     /// Gives the aggregate the earlier groups if they are still right, and else new ones. Call it when the round has
-    /// begun. Returns the starts of the partitions.
+    /// begun. None if the groups of this computation cannot be kept.
     pub(in crate::query) async fn continue_groups(
         &mut self,
         earlier: Option<Box<KeptAggregate>>,
         clock_uses: &[ClockUse],
         now: Timestamp,
         memory_bytes: usize,
-    ) -> Vec<Offset> {
-        let log_starts: Vec<_> = self.sources.readers_mut().map(|reader| reader.partition.log_start()).collect();
+    ) -> Option<Coverage> {
+        let coverage = self.coverage()?;
         let range = clock_uses.iter().find(|clock_use| matches!(clock_use.effect, GroupEffect::Expires { .. }));
         let mut groups = match earlier {
-            Some(earlier) if earlier.has_records_of(&log_starts) && earlier.follows_clock(clock_uses, now) => {
-                self.sources.readers_mut().zip(&earlier.readers).for_each(|(reader, kept)| reader.skip_to(kept.next));
+            Some(earlier) if coverage.includes(&earlier.coverage) && earlier.follows_clock(clock_uses, now) => {
+                let Coverage { readers, rows, .. } = &earlier.coverage;
+                self.sources.readers_mut().zip(readers).for_each(|(reader, kept)| reader.skip_to(kept.next));
+                self.sources.skip_rows(rows);
                 earlier.groups
             }
             _ if range.is_some() => KeptGroups::expiring(memory_bytes / PARTIALS_PART),
@@ -52,20 +63,20 @@ impl Stages {
             groups = self.service.processors.slices(self.sources.principal()).run(expire).await;
         }
         self.aggregate().continue_groups(groups);
-        log_starts
+        Some(coverage)
     }
 
     /// None if the next computation must read all records. That is so after lost records, which it must count again.
     pub(in crate::query) fn take_groups(
         &mut self,
-        log_starts: Vec<Offset>,
+        mut coverage: Coverage,
         now: Timestamp,
     ) -> Option<Box<KeptAggregate>> {
         if self.sources.warnings().next().is_some() {
             return None;
         }
-        let readers = self.sources.readers_mut().map(|reader| reader.clone()).collect();
-        Some(Box::new(KeptAggregate { groups: self.aggregate().take_groups()?, as_of: now, readers, log_starts }))
+        coverage.readers.extend(self.sources.readers_mut().map(|reader| reader.clone()));
+        Some(Box::new(KeptAggregate { groups: self.aggregate().take_groups()?, as_of: now, coverage }))
     }
 
     /// The stage that reads the only source.
@@ -75,17 +86,34 @@ impl Stages {
             Run::Once(_) => unreachable!("only a document reads a topic"),
         }
     }
+
+    /// The coverage of a computation that has read nothing yet. A stream adds its readers at the end.
+    fn coverage(&mut self) -> Option<Coverage> {
+        let rows = self.sources.skippable_rows()?;
+        let log_starts = self.sources.readers_mut().map(|reader| reader.partition.log_start()).collect();
+        let topic = &self.sources.source_of(0).topic;
+        let mut readers = Vec::new();
+        if !rows.is_empty() {
+            readers.extend(topic.state_full().partitions().map(|partition| Reader::new(topic, partition, Offset(0))));
+        }
+        Some(Coverage { readers, log_starts, rows })
+    }
+}
+
+impl Coverage {
+    /// Whether it still has all records of an earlier coverage. An update of a row replaces its record.
+    fn includes(&self, earlier: &Self) -> bool {
+        let mut rows = self.rows.iter();
+        self.log_starts == earlier.log_starts
+            && earlier.readers.iter().all(|reader| reader.is_in(&reader.topic.state()) && !reader.is_unclean())
+            && earlier.rows.iter().all(|known| rows.any(|row| row == known))
+    }
 }
 
 impl KeptAggregate {
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.groups.memory_bytes() + size_of_val(&self.readers[..])
-    }
-
-    /// Whether the topic has the same partitions, and all records that the groups have.
-    fn has_records_of(&self, log_starts: &[Offset]) -> bool {
-        self.log_starts == log_starts
-            && self.readers.iter().all(|reader| reader.is_in(&reader.topic.state()) && !reader.is_unclean())
+        let Coverage { readers, rows, .. } = &self.coverage;
+        self.groups.memory_bytes() + size_of_val(&readers[..]) + size_of_val(&rows[..])
     }
 
     /// Whether the clock has done nothing to the groups but end whole seconds of their rows.

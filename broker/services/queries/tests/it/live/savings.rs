@@ -117,6 +117,39 @@ fn an_aggregate_over_a_stream_reads_each_record_once_if_it_can_keep_its_groups()
 }
 
 #[test]
+fn an_aggregate_over_a_table_reads_only_new_rows_until_one_is_updated_or_deleted() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 7, 1), ('b', 7, 2), ('c', 8, 4)")).await;
+        let sql = "SELECT SUM(n) AS n FROM t WHERE shop = 7";
+        let mut page = Page::open(&node, &format!("LIVE {sql}")).await;
+        // The index reads each written record too.
+        for (change, sum, rows_read) in [
+            ("INSERT INTO t VALUES ('d', 7, 8)", 11, 1),
+            ("INSERT INTO t VALUES ('c', 7, 4)", 15, 1),
+            // The last computation has not read this row, and its key must still wake the run.
+            ("INSERT INTO t VALUES ('a', 8, 1)", 14, 3),
+            ("INSERT INTO t VALUES ('e', 7, 16)", 30, 1),
+            ("INSERT INTO t VALUES ('b', 7, 32)", 60, 4),
+            ("DELETE FROM t WHERE id = 'c'", 56, 3),
+        ] {
+            let before = records_read(&node).await;
+            node.sql(change).await;
+            page.follow(100).await;
+            assert_eq!(page.column("n"), json!([sum]), "{change}");
+            assert_eq!(records_read(&node).await - before, rows_read + 1, "{change}");
+        }
+        for change in [r#"{"shop":7,"n":"text"}"#, r#"{"shop":7,"n":64}"#] {
+            for key in ["f", "g"] {
+                node.write("t", &[(key, change, now_ms(&node))]).await;
+                page.follow(100).await;
+                assert_eq!(page.warnings, json!(warnings_of(&node.sql(sql).await)), "{key}: {change}");
+            }
+        }
+        assert_eq!(page.column("n"), json!([184]));
+    });
+}
+
+#[test]
 fn a_row_that_leaves_kept_groups_leaves_no_trace() {
     for (operator, seconds) in [(">", 10), (">=", 11)] {
         on_one_node(async |node| {

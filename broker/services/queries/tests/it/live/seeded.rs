@@ -25,12 +25,13 @@ const SQL_MEMORY_BYTES: u64 = 4 << 20;
 
 /// The tiles of a dashboard. Those with `ORDER BY` leave no ties. A term between `[` and `]` is hidden from the
 /// oracle's indexes, and so is an order between `{` and `}`.
-const TILES: [&str; 22] = [
+const TILES: [&str; 23] = [
     "SELECT s.id, t.m FROM s JOIN t ON s.g = t.g",
     "SELECT b.n, a.k FROM GENERATE_SERIES(0, 7) b (n) LEFT JOIN (SELECT n, COUNT(*) AS k FROM s GROUP BY n) a ON b.n = a.n",
     "SELECT COUNT(*) AS k, SUM(n) AS total FROM hits WHERE [ts >= NOW() - INTERVAL '6' SECOND]",
     "SELECT g, AVG(n) AS mean FROM hits WHERE [shop IN (0, 1) AND ts > NOW() - INTERVAL '30' SECOND] GROUP BY g",
     "SELECT COUNT(DISTINCT g) AS k FROM s",
+    "SELECT c, SUM(m) AS total, MAX(ts) AS newest FROM items WHERE [shop IN (0, 1)] GROUP BY c",
     "SELECT n, COUNT(*) AS k FROM s GROUP BY n ORDER BY k DESC, n LIMIT 3",
     "SELECT n FROM s",
     "SELECT g, m FROM t ORDER BY {m}, g LIMIT 3 OFFSET 1",
