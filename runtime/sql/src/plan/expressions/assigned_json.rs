@@ -12,7 +12,7 @@ use super::names::Names;
 use super::{meanings, trees};
 use crate::faults::excerpt;
 use crate::functions::{Evaluates, Means, built_in};
-use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem, SubqueryKind, parse_type};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SelectItem, SubqueryKind, WrittenType, parse_type};
 use crate::types::Type;
 
 const PARSE: &str = "PARSE_JSON";
@@ -50,12 +50,15 @@ pub(in crate::plan) fn mark(value: &mut Expr, to: &Type, target: JsonTarget) {
             alternatives(value).into_iter().for_each(|part| mark(part, element, target));
         }
         (ExprKind::Array(_) | ExprKind::Map(_), _) => (),
+        (ExprKind::Binary { operator: Operator::Concat, left, right }, _) => {
+            [left, right].into_iter().for_each(|operand| mark(operand, to, JsonTarget::Field));
+        }
         _ => alternatives(value).into_iter().for_each(|choice| mark(choice, to, target)),
     }
 }
 
 fn mark_node(value: &mut Expr, target: JsonTarget) {
-    if value.provenance == Provenance::Plain {
+    if matches!(value.provenance, Provenance::Plain | Provenance::Cast(WrittenType::ComparedJson)) {
         value.provenance = Provenance::AssignedJson { is_column: target == JsonTarget::Column };
     }
 }
@@ -102,6 +105,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut 
                 // The arrays are concatenated as in a query, but the elements of the JSON array keep their types.
                 (Operator::Concat, Type::Json, Type::Array(_)) => **right = with_json_elements(right),
                 (Operator::Concat, Type::Array(_), Type::Json) => **left = with_json_elements(left),
+                (Operator::Concat, Type::Array(_), Type::Array(_)) => unify_as_json(vec![&mut **left, &mut **right], names),
                 // Beside a string, `+` is `||`.
                 (Operator::Concat, ..) | (_, Type::Json, Type::String) | (_, Type::String, Type::Json) => {
                     let operands = [(**left).clone(), (**right).clone()];
@@ -119,6 +123,14 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut 
             }
             if type_of(value, names) == Some(Type::String) {
                 *expr = Expr::call(PARSE, vec![(**value).clone()], expr.span);
+            }
+        }
+        ExprKind::Cast { value, to: Type::Array(element) } if **element == Type::Json => {
+            if type_of(value, names) == Some(Type::Array(Type::String.into())) {
+                let span = value.span;
+                let body = Expr::call(PARSE, vec![Expr::column("element", span)], span).into();
+                let parse = Expr::new(ExprKind::Lambda { parameters: vec![Name::exact("element")], body }, span);
+                **value = Expr::call("TRANSFORM", vec![(**value).clone(), parse], span);
             }
         }
         ExprKind::Call { name, .. } if names.module(name).is_some() => (),
@@ -200,14 +212,36 @@ fn with_json_elements(array: &Expr) -> Expr {
 /// Otherwise JSON would take the type of the other choices, so `COALESCE(data, '{}')` would be the text of `data`.
 fn unify_as_json(choices: Vec<&mut Expr>, names: &Names<'_>) {
     let types: Vec<_> = choices.iter().map(|choice| type_of(choice, names)).collect();
-    if !types.contains(&Some(Type::Json)) {
+    if !types.iter().flatten().any(has_json) {
         return;
     }
-    for (choice, sql_type) in choices.into_iter().zip(types) {
-        parse_literal(choice);
-        if sql_type.is_some_and(|sql_type| !matches!(sql_type, Type::Json | Type::Null)) {
-            *choice = trees::cast(choice.clone(), &Type::Json);
+    for (choice, own) in choices.into_iter().zip(&types) {
+        if types.contains(&Some(Type::Json)) {
+            parse_literal(choice);
         }
+        let Some(own) = own.as_ref().filter(|own| **own != Type::Null) else { continue };
+        let wanted = types.iter().flatten().fold(own.clone(), |wanted, other| with_json_of(&wanted, other));
+        if wanted != *own {
+            *choice = trees::cast(choice.clone(), &wanted);
+        }
+    }
+}
+
+/// The type `own`, with `JSON` in each place where `other` has it.
+fn with_json_of(own: &Type, other: &Type) -> Type {
+    match (own, other) {
+        // A cast cannot name the type of NULL.
+        (Type::Null, _) | (_, Type::Json) => Type::Json,
+        (Type::Array(own), Type::Array(other)) => Type::Array(with_json_of(own, other).into()),
+        (Type::Map(own), Type::Map(other)) => Type::Map(with_json_of(own, other).into()),
+        (Type::Struct(own), Type::Struct(others)) => {
+            let fields = own.iter().map(|(name, own)| {
+                let other = others.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
+                (name.clone(), other.map_or_else(|| own.clone(), |(_, other)| with_json_of(own, other)))
+            });
+            Type::Struct(fields.collect())
+        }
+        _ => own.clone(),
     }
 }
 
@@ -233,8 +267,8 @@ fn parse_literal(value: &mut Expr) {
     }
 }
 
-/// The values that get one common type: those among which `CASE`, `COALESCE` or a similar function chooses, and the
-/// elements of `ARRAY` and `MAP`. Any other expression has none.
+/// The values that get one common type: those among which `CASE`, `COALESCE` or a similar function chooses, the
+/// elements of `ARRAY` and `MAP`, and the arrays that a function unites. Any other expression has none.
 fn alternatives(expr: &mut Expr) -> Vec<&mut Expr> {
     match &mut expr.kind {
         ExprKind::Array(elements) => elements.iter_mut().collect(),
@@ -244,7 +278,7 @@ fn alternatives(expr: &mut Expr) -> Vec<&mut Expr> {
         }
         ExprKind::Call { name, arguments, .. } => {
             let first = match built_in(name).map(|function| (function.name, function.traits.evaluates)) {
-                Some(("NULLIF", _) | (_, Evaluates::UntilNotNull)) => 0,
+                Some(("NULLIF" | "ARRAY_CONCAT" | "ARRAY_UNION", _) | (_, Evaluates::UntilNotNull)) => 0,
                 Some((_, Evaluates::OneBranch)) => 1,
                 Some((_, Evaluates::All)) | None => arguments.len(),
             };
