@@ -105,7 +105,9 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut 
                 // The arrays are concatenated as in a query, but the elements of the JSON array keep their types.
                 (Operator::Concat, Type::Json, Type::Array(_)) => **right = with_json_elements(right),
                 (Operator::Concat, Type::Array(_), Type::Json) => **left = with_json_elements(left),
-                (Operator::Concat, Type::Array(_), Type::Array(_)) => unify_as_json(vec![&mut **left, &mut **right], names),
+                (Operator::Concat, Type::Array(_), Type::Array(_)) => {
+                    unify_as_json(vec![&mut **left, &mut **right], names)
+                }
                 // Beside a string, `+` is `||`.
                 (Operator::Concat, ..) | (_, Type::Json, Type::String) | (_, Type::String, Type::Json) => {
                     let operands = [(**left).clone(), (**right).clone()];

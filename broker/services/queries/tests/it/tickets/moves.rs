@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_api::NamedQuery;
-use levada_harness::{pass, simulate};
+use levada_engine::{Idempotence, ProduceRequest, TransactionOutcome};
+use levada_harness::{Calls, Effect, begin_with, me, name, offsets, pass, record, request, simulate};
 use levada_model::TicketQuery;
 use levada_queries::HolderLines;
 use levada_soak::quick_or_full;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{lines_until_quiet, next_lines, query_of, run_as};
 use crate::support::{Cluster, Node, rows_of};
@@ -42,8 +44,9 @@ const ASSIGNING_TEAM: u32 = 9;
 const ASSIGNED_CARDS: [u32; 2] = [101, 102];
 
 /// Each with its number of rows.
-const ASSIGNMENT_QUERIES: [(&str, usize); 3] = [
+const ASSIGNMENT_QUERIES: [(&str, usize); 4] = [
     ("c.id, p.name FROM cards c JOIN people p ON p.id = c.who WHERE c.team = ?", 2),
+    ("c.id, p.name FROM cards c JOIN people p ON p.id = c.who WHERE c.team = ? AND p.team = ?", 2),
     ("c.id, p.name FROM cards c LEFT JOIN people p ON p.id = c.who WHERE c.team = ?", 2),
     ("c.id FROM cards c WHERE c.team = ? AND NOT EXISTS (SELECT 1 FROM people p WHERE p.id = c.who)", 0),
 ];
@@ -52,6 +55,7 @@ const ASSIGNMENT_QUERIES: [(&str, usize); 3] = [
 #[derive(Clone, Copy, PartialEq)]
 enum FormerPerson {
     Unchanged,
+    /// The person leaves the team, and gets a marker.
     Marked,
     Deleted,
 }
@@ -70,7 +74,7 @@ impl Writer {
         for (topic, declaration) in [
             ("cards", "TABLE cards (id INT PRIMARY KEY, team INT, who INT)"),
             ("notes", "TABLE notes (id INT PRIMARY KEY, card INT, kind INT, body STRING)"),
-            ("people", "TABLE people (id INT PRIMARY KEY, name STRING)"),
+            ("people", "TABLE people (id INT PRIMARY KEY, name STRING, team INT)"),
             ("activity", "STREAM activity (card INT, body STRING)"),
         ] {
             cluster.node(1).sql(&format!("CREATE {declaration} WITH (PARTITIONS=1, REPLICAS=1)")).await;
@@ -115,7 +119,7 @@ impl Writer {
         let person = round % PEOPLE;
         let rewritten = if former == FormerPerson::Unchanged { 0..PEOPLE } else { person..person + 1 };
         for person in rewritten {
-            self.write("people", person, json!({ "name": "own" })).await;
+            self.write("people", person, json!({ "name": "own", "team": ASSIGNING_TEAM })).await;
         }
         for card in ASSIGNED_CARDS {
             self.write("cards", card, json!({ "team": ASSIGNING_TEAM, "who": person })).await;
@@ -162,7 +166,6 @@ async fn check_one_time_results(node: &Node, select: &str) {
     let sql = format!("SELECT {select}");
     for _ in 0..quick_or_full(3, 30) {
         let lines = lines_until_quiet(open(node, &sql, 7).await).await;
-        assert!(lines.iter().all(|line| line["type"] != "warning"), "{sql}: {lines:?}");
         assert_eq!(lines.last().expect("a line")["type"], "end", "{sql}");
         assert_own_rows(&sql, &rows_of(&lines));
     }
@@ -210,6 +213,35 @@ async fn check_assignments(node: &Node, select: &str, count: usize, former: Form
         check(&rows_of(&lines), lines.iter().any(|line| line["type"] == "warning"));
     }
     watch_versions(node, &format!("LIVE SELECT {select}"), ASSIGNING_TEAM, check).await;
+}
+
+/// Runs each query on the notes once and live. Either all have the card 1, or none.
+async fn check_first_card(node: &Node, is_own: bool, must_warn: bool) {
+    for select in &QUERIES[1..] {
+        let check = |rows: &[Value], has_warning: bool| {
+            assert_own_rows(select, rows);
+            assert_eq!((rows.iter().any(|row| row["card"] == 1), has_warning), (is_own, must_warn), "{select}");
+        };
+        let mut lines = open(node, &format!("SELECT {select}"), 7).await;
+        let mut all = Vec::<Value>::new();
+        while all.last().is_none_or(|line| line["type"] != "end") {
+            all.extend(next_lines(&mut lines).await);
+        }
+        check(&rows_of(&all), all.iter().any(|line| line["type"] == "warning"));
+        let (rows, has_warning) = next_version(&mut open(node, &format!("LIVE SELECT {select}"), 7).await).await;
+        check(&rows, has_warning);
+    }
+}
+
+/// The new rows of the next version, and whether it has a warning.
+async fn next_version(lines: &mut HolderLines) -> (Vec<Value>, bool) {
+    let mut all = Vec::new();
+    loop {
+        all.extend(next_lines(lines).await);
+        if let Some(version) = all.iter().find(|line| line["type"] == "caught_up") {
+            return (rows_of(&all), version["warnings"] != json!([]));
+        }
+    }
 }
 
 fn while_cards_are_reassigned(former: FormerPerson) {
@@ -280,4 +312,59 @@ fn a_reassigned_card_shows_no_later_change_of_its_former_person() {
 #[test]
 fn a_card_whose_former_person_is_deleted_is_right_or_warns() {
     while_cards_are_reassigned(FormerPerson::Deleted);
+}
+
+#[test]
+fn a_transaction_that_moves_a_card_shows_no_marker_while_it_is_committed_only_in_the_notes() {
+    simulate(1, async {
+        let cluster = Cluster::start(5).await;
+        let (writer, node) = Writer::start(&cluster, true).await;
+        let cards = cluster.leader("cards", 0).await;
+        let others = [cards, cluster.leader("notes", 0).await, node.processors.engine().node().0];
+        assert_ne!(others[0], others[1]);
+        let mut ids = (0..).map(|number| format!("move-{number}"));
+        let (id, coordinator) = loop {
+            let id = ids.next().expect("they have no end");
+            let coordinator = node.transaction_coordinator(&id).await.expect("a coordinator").0;
+            if !others.contains(&coordinator) {
+                break (id, coordinator);
+            }
+        };
+        let transaction = begin_with(&node, "cards", &id, vec![record("1", r#"{"team":8}"#)]).await;
+        let note = record("1", &json!({ "card": 1, "kind": 1, "body": MARKER }).to_string());
+        let once = Idempotence::Transaction { transaction, sequence: None };
+        let note = ProduceRequest { once, ..request(vec![note]) };
+        offsets(&node.produce(&me(), &name("notes"), note).await.expect("the request is taken"));
+        check_first_card(&node, true, false).await;
+
+        let markers = cluster.block(Calls::all().from(coordinator).to(cards).named("partitions"), Effect::Hold);
+        let who = me();
+        let commit = node.end_transaction(&who, transaction, TransactionOutcome::Commit);
+        assert!(timeout(Duration::from_secs(1), commit).await.is_err(), "the cards have their marker");
+        let stored = writer.leaders["notes"].rows("SELECT body FROM notes WHERE id = 1").await;
+        assert_eq!(stored, [json!({ "body": MARKER })]);
+        check_first_card(&node, false, true).await;
+
+        cluster.lift(markers);
+        pass(Duration::from_secs(10)).await;
+        check_first_card(&node, false, false).await;
+    });
+}
+
+#[test]
+fn a_move_behind_an_open_transaction_shows_no_marker_and_its_warning_ends_with_that_transaction() {
+    simulate(1, async {
+        let cluster = Cluster::start(5).await;
+        let (writer, node) = Writer::start(&cluster, true).await;
+        let transaction = begin_with(&node, "cards", "other", vec![record("99", r#"{"team":8}"#)]).await;
+        writer.set_team(1, 8).await;
+        writer.set_note(1, MARKER, 0).await;
+        check_first_card(&node, false, true).await;
+
+        let mut lines = open(&node, &format!("LIVE SELECT {}", QUERIES[1]), 7).await;
+        assert!(next_version(&mut lines).await.1);
+        node.end_transaction(&me(), transaction, TransactionOutcome::Abort).await.expect("it ends");
+        let next = timeout(Duration::from_secs(5), next_version(&mut lines)).await;
+        assert_eq!(next.expect("a new version"), (Vec::new(), false));
+    });
 }
