@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 use super::{Audience, LiveQuery, definitions};
 use crate::error::QueryCause;
+use crate::hidden_records::HiddenSearch;
+use crate::key_index::KeyForm;
 use crate::live_run::{LiveMember, Present, Version};
 use crate::query::{Memberships, outer_hash};
 use crate::request_context::RequestContext;
@@ -67,7 +69,7 @@ impl LiveQuery {
             }
         };
         // After the outer computation, so that it has read no row that was written after the holder's removal.
-        if !keeps_member_joins && self.have_memberships_changed().await? {
+        if !keeps_member_joins && self.may_have_lost_membership().await? {
             return Ok(None);
         }
         Ok(Some(Present { version: self.pass_on(present.version).await, as_of: present.as_of }))
@@ -104,6 +106,34 @@ impl LiveQuery {
         self.catch_up().await?;
         self.check_clock(self.now()).await;
         Ok(self.alarm.is_set())
+    }
+
+    /// Also true if an open transaction hides a change of their rows. The outer version may have later records.
+    async fn may_have_lost_membership(&mut self) -> Result<bool, QueryCause> {
+        // A record can appear right after the watchers have caught up, so the search begins at the ends before that.
+        let mut starts = Vec::new();
+        for (index, watch) in self.watches.iter().enumerate() {
+            let state = watch.topic().state_full();
+            starts
+                .extend(state.partitions().map(|partition| (index, partition.clone(), partition.last_stable_offset())));
+        }
+        if self.have_memberships_changed().await? {
+            return Ok(true);
+        }
+        for (index, partition, start) in starts {
+            let offsets = start..partition.high_watermark();
+            if offsets.is_empty() {
+                continue;
+            }
+            let topic = self.watches[index].topic();
+            let form = KeyForm::decoded(&self.service.engine, topic);
+            let is_wanted = self.watches[index].key_test();
+            let search = HiddenSearch { service: &self.service, who: &self.context.who, topic, form, is_wanted };
+            if !search.find_effective(&partition, offsets).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Runs the inner queries, and gives the plan their values. False if a definition has changed meanwhile.

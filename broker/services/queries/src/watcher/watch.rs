@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_engine::Topic;
 use levada_model::{Principal, TopicId};
 use levada_processors::RouteReader;
 use levada_sql::{KeyColumns, Route, RoutingColumn, RoutingTerm};
@@ -122,6 +123,16 @@ impl Watch {
         if has_new_column || index.tags_after(self.began).is_none_or(|changes| has_any(&self.tags, changes)) {
             index.set_alarm(self.id);
         }
+    }
+
+    pub(crate) fn topic(&self) -> &Arc<Topic> {
+        &self.watcher.topic
+    }
+
+    /// Tells whether the last computation may have read a row with a key.
+    pub(crate) fn key_test(&self) -> Arc<dyn Fn(KeyHash) -> bool + Send + Sync> {
+        let tags = self.tags.clone();
+        Arc::new(move |key| has_any(&tags, &[Tag::RECORD, Tag::of_key(key)]))
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -349,6 +349,7 @@ const ORDERS: &[Order] = &[
             "live_run",
             "service",
             "tombstones",
+            "hidden_records",
             "running",
             "sample",
             "catalog",
