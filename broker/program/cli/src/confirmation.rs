@@ -15,7 +15,7 @@ use crate::output::{note, one_line};
 /// The error after the user has declined.
 pub(crate) const CANCELLED: &str = "cancelled; nothing has changed";
 /// Most details that a question prints, so that its first lines stay on the screen.
-const DETAILS_MAX: usize = 20;
+pub(crate) const DETAILS_MAX: usize = 20;
 
 /// The flag of every command that destroys data.
 #[derive(Clone, Copy, Debug, Args)]

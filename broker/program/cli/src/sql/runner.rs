@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use levada_api::{ErrorCode, Problem, SqlLine, SqlRequest};
+use levada_api::{ErrorCode, Problem, SqlLine, SqlRequest, WarningDetail};
 use levada_client::{Client, ClientError};
 use levada_sql::Position;
 use levada_sql::syntax::{Name, Statement, StatementText, parse_request, split_statements};
@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::caret::mark;
 use super::results::Results;
-use crate::confirmation::{Confirmation, Question};
+use crate::confirmation::{Confirmation, DETAILS_MAX, Question};
 use crate::dependents;
 use crate::failure::Usage;
 use crate::output::{Output, counted, note, one_line};
@@ -34,6 +34,17 @@ pub(super) struct Runner {
     set: String,
     results: Results,
     confirmation: Confirmation,
+    /// What the question before the present text has shown about its `DELETE` statements.
+    confirmed: Vec<Preview>,
+}
+
+/// What a `DELETE` would do, according to a `SELECT` with its condition.
+#[derive(Default)]
+struct Preview {
+    /// The position of the statement in its text.
+    start: u32,
+    rows: u64,
+    warnings: Vec<WarningDetail>,
 }
 
 /// How a text has ended without an error.
@@ -66,7 +77,7 @@ struct Piece<'t> {
 
 impl Runner {
     pub(super) fn new(client: Client, fields: SqlRequest, output: Output, confirmation: Confirmation) -> Self {
-        Self { client, fields, set: String::new(), results: Results::new(output), confirmation }
+        Self { client, fields, set: String::new(), results: Results::new(output), confirmation, confirmed: Vec::new() }
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -74,24 +85,36 @@ impl Runner {
     }
 
     /// Asks before statements that delete a topic, rows or a persistent query.
-    pub(super) async fn confirm(&self, text: &str) -> anyhow::Result<()> {
+    pub(super) async fn confirm(&mut self, text: &str) -> anyhow::Result<()> {
+        let mut previews = Vec::new();
         let question = async {
             let mut details = Vec::new();
             let mut has_definitions = false;
+            let mut params = self.fields.params.clone().into_iter();
             for place in split_statements(text) {
                 let piece = Piece::parse(text, place)?;
+                let own_params = params.by_ref().take(piece.place.parameters).collect();
                 let losses = Box::pin(piece.losses(&self.client)).await;
                 let losses = losses.unwrap_or_else(|error| vec![format!("cannot check what is lost: {error}")]);
                 // An earlier statement can declare the name on a topic that already has records.
                 if !losses.is_empty() || (has_definitions && piece.deletes_from.is_some()) {
                     details.push(piece.in_one_line());
                     details.extend(losses);
+                    if let Some(preview) = Box::pin(piece.preview(&self.client, own_params)).await {
+                        details.push(format!("the statement selects {}", counted(preview.rows, "row")));
+                        details.extend(preview.warnings.iter().map(warning_line));
+                        if details.len() <= DETAILS_MAX {
+                            previews.push(preview);
+                        }
+                    }
                 }
                 has_definitions |= piece.is_definition;
             }
             Ok(if details.is_empty() { None } else { Some(Question::new("This deletes data. Continue?", details)) })
         };
-        self.confirmation.ask(question).await
+        self.confirmation.ask(question).await?;
+        self.confirmed = previews;
+        Ok(())
     }
 
     /// Runs the statements of a text until the first error, or until `stop` returns.
@@ -115,7 +138,9 @@ impl Runner {
                 && let Some(problem) = strict_refusal(error)
             {
                 self.results.finish()?;
-                piece.confirm_warnings(problem, stop.as_mut()).await?;
+                if !self.confirmed.iter().any(|preview| preview.covers(piece, problem)) {
+                    piece.confirm_warnings(problem, stop.as_mut()).await?;
+                }
                 request.strict_changes = false;
                 result = self.send_until(piece, &request, stop.as_mut()).await;
             }
@@ -152,7 +177,7 @@ impl Runner {
         request: &SqlRequest,
         stop: impl Future<Output = ()>,
     ) -> Option<anyhow::Result<()>> {
-        self.results.begin_statement(piece.is_explain());
+        self.results.begin_statement(piece.after_keyword("EXPLAIN").is_some());
         tokio::select! {
             biased;
             () = stop => None,
@@ -189,6 +214,15 @@ impl Runner {
             self.results.print(SqlLine::Done(done))?;
         }
         Ok(())
+    }
+}
+
+impl Preview {
+    /// Whether a [`strict_refusal`] of this statement has nothing new for the user.
+    fn covers(&self, piece: &Piece<'_>, problem: &Problem) -> bool {
+        self.start == piece.place.span.start
+            && problem.members.rows.is_some_and(|rows| rows <= self.rows)
+            && problem.members.warning_details.iter().all(|warning| self.warnings.contains(warning))
     }
 }
 
@@ -242,13 +276,28 @@ impl<'t> Piece<'t> {
         Ok(sentences)
     }
 
+    /// None unless it is a `DELETE` whose `SELECT` succeeds. If that has warnings, one question can show them too.
+    async fn preview(&self, client: &Client, params: Vec<Box<RawValue>>) -> Option<Preview> {
+        let sql = format!("SELECT COUNT(*) AS n{}", self.after_keyword("DELETE")?);
+        let mut response = client.sql(&SqlRequest { sql, params, ..SqlRequest::default() }).await.ok()?;
+        let mut preview = Preview { start: self.place.span.start, ..Preview::default() };
+        while let Some(line) = response.next().await.ok()? {
+            match line {
+                SqlLine::Row { row, .. } => preview.rows = levada_model::json::member(row.get(), "n")?.parse().ok()?,
+                SqlLine::Warning(warning) => preview.warnings.push(warning),
+                _ => (),
+            }
+        }
+        Some(preview)
+    }
+
     /// Asks whether to run the statement despite the warnings of a [`strict_refusal`]. Fails if the user declines.
     async fn confirm_warnings(&self, problem: &Problem, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         let Some(rows) = problem.members.rows else {
             note("warning: this broker is too old to report the warnings of a statement before it changes rows");
             return Ok(());
         };
-        let warnings = problem.members.warning_details.iter().map(|warning| format!("warning: {}", warning.detail));
+        let warnings = problem.members.warning_details.iter().map(warning_line);
         let details = [self.in_one_line()].into_iter().chain(warnings).collect();
         let question = Question::new(format!("This changes {}. Continue?", counted(rows, "row")), details);
         let agrees = tokio::select! {
@@ -268,9 +317,10 @@ impl<'t> Piece<'t> {
         &self.whole[self.place.span.start as usize..self.place.span.end as usize]
     }
 
-    fn is_explain(&self) -> bool {
-        let keyword = "EXPLAIN";
-        self.text().get(..keyword.len()).is_some_and(|start| start.eq_ignore_ascii_case(keyword))
+    /// The rest of the statement, if it begins with this word.
+    fn after_keyword(&self, keyword: &str) -> Option<&'t str> {
+        let (start, rest) = self.text().split_at_checked(keyword.len())?;
+        start.eq_ignore_ascii_case(keyword).then_some(rest)
     }
 
     fn start(&self) -> Position {
@@ -302,6 +352,10 @@ fn strict_refusal(error: &anyhow::Error) -> Option<&Problem> {
     let problem = error.downcast_ref::<ClientError>()?.problem()?;
     let is_unknown = problem.errors.iter().any(|field| field.pointer == "/strict_changes");
     (problem.code == ErrorCode::SuspiciousChange || is_unknown).then_some(problem)
+}
+
+fn warning_line(warning: &WarningDetail) -> String {
+    format!("warning: {}", warning.detail)
 }
 
 fn position_of(problem: &Problem, lines_before: usize) -> Option<Position> {

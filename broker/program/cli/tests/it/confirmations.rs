@@ -120,6 +120,11 @@ fn on_a_terminal_a_change_with_a_warning_asks_and_no_statement_runs_twice() {
     assert_eq!(answer(&server, &["sql", text, "--yes"], "n\n").code, Some(0));
     assert_eq!(server.levada(&["sql", text]).code, Some(0));
     assert_eq!(server.levada(&["sql", "SELECT n FROM t", "--output", "ndjson"]).out, "{\"n\":334}\n");
+
+    let printed = answer(&server, &["sql", "DELETE FROM t WHERE data->aa IS NULL"], "y\nn\n");
+    assert_eq!((printed.code, printed.err.matches("[y/N]").count()), (Some(0), 1), "{}", printed.err);
+    let (question, _) = printed.err.split_once("[y/N]").expect("it asks");
+    assert!(question.contains("selects 1 row") && question.contains("no field aa"), "{question}");
 }
 
 #[test]
