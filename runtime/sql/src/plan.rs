@@ -43,6 +43,8 @@ pub use warnings::advice::table_for_parameters;
 pub use warnings::expectations::FieldPath;
 pub use warnings::sample::Sample;
 
+use std::sync::Arc;
+
 use levada_api::EmitWord;
 
 use self::expressions::names;
@@ -84,7 +86,9 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
             let mut plan = plan.map_err(|error| suggest_live(error, query, catalog, settings))?;
             // The query of a ticket has its terms in order already, and no value of the page may come first.
             if settings.page_params.is_none() {
-                plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
+                for stage in &mut plan.stages {
+                    equalities::test_equalities_first(Arc::make_mut(&mut stage.document));
+                }
             }
             narrow_reads(&mut plan);
             Plan::Query(plan.into())

@@ -46,7 +46,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// How often a run asks whether a writer is still behind.
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 /// About the memory of a waiting run, that of each stage of its plan, and that for each byte of its request.
-const RUN_BYTES: usize = 12 << 10;
+const RUN_BYTES: usize = 10 << 10;
 const STAGE_BYTES: usize = 6 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
 /// The same for the values of its memberships, which stay one text if they are many.
@@ -275,17 +275,17 @@ impl LiveQuery {
         let request = &self.context.request;
         let request_bytes = request.sql.len() + request.params.iter().map(|value| value.get().len()).sum::<usize>();
         let member_bytes: usize = self.context.members.iter().map(|list| list.get().len()).sum();
-        let of_plan = self.prepared.plan.stages.len() * STAGE_BYTES
-            + request_bytes * BYTES_PER_REQUEST_BYTE
-            + member_bytes * BYTES_PER_MEMBER_BYTE;
+        let of_texts = request_bytes * BYTES_PER_REQUEST_BYTE + member_bytes * BYTES_PER_MEMBER_BYTE;
+        // Each run pays its part of a document that it shares.
+        let stages = &self.prepared.plan.stages;
+        let of_stages: usize = stages.iter().map(|stage| STAGE_BYTES / Arc::strong_count(&stage.document)).sum();
+        let per_stage = STAGE_BYTES + of_texts / stages.len();
         let of_watches: usize = self.watches.iter().map(Watch::memory_bytes).sum();
         let owner = ("the query", "let fewer rows pass WHERE");
-        let needed = RUN_BYTES + of_plan + of_watches;
+        let needed = RUN_BYTES + of_texts + of_stages + of_watches;
         // What only saves work takes no memory that others need. The groups save more, so they go last.
         while !self.compiled.is_empty() || self.kept.is_some() {
-            // Each run pays its part of a document that it shares.
             let documents = self.compiled.iter().flat_map(|stages| stages.iter());
-            let per_stage = of_plan / self.prepared.plan.stages.len();
             let of_compiled: usize = documents.map(|document| per_stage / Arc::strong_count(document)).sum();
             let optional = of_compiled + self.kept.as_ref().map_or(0, |kept| kept.memory_bytes());
             if self.share.set(needed + optional, owner, &|| self.service.indexes.drop_copies()).is_ok()

@@ -104,7 +104,7 @@ impl AggregatePlan {
     /// # Errors
     /// With a span in the text of the wrong field.
     pub fn of_document(sql: &SqlAggregate, is_windowed: bool) -> Result<Self, SqlError> {
-        static PLANS: Interner<String, Plan> = Interner::new();
+        static PLANS: Interner<String, Plan> = Interner::empty();
         let mut needs = Needs::default();
         let definitions = PartParser(&mut needs).columns(&sql.input)?;
         let keys = definitions.iter().filter(|column| column.role.is_key());

@@ -255,8 +255,9 @@ pub struct MaterializedPlan {
 pub struct Stage {
     /// The query's name for the last one, and `NAME.1`, `NAME.2` for those before it.
     pub name: String,
-    /// Its document. With `once`, that has only the sources, in the order of the inputs, and the sink.
-    pub document: ProcessorDocument,
+    /// Its document. With `once`, that has only the sources, in the order of the inputs, and the sink. Live
+    /// queries share equal documents.
+    pub document: Arc<ProcessorDocument>,
     /// What it does, if only a bounded query can do that.
     pub once: Option<OnceOperation>,
     /// Those of its sources that are no earlier stages.

@@ -229,7 +229,7 @@ impl RoutingColumn {
     }
 
     fn of_program(row: &ProcessorRow, text: String, purpose: Purpose, mut program: RowProgram) -> Self {
-        static COLUMNS: Interner<(String, Purpose, ProcessorRow), CompiledColumn> = Interner::new();
+        static COLUMNS: Interner<(String, Purpose, ProcessorRow), CompiledColumn> = Interner::empty();
         if !needs_value(&program) {
             program.reader.value = None;
             program.reader.time = None;

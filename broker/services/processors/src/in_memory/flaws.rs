@@ -21,7 +21,7 @@ pub(super) struct TracedResult {
 impl MemoryRun {
     /// Call it before the first record, if the run is the only stage of the plan.
     pub fn trace_flaws(&mut self, plan: &QueryPlan) {
-        let stage = plan.stages[0].document.clone();
+        let stage = (*plan.stages[0].document).clone();
         self.traced = Some(Box::new(TracedResult { stage, columns: plan.columns.clone() }));
     }
 

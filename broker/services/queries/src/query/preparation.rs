@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
+use levada_api::ProcessorDocument;
 use levada_metadata::Image;
 use levada_model::{Principal, TopicName, Warning};
 use levada_processors::{ProcessorSpec, migrated_rows_warning, old_rows_warning};
+use levada_sql::Interner;
 use levada_sql::limits::SQL_LISTED_TEXT_CHARS_MAX;
 use levada_sql::plan::{Plan, QueryPlan};
 use levada_sql::syntax::Statement;
@@ -110,7 +112,7 @@ pub(crate) async fn prepare_plan(
     let mut prepared = PreparedQuery {
         sql: context.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
         topics: stored_topics(&plan, &specs).into(),
-        modules: specs.iter().flat_map(ProcessorSpec::modules).map(|module| module.name.clone()).collect(),
+        modules: specs.iter().flat_map(|spec| spec.modules()).map(|module| module.name.clone()).collect(),
         properties,
         wait: context.wait(),
         interval_ms: request.interval_ms,
@@ -134,11 +136,25 @@ pub(crate) async fn prepare_plan(
     if properties.sharing != Sharing::None && request.cursor.is_none() {
         prepared.run_hash = Some(run_hash(service, &context.who, &prepared, &documents).await);
     }
-    // A node keeps the plans of very many live queries. A clone has no spare capacity, which is half of a new plan.
-    Ok(if statement.is_live { prepared.clone() } else { prepared })
+    Ok(if statement.is_live { compact_copy(service, &prepared) } else { prepared })
 }
 
-fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
+/// A node keeps the plans of very many live queries. A clone has no spare capacity, and a stage without a parameter is
+/// the same for all customers.
+fn compact_copy(service: &QueryService, prepared: &PreparedQuery) -> PreparedQuery {
+    static DOCUMENTS: Interner<KeyHash, ProcessorDocument> = Interner::empty();
+    static SPECS: Interner<KeyHash, ProcessorSpec> = Interner::empty();
+    let mut copy = prepared.clone();
+    for (stage, spec) in copy.plan.stages.iter_mut().zip(&mut copy.specs) {
+        let text = serde_json::to_vec(&stage.document).expect("plain data has a JSON form");
+        let hash = service.indexes.hasher.hash(&text);
+        stage.document = DOCUMENTS.intern(hash, Arc::new(ProcessorDocument::clone(&stage.document)));
+        *spec = SPECS.intern(hash, Arc::new(ProcessorSpec::clone(spec)));
+    }
+    copy
+}
+
+fn stored_topics(plan: &QueryPlan, specs: &[Arc<ProcessorSpec>]) -> Vec<TopicName> {
     let mut topics: Vec<TopicName> = Vec::new();
     for source in specs.iter().flat_map(|spec| &spec.sources) {
         if plan.sources.iter().any(|named| named.topic == source.topic.as_str()) && !topics.contains(&source.topic) {
@@ -164,7 +180,7 @@ pub(crate) fn outer_hash(service: &QueryService, who: &Principal, prepared: &Pre
 /// another hash, as a new version of a module or a changed topic does.
 async fn run_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery, documents: &str) -> KeyHash {
     let mut digests = Vec::new();
-    for module in prepared.specs.iter().flat_map(ProcessorSpec::modules) {
+    for module in prepared.specs.iter().flat_map(|spec| spec.modules()) {
         // The start of the run reports a missing module.
         digests.push(service.engine.find_module(module).await.ok().map(|(_, version)| version.digest));
     }

@@ -153,8 +153,8 @@ impl SourceWarnings {
 }
 
 /// The streams of which an aggregate reads records that are stored already.
-fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Arc<[TopicName]> {
-    if !specs.iter().any(adds_records) {
+fn added_streams(plan: &QueryPlan, specs: &[Arc<ProcessorSpec>]) -> Arc<[TopicName]> {
+    if !specs.iter().any(|spec| adds_records(spec)) {
         return Arc::default();
     }
     let sources = specs.iter().flat_map(|spec| &spec.sources).filter(|source| source.start != StartPosition::Latest);
@@ -167,7 +167,7 @@ fn added_streams(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Arc<[TopicName]> 
 
 /// `terms` has the routing term for each source of each stage. A topic has a selector only if all its reads have the
 /// same term. A query with a token has none, because its user wants to know of each omitted record.
-fn selectors(permissions: &Permissions, specs: &[ProcessorSpec], terms: &[Vec<Option<RoutingTerm>>]) -> Selectors {
+fn selectors(permissions: &Permissions, specs: &[Arc<ProcessorSpec>], terms: &[Vec<Option<RoutingTerm>>]) -> Selectors {
     let of_topics = permissions.topics.iter().map(|topic| {
         let reads = specs.iter().zip(terms).flat_map(|(spec, terms)| spec.sources.iter().zip(terms));
         let mut terms = reads.filter(|(source, _)| source.topic == *topic).map(|(_, term)| term);

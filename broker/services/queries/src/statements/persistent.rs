@@ -246,7 +246,7 @@ impl Attempt<'_> {
 /// its first source comes.
 pub(super) fn name_dead_letter_topics(stages: &mut [Stage]) {
     let mut origins = HashMap::new();
-    for (index, Stage { document, .. }) in stages.iter_mut().enumerate() {
+    for (index, document) in stages.iter_mut().map(|stage| Arc::make_mut(&mut stage.document)).enumerate() {
         let first = document.sources.first().map(|source| &source.topic);
         let origin = first.and_then(|first| origins.get(first)).or(first).cloned().unwrap_or_default();
         // If the name is too long for that, the check of the stage that reads it says so.
@@ -294,7 +294,7 @@ fn clause_of(field: &str) -> Option<&'static str> {
 
 fn stage_specs(stages: &[Stage], query: &QuerySpec) -> Result<Vec<Arc<ProcessorSpec>>, ProcessorError> {
     let mut specs = Vec::new();
-    let unguarded: Vec<_> = stages.iter().map(|stage| without_guards(stage.document.clone())).collect();
+    let unguarded: Vec<_> = stages.iter().map(|stage| without_guards((*stage.document).clone())).collect();
     for (index, Stage { document, .. }) in stages.iter().enumerate() {
         let text = serde_json::to_string(document).expect("plain data has a JSON form");
         let mut spec = to_spec(document, text).map_err(ProcessorError::Document)?;
@@ -361,7 +361,8 @@ fn add_once(names: &mut Vec<TopicName>, name: TopicName) {
 
 /// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss
 /// them.
-fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec) {
+fn keep_form_of_payload(stage: &mut Stage, old: &ProcessorSpec) {
+    let document = Arc::make_mut(&mut stage.document);
     match (old.operator.as_ref().map(|operator| &operator.kind), &mut document.join, &mut document.row) {
         (Some(OperatorKind::Join { text, .. }), Some(join), _) => {
             if let Ok(old) = serde_json::from_str::<ProcessorJoin>(text) {
@@ -382,7 +383,7 @@ fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec)
 /// The same for `decodes_connect_types`. A state that was built without it can also have windows in the year 56000.
 fn keep_form_of_connect_types(stages: &mut [Stage], old: &[&ProcessorSpec]) {
     if old.iter().any(|spec| spec.has_state()) && !old.iter().any(|spec| decodes_connect_types(spec)) {
-        for row in stages.iter_mut().flat_map(|stage| stage.document.source_rows_mut()) {
+        for row in stages.iter_mut().flat_map(|stage| Arc::make_mut(&mut stage.document).source_rows_mut()) {
             row.decodes_connect_types = false;
         }
     }

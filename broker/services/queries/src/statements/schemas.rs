@@ -1,5 +1,7 @@
 //! The schemas that a statement registers for what it writes. Not here: which ones it needs (`levada_sql`).
 
+use std::sync::Arc;
+
 use levada_engine::{Message, NewSchema, PreparedSchemas, RegistryError, Schema, Shape};
 use levada_model::{Compatibility, DecodedSchemas, Feature, RecordPart, SchemaId, SchemaType, Subject, TopicName};
 use levada_processors::ProcessorError;
@@ -29,7 +31,7 @@ impl Attempt<'_> {
         }
         let writer = query.and_then(|query| match &mut query.view {
             Some(view) => Some(&mut view.document),
-            None => Some(&mut query.stages.last_mut()?.document),
+            None => Some(Arc::make_mut(&mut query.stages.last_mut()?.document)),
         });
         if let Some(row) = writer.and_then(|document| document.sink.row.as_mut()) {
             [row.key_schema, row.value_schema] = schemas.each_ref().map(|schema| Some(schema.as_ref()?.sink.clone()));

@@ -299,7 +299,14 @@ impl<'a> Stages<'a> {
         }
         let Draft { mut document, once, reads, has_one_row, lines, .. } = draft;
         document.sink.topic = rows_topic(&name);
-        self.done.push(Stage { name, document, once, reads, has_one_row, relations: lines.join("\n") });
+        self.done.push(Stage {
+            name,
+            document: document.into(),
+            once,
+            reads,
+            has_one_row,
+            relations: lines.join("\n"),
+        });
         Ok(())
     }
 

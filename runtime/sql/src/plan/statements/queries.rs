@@ -1,5 +1,7 @@
 //! The kinds of query: where they begin, where they write, and what `WITH` adds to their stages.
 
+use std::sync::Arc;
+
 use levada_api::{KeyFormatWord, LateRecords, ProcessorDocument, ProcessorRow, RowKindWord, SinkRow, ValueFormatWord};
 use levada_model::{ProcessorName, Timestamp};
 
@@ -173,9 +175,10 @@ pub(in crate::plan) fn persistent(
         ProcessorName::new(&stage.name).map_err(|error| SqlError::invalid(span, error.to_string()))?;
     }
     if let Some(last) = stages.last_mut() {
-        last.document.sink.topic.clone_from(&target.topic);
+        let sink = &mut Arc::make_mut(&mut last.document).sink;
+        sink.topic.clone_from(&target.topic);
         row.iter_mut().for_each(|row| schemas::add_to_sink(row, schemas));
-        last.document.sink.row = row;
+        sink.row = row;
         last.relations.insert_str(0, &schemas::describe(schemas));
     }
     apply(properties, settings.idle_ms, &mut stages)?;
@@ -203,7 +206,7 @@ fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage])
     let history_ms = history.map(Property::duration_ms).transpose()?;
     let late_topic = properties.topic("LATE_TOPIC")?;
     let on_error = properties.on_error()?;
-    for Stage { document, .. } in stages {
+    for document in stages.iter_mut().map(|stage| Arc::make_mut(&mut stage.document)) {
         document.on_error.clone_from(&on_error);
         if closes_by_time(document) {
             document.idle_ms = idle_ms;
