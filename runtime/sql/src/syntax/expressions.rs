@@ -32,17 +32,6 @@ const OPERATORS: [(&str, Operator); 13] = [
 const SIMILAR: (&str, &str) =
     ("SIMILAR TO is", "write LIKE, or REGEXP_LIKE(text, '^(a|b).*$') with .* for % and . for _");
 
-impl Expr {
-    /// Whether it compares its children with each other, also as `IS DISTINCT FROM` does.
-    pub(crate) fn compares_operands(&self) -> bool {
-        match self.kind {
-            ExprKind::Binary { operator, .. } => operator.precedence() == Precedence::Comparison,
-            ExprKind::Between { .. } | ExprKind::In { .. } => true,
-            _ => false,
-        }
-    }
-}
-
 impl Parser<'_> {
     pub(super) fn expression(&mut self) -> Result<Expr, SqlError> {
         self.operators(Precedence::Or)
@@ -64,24 +53,10 @@ impl Parser<'_> {
                 let kind = self.operation(expr, precedence)?;
                 self.node(kind, start)?
             };
-            self.mark_compared_json(&mut expr);
         }
         self.nesting -= 1;
         self.depth = self.depth.max(siblings);
         Ok(expr)
-    }
-
-    /// The text of a `CREATE` is stored, and must mean the same when it is parsed again.
-    fn mark_compared_json(&self, expr: &mut Expr) {
-        let is_stored = !self.is_request || self.tokens_of_statement().iter().take(2).any(|word| word.is("CREATE"));
-        if is_stored || !expr.compares_operands() {
-            return;
-        }
-        for operand in expr.children_mut() {
-            if matches!(operand.kind, ExprKind::Cast { to: Type::Json, .. }) {
-                operand.provenance = Provenance::Cast(WrittenType::ComparedJson);
-            }
-        }
     }
 
     /// Ends an expression, one level above those that were parsed for it.
@@ -222,15 +197,24 @@ impl Parser<'_> {
 
     pub(super) fn cast_to_type(&mut self, value: Box<Expr>, start: Span) -> Result<Expr, SqlError> {
         let span = value.span;
-        let provenance = self.written_type().map_or(Provenance::Plain, Provenance::Cast);
+        let mut provenance = self.written_type().map_or(Provenance::Plain, Provenance::Cast);
         let kind = if self.take_newer("INTERVAL") {
             Expr::call("INTERVAL", vec![*value], span).kind
         } else if self.is_at_named_type() {
             self.cast_to_named_type(*value)?
         } else {
-            ExprKind::Cast { value, to: self.sql_type()? }
+            let to = self.sql_type()?;
+            if (to == Type::Json || to == Type::Array(Type::Json.into())) && !self.is_stored() {
+                provenance = Provenance::Cast(WrittenType::ComparedJson);
+            }
+            ExprKind::Cast { value, to }
         };
         Ok(self.node(kind, start)?.with(provenance))
+    }
+
+    /// The text of a `CREATE` is stored, and must mean the same when it is parsed again.
+    fn is_stored(&self) -> bool {
+        !self.is_request || self.tokens_of_statement().iter().take(2).any(|word| word.is("CREATE"))
     }
 
     fn predicate(&mut self, value: Box<Expr>) -> Result<ExprKind, SqlError> {

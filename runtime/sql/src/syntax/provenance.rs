@@ -56,7 +56,7 @@ pub(crate) enum WrittenType {
     Bytea,
     /// A string. Unlike `->>`, the cast keeps the quotes of a JSON string there.
     Text,
-    /// `JSON`, for an operand of a comparison in a statement that is not stored. The cast parses a string there.
+    /// `JSON` or its array, in a statement that is not stored. In a comparison, the cast parses a string there.
     ComparedJson,
 }
 

@@ -7,21 +7,21 @@
 use levada_model::json;
 
 use super::names::Names;
+use super::trees;
 use crate::plan::planner::Mode;
-use crate::syntax::{Expr, ExprKind, Provenance, WrittenType};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
 use crate::types::Type;
 
 /// For one node of a resolved expression.
 pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) {
-    if !expr.compares_operands() {
-        return;
-    }
     let (literals, others): (Vec<_>, Vec<_>) =
-        expr.children_mut().into_iter().partition(|operand| spelled_json(operand).is_some());
+        compared_operands(expr).into_iter().partition(|operand| spelled_json(operand).is_some());
     if literals.is_empty() || names.reads_database() || !others.first().is_some_and(|other| is_json(other, names)) {
         return;
     }
-    for literal in literals {
+    // `NULLIF` can give an operand to an assignment, which parses it.
+    for literal in literals.into_iter().filter(|literal| !matches!(literal.provenance, Provenance::AssignedJson { .. }))
+    {
         let is_parsed =
             literal.provenance == Provenance::Cast(WrittenType::ComparedJson) && names.planner.mode != Mode::Persistent;
         let remedy = match &literal.kind {
@@ -35,6 +35,43 @@ pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) {
         let shown = names.shown(literal);
         names.planner.notes.add_slip(format!("{shown} is a string here, and not the JSON that it spells: {remedy}"));
     }
+}
+
+/// The values that a node compares with each other. Any other node has none.
+fn compared_operands(expr: &mut Expr) -> Vec<&mut Expr> {
+    if matches!(expr.kind, ExprKind::Between { .. } | ExprKind::In { .. }) {
+        return expr.children_mut();
+    }
+    match &mut expr.kind {
+        ExprKind::Binary { operator, left, right }
+            if operator.opposite().is_some()
+                || matches!(operator, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom) =>
+        {
+            std::iter::once(&mut **left).chain(quantified_values(right)).collect()
+        }
+        ExprKind::Case { operand: Some(operand), branches, .. } => {
+            std::iter::once(&mut **operand).chain(branches.iter_mut().map(|(value, _)| value)).collect()
+        }
+        ExprKind::Call { name, arguments, .. } if name.is("NULLIF") => arguments.iter_mut().collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The elements of `ANY(ARRAY[…])` or `ALL(ARRAY[…])`, or else the operand itself.
+fn quantified_values(operand: &mut Expr) -> Vec<&mut Expr> {
+    if !matches!(&operand.kind, ExprKind::Call { name, .. } if trees::is_quantifier(name)) {
+        return vec![operand];
+    }
+    let Some(array) = operand.children_mut().pop() else { return Vec::new() };
+    if array.provenance == Provenance::Cast(WrittenType::ComparedJson)
+        && let ExprKind::Cast { value, to: Type::Array(_) } = &array.kind
+        && let ExprKind::Array(elements) = &value.kind
+        && !elements.is_empty()
+    {
+        let casts = elements.iter().map(|element| trees::cast(element.clone(), &Type::Json).with(array.provenance));
+        *array = value.replaced_by(ExprKind::Array(casts.collect()));
+    }
+    if matches!(array.kind, ExprKind::Array(_)) { array.children_mut() } else { vec![array] }
 }
 
 /// The JSON in the cast of a string, or in a literal such as `'"x"'`. The binder reads the other literals itself.
@@ -54,5 +91,9 @@ fn is_json(value: &Expr, names: &Names<'_>) -> bool {
         columns.iter().any(|column| column.is_key && column.name == origin.name.text)
     });
     // The variable of a lambda has no type yet.
-    !is_key && names.result_type(value).ok().is_none_or(|sql_type| sql_type == Type::Json)
+    !is_key
+        && names
+            .result_type(value)
+            .ok()
+            .is_none_or(|sql_type| [Type::Json, Type::Array(Type::Json.into())].contains(&sql_type))
 }

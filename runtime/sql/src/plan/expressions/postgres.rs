@@ -23,11 +23,6 @@ struct WrittenArray<'e> {
     literal: &'e Expr,
 }
 
-/// Whether a call of this name can be the right side of `= ANY(array)`. A declared function wins.
-pub(in crate::plan) fn is_quantifier(function: &Name) -> bool {
-    ["ANY", "SOME", "ALL"].iter().any(|word| function.is(word))
-}
-
 /// Writes out these forms in a resolved expression, from the inside.
 pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(), SqlError> {
     expr.children_mut().into_iter().try_for_each(|child| write_out(child, names))?;
@@ -42,7 +37,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
         }
         ExprKind::Binary { operator, left, right }
             if let ExprKind::Call { name, arguments, clauses: None } = &right.kind
-                && is_quantifier(name)
+                && trees::is_quantifier(name)
                 && names.module(name).is_none()
                 && let [array] = &arguments[..]
                 && let Some(opposite) = operator.opposite() =>

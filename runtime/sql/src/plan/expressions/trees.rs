@@ -86,6 +86,11 @@ pub(in crate::plan) fn only_if(condition: Expr, value: Expr) -> Expr {
     value.wrapped_in(|value| ExprKind::Case { operand: None, branches: vec![(condition, value)], otherwise: None })
 }
 
+/// Whether a call of this name can be the right side of `= ANY(array)`. A declared function wins.
+pub(in crate::plan) fn is_quantifier(function: &Name) -> bool {
+    ["ANY", "SOME", "ALL"].iter().any(|word| function.is(word))
+}
+
 pub(in crate::plan) fn cast(value: Expr, to: &Type) -> Expr {
     value.wrapped_in(|value| ExprKind::Cast { value: value.into(), to: to.clone() })
 }

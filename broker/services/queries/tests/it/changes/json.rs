@@ -108,6 +108,10 @@ fn a_compared_cast_to_json_parses_its_string_unless_the_text_is_stored() {
         for condition in [
             "data->'tags' <> '[]'::jsonb",
             "jsonb 'true' = data->'done'",
+            r#"data->'tags' = ANY(ARRAY['["p"]'::jsonb, '{}'::jsonb])"#,
+            "data->'tags' <> ANY(ARRAY['[]']::jsonb[])",
+            "CASE data->'tags' WHEN '[]'::jsonb THEN FALSE ELSE TRUE END",
+            "NULLIF(data->'tags', '[]'::jsonb) IS NOT NULL",
             r#"data->'s' IN (CAST('"x"' AS JSON), '5'::json)"#,
             "id IN (SELECT id FROM w WHERE data->'done' IS DISTINCT FROM 'false'::jsonb)",
         ] {

@@ -6,8 +6,8 @@ use crate::functions::{
     FunctionInfo, built_in, is_aggregate, is_built_in, is_of_first_release, needs_of, unknown_function,
 };
 use crate::plan::catalog;
+use crate::plan::expressions::trees;
 use crate::plan::expressions::typing::Module;
-use crate::plan::expressions::{postgres, trees};
 use crate::syntax::{Expr, ExprKind, Name};
 
 impl Names<'_> {
@@ -56,7 +56,7 @@ impl Names<'_> {
         let catalog = self.planner.catalog;
         let Some(declaration) = catalog::find_function(name, catalog)? else {
             self.planner.notes.needs.borrow_mut().merge(needs_of(name));
-            let is_known = is_built_in(&name.text) || name.is("GROUPING") || postgres::is_quantifier(name);
+            let is_known = is_built_in(&name.text) || name.is("GROUPING") || trees::is_quantifier(name);
             return is_known
                 .then(|| name.text.to_ascii_uppercase())
                 .ok_or_else(|| unknown_function(name, &catalog.function_names()));
