@@ -285,7 +285,7 @@ fn geo_distance(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
-fn of_one(call: &mut Call<'_>, function: fn(f64) -> f64) -> Result<Function, SqlError> {
+pub(super) fn of_one(call: &mut Call<'_>, function: fn(f64) -> f64) -> Result<Function, SqlError> {
     call.expect(0, &Type::Double)?;
     Ok(Function::new(Type::Double, move |args| Value::double(function(args.double(0)?))))
 }

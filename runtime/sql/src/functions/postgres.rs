@@ -6,6 +6,7 @@ use std::mem;
 use levada_model::{Feature, json};
 
 use super::arrays::{sorted_indexes, spend_comparisons, spend_sort};
+use super::numbers::of_one;
 use super::traits::{Compares, Evaluates, Means, Reads, Takes, traits};
 use super::{Code, FunctionInfo, MANY};
 use crate::call::{Call, Function};
@@ -73,6 +74,28 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         since: Feature::SqlPostgres,
         traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
         code: Code::Scalar(to_uuid),
+    },
+    FunctionInfo {
+        name: "TO_REAL",
+        signatures: &["TO_REAL(DOUBLE) -> DOUBLE"],
+        summary: "The nearest value that PostgreSQL's `real` holds. Implements the conversion of a mirrored `real` to `double precision`.",
+        example: "TO_REAL(0.1)",
+        result: "0.10000000149011612",
+        arguments: 1..=1,
+        since: Feature::SqlPostgresForms,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::Nothing),
+        code: Code::Scalar(|call| of_one(call, |number| f64::from(number as f32))),
+    },
+    FunctionInfo {
+        name: "JSON_CONTAINER",
+        signatures: &["JSON_CONTAINER(JSON, brackets STRING) -> JSON"],
+        summary: "The value if it begins with one of the brackets, and otherwise NULL. With it, `->` on mirrored JSON finds nothing in a value of another kind.",
+        example: "JSON_CONTAINER(ARRAY[1], '{')",
+        result: "null",
+        arguments: 2..=2,
+        since: Feature::SqlPostgresForms,
+        traits: traits(Reads::Arguments, Evaluates::All, Takes::Values, Compares::Nothing, Means::First),
+        code: Code::Scalar(container),
     },
     FunctionInfo {
         name: "TO_JSON",
@@ -312,6 +335,18 @@ fn flat<'a>(values: &[Value<'a>]) -> Vec<Value<'a>> {
 fn to_uuid(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
     Ok(Function::new(Type::String, |args| Ok(Value::String(uuid_text(&args.text(0)?)?.into()))))
+}
+
+fn container(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    call.operands[0].cast(&Type::Json)?;
+    call.expect(1, &Type::String)?;
+    Ok(Function::new(Type::Json, |args| {
+        let brackets = args.text(1)?;
+        Ok(match args.value(0) {
+            Value::Json(text) if text.starts_with(|first| brackets.contains(first)) => Value::Json(text),
+            _ => Value::Null,
+        })
+    }))
 }
 
 fn build_object(call: &mut Call<'_>) -> Result<Function, SqlError> {

@@ -9,9 +9,13 @@
 //! places that change an expression in `uses`. The types of mirrored columns are in `database`, and
 //! `operations` checks what a query does with them.
 
+mod casts;
 mod comparisons;
 mod corrections;
 mod database;
+mod digits;
+mod json;
+mod operands;
 mod operations;
 mod operators;
 mod roles;

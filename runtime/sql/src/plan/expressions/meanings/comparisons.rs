@@ -6,7 +6,7 @@ use super::database::REAL_NAME;
 use super::operations::{Check, Value};
 use super::roles::{
     ANY, BOOLEAN, BYTES, CANONICAL, DOCUMENT, DOUBLE, ENUM, INTERVAL, JSON, LENGTH, MOMENT, PADDED, PostgresType, REAL,
-    Roles, TEXT, TIME, TYPES, UUID, narrowest, with_arrays,
+    Roles, TEXT, TIME, TYPES, UUID, narrowest, role_if, with_arrays,
 };
 use super::{DatabaseMeaning, text_of};
 use crate::functions::uuid_text;
@@ -47,7 +47,7 @@ pub(in crate::plan) fn check_order(items: &mut [SortItem], names: &Names<'_>) {
 /// Checks the resolved columns of `USING`.
 pub(in crate::plan) fn check_using(sides: [&Expr; 2], names: &Names<'_>) {
     if let Some(check) = Check::new(names) {
-        check.compare(Usage::Equality, &sides.map(|side| check.value(side)));
+        check.compare_sides(Usage::Equality, &sides.map(|side| check.value(side)));
     }
 }
 
@@ -87,11 +87,23 @@ impl Check<'_> {
         } else if let Some(time) = values.iter().find(|value| value.is_fine_time())
             && self.joins_times(usage, values)
         {
+            if self.runs_once() && self.reads_only_mirrors() {
+                return self.names.planner.notes.compares_fine_times.set(true);
+            }
             self.warn(format!(
                 "{} has microseconds, but is compared in milliseconds, so times that differ can be equal: join on a \
                  key, or write DATE_TRUNC('millisecond', …) around each side",
                 self.names.shown(time.expr)
             ));
+        }
+    }
+
+    /// The same for the two sides of a join or of `IN` with a query. There, the JSON `1` would equal `"1"`.
+    pub(super) fn compare_sides(&self, usage: Usage, sides: &[Value<'_>; 2]) {
+        if sides.iter().any(|side| side.is(JSON)) && common_type(sides).is_some() {
+            self.warn_of_values(usage, sides);
+        } else {
+            self.compare(usage, sides);
         }
     }
 
@@ -126,6 +138,13 @@ impl Check<'_> {
         self.warn(specific.unwrap_or_else(|| unknown_comparison(&shown)));
     }
 
+    /// Only their records still have the microseconds.
+    fn reads_only_mirrors(&self) -> bool {
+        let planner = self.names.planner;
+        let sources = planner.sources.borrow();
+        sources.iter().all(|source| planner.catalog.declaration(&source.name).is_some_and(|table| table.is_mirrored()))
+    }
+
     /// Whether two values of rows are tested for equality, or times of two sources for their order.
     fn joins_times(&self, usage: Usage, values: &[Value<'_>]) -> bool {
         if usage == Usage::Equality {
@@ -154,7 +173,9 @@ pub(super) fn common_type(values: &[Value<'_>]) -> Option<PostgresType> {
             let mut texts = expr.parts().into_iter().filter_map(text_of);
             let has_other_length = matches!(leader.origin, Some(DatabaseMeaning::Padded(length))
                 if texts.any(|text| text.chars().count() != length));
-            if known.roles & narrowest(leader.roles) == 0 || has_other_length {
+            // Where the planner parses JSON, the literal is gone by now.
+            let unread = role_if(expr.parameter().is_none(), with_arrays(DOCUMENT | JSON));
+            if known.roles & !unread & narrowest(leader.roles) == 0 || has_other_length {
                 common.roles = 0;
             }
         } else if is_plain_constant(expr) && leader.roles & (DOUBLE | REAL | BOOLEAN) == 0 {

@@ -1,28 +1,32 @@
 //! A query over mirrored tables gives PostgreSQL's rows, or warns. This walk finds the PostgreSQL type of each part of
 //! an expression, and warns of each operation that is not known to be right for these types.
 //!
-//! Not here: the types (`roles`), the lists of what is right (`rules`, `comparisons`), and what the planner writes to
-//! get PostgreSQL's result (`corrections`).
+//! Not here: the types (`roles`), the lists of what is right (`rules`, `comparisons`), the implicit and the written
+//! conversions (`operands`, `casts`), and what the planner writes to get PostgreSQL's result (`corrections`).
 
-use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, unknown_time};
-use super::corrections::{COMPOSITE, FIELD_TEXT, is_equality};
+use levada_model::Feature;
+
+use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal};
+use super::corrections::{COMPOSITE, is_equality};
 use super::roles::{
-    ANY, BOOLEAN, DOCUMENT, DOUBLE, INEXACT, JSON, LOCAL, MOMENT, NATURAL, NUMERIC, OTHER, PADDED, PRINTED,
-    PostgresType, REAL, ROW, Roles, SERIALIZED, TEXT, TIME, TYPES, ZONE, ZONED, narrowest, role_if, truth_of,
-    with_arrays,
+    ANY, BOOLEAN, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType, REAL, ROW, Roles,
+    SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
-use super::rules::{self, Gives};
+use super::rules::{self, Applies, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
 use crate::functions::{Compares, FunctionInfo, Means};
 use crate::intervals::is_comparison;
 use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees;
-use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SubqueryKind, WrittenType};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SubqueryKind};
 use crate::types::Type;
 
 /// When the clocks go back, a local time occurs twice. PostgreSQL takes the later moment.
 const LATER_MOMENT: &str =
     "CASE WHEN CONVERT_TZ(z + INTERVAL '1 hour', 'UTC', y) = x THEN z + INTERVAL '1 hour' ELSE z END";
+
+/// The functions whose arguments have one type.
+pub(super) const CHOICES: [&str; 5] = ["COALESCE", "NULLIF", "GREATEST", "LEAST", "ARRAY_CONCAT"];
 
 /// One walk over a resolved expression, from the inside.
 pub(super) struct Check<'a> {
@@ -112,15 +116,13 @@ impl<'a> Check<'a> {
         let rounded_type = self.rounded_type(expr);
         let is_rounded = is_rounded || rounded_type.is_some() || is_comparison(expr);
         let types: Vec<_> = expr.children_mut().into_iter().map(|child| self.visit(child, is_rounded)).collect();
+        let operand = types.first().cloned().flatten();
         let mut known = match notes.cast_type(expr) {
             Some(origin) => self.of_meaning(expr, Some(Meaning::Database(origin))),
             None => self.operation(expr, types, is_rounded),
         };
         if let Some(sql_type) = rounded_type {
-            self.keep_type(expr, &sql_type);
-            if matches!(sql_type, Type::Decimal { .. }) && known == Some(PostgresType::new(INEXACT)) {
-                known = Some(PostgresType::new(NUMERIC | PRINTED));
-            }
+            known = self.finish_rounding(expr, known, operand.as_ref(), &sql_type);
         }
         if matches!(expr.provenance, Provenance::Plain | Provenance::Cast(_)) {
             expr.provenance = Provenance::Checked(notes.add_checked_type(known.as_ref()));
@@ -146,20 +148,14 @@ impl<'a> Check<'a> {
         self.warn(format!("{} is not known to give PostgreSQL's result{remedy}", self.names.shown(expr)));
     }
 
-    /// A column whose whole value is JSON's `null` counts as NULL, so its reader must warn.
-    pub(super) fn note_whole_json(&self, operands: &[Value<'_>]) {
-        if operands.iter().any(|operand| operand.is(DOCUMENT)) {
-            self.names.planner.notes.uses_whole_json.set(true);
-        }
-    }
-
     /// For an expression whose children have these types.
     fn operation(&self, expr: &mut Expr, mut types: Vec<Known>, is_rounded: bool) -> Known {
         let boolean = Some(PostgresType::new(BOOLEAN));
-        if !matches!(expr.kind, ExprKind::Field { .. } | ExprKind::Index { .. }) {
-            self.note_whole_json(&values(expr, &types));
-        }
-        if self.compare_json(expr, &mut types) {
+        let all: Vec<_> = (0..types.len()).collect();
+        self.watch_json_nulls(expr, &mut types);
+        self.convert_operands(expr, &mut types);
+        let tests_json = is_equality(expr) || matches!(expr.kind, ExprKind::IsNull { .. });
+        if tests_json && self.compare_json(expr, &mut types, &all) {
             return boolean;
         }
         match &expr.kind {
@@ -169,6 +165,7 @@ impl<'a> Check<'a> {
             }
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
+                self.read_literals(expr, &mut types, &all);
                 self.compare(usage, &values(expr, &types));
                 self.compare_rows_by_fields(expr);
                 boolean
@@ -176,13 +173,24 @@ impl<'a> Check<'a> {
             ExprKind::Binary { operator: Operator::Concat, .. }
                 if types.iter().flatten().any(PostgresType::is_array) =>
             {
+                if self.runs_once() {
+                    self.read_array_operands(expr, &mut types);
+                }
                 let elements = values(expr, &types).into_iter().map(|value| value.with(PostgresType::into_element));
                 self.unite(&elements.collect::<Vec<_>>()).map(PostgresType::into_array)
             }
+            // With a string literal, only `jsonb` would be merged. A declaration does not tell it from `json`.
+            ExprKind::Binary { operator: Operator::Concat, left, right }
+                if self.runs_once() && values(expr, &types).iter().all(|value| value.is(JSON)) =>
+            {
+                *expr = Expr::call("JSONB_CONCAT", vec![(**left).clone(), (**right).clone()], expr.span);
+                self.call(expr, types, is_rounded)
+            }
             ExprKind::Binary { operator, .. } => {
                 let known = self.apply(operator.text(), expr, &types)?;
-                self.has_enough_digits(expr, &known, is_rounded).then_some(known)
+                self.check_arithmetic(expr, known, &types, is_rounded)
             }
+            ExprKind::Negate(_) if narrowest(values(expr, &types)[0].roles()) == REAL => types.pop()?,
             ExprKind::Negate(_) => self.apply("-", expr, &types),
             ExprKind::IsNull { .. } => {
                 if values(expr, &types)[0].is(OTHER) {
@@ -200,29 +208,28 @@ impl<'a> Check<'a> {
                 let end = first + 2 * branches.len();
                 let is_test = |index: usize| index < first || (index < end && (index - first).is_multiple_of(2));
                 let (tests, results): (Vec<_>, Vec<_>) = (0..types.len()).partition(|index| is_test(*index));
-                if operand.is_some() {
+                if operand.is_none() {
+                    self.read_literals_as(&Type::Boolean, expr, &mut types, &tests);
+                } else if !self.compare_json(expr, &mut types, &tests) {
+                    self.read_literals(expr, &mut types, &tests);
                     self.compare(Usage::Equality, &values_at(expr, &types, &tests));
                 }
                 self.choose(expr, &mut types, &results)
             }
             ExprKind::Cast { .. } => self.cast(expr, types.pop()??, is_rounded),
             // Without quotes, the name is Levada's syntax.
-            ExprKind::Field { name, .. } => {
-                (name.is_quoted && types[0].as_ref()?.is(JSON)).then(|| PostgresType::new(JSON))
+            ExprKind::Field { name, .. } if !name.is_quoted => None,
+            ExprKind::Field { .. } | ExprKind::Index { .. } if values(expr, &types)[0].is(JSON) => {
+                self.read_json_part(expr)
             }
-            ExprKind::Index { index, .. } if types[0].as_ref()?.is(JSON) => {
-                let is_key = matches!(index.kind, ExprKind::String(_) | ExprKind::Number(_));
-                if !is_key || index.provenance == Provenance::Subscript {
-                    self.warn_of_result(expr, Some("[…] counts from 1, so write -> with a position from 0"));
-                }
-                Some(PostgresType::new(JSON))
-            }
+            ExprKind::Field { .. } => None,
+            ExprKind::Index { .. } if types[0].is_none() => None,
             ExprKind::Index { .. } => self.apply("[]", expr, &types),
             ExprKind::Array(_) if types.iter().flatten().any(PostgresType::is_array) => {
                 self.warn_of_result(expr, Some("it keeps the inner arrays that are empty or NULL"));
                 None
             }
-            ExprKind::Array(_) => self.unite(&values(expr, &types)).map(PostgresType::into_array),
+            ExprKind::Array(_) => self.choose(expr, &mut types, &all).map(PostgresType::into_array),
             ExprKind::Struct(_) => {
                 let is_serialized = types.iter().flatten().all(|field| field.roles & with_arrays(SERIALIZED) != 0);
                 Some(PostgresType::new(ROW | role_if(is_serialized, SERIALIZED)))
@@ -236,12 +243,15 @@ impl<'a> Check<'a> {
                     SubqueryKind::Exists | SubqueryKind::In | SubqueryKind::Any(_) => Usage::Equality,
                 };
                 for (tested, column) in values(expr, &types).into_iter().zip(columns) {
-                    self.compare(usage, &[tested, Value { expr, known: column.database_type.clone() }]);
+                    self.compare_sides(usage, &[tested, Value { expr, known: column.database_type.clone() }]);
                 }
                 boolean
             }
             // The walk has returned before for all but `NOT`, `AND` and `OR`.
-            _ => boolean,
+            _ => {
+                self.read_literals_as(&Type::Boolean, expr, &mut types, &all);
+                boolean
+            }
         }
     }
 
@@ -255,8 +265,12 @@ impl<'a> Check<'a> {
             }
             _ => return None,
         };
-        // The binder reports a wrong number of arguments.
-        let function = self.names.built_in(name).filter(|function| function.arguments.contains(&arguments.len()))?;
+        let function = self.names.built_in(name)?;
+        if !function.arguments.contains(&arguments.len()) {
+            // The last argument can name a variant that only PostgreSQL has. Otherwise the binder reports the error.
+            let variant = format!("{}:{}", function.name, text_of(arguments.last()?)?);
+            return if rules::is_shared(&variant) { self.apply(&variant, expr, &types) } else { None };
+        }
         let gives_rows = name.is("REGEXP_MATCHES");
         let mut count = arguments.len();
         if let Some(clauses) = clauses {
@@ -267,18 +281,21 @@ impl<'a> Check<'a> {
             }
         }
         types.truncate(count);
-        self.compare_arguments(function, values(expr, &types));
         let all: Vec<_> = (0..count).collect();
+        if CHOICES.contains(&function.name) {
+            self.read_literals(expr, &mut types, &all);
+        }
+        self.compare_arguments(function, values(expr, &types));
         match function.name {
             _ if gives_rows => {
                 self.warn_of_result(expr, Some("it gives a BOOLEAN instead of rows, so write REGEXP_LIKE"));
                 None
             }
-            "COALESCE" | "NULLIF" | "GREATEST" | "LEAST" | "ARRAY_CONCAT" => {
+            name if CHOICES.contains(&name) => {
                 if values(expr, &types)[0].is(JSON) && !values(expr, &types)[0].is(DOCUMENT) {
                     self.warn_of_result(expr, Some("JSON's null counts as NULL"));
                 }
-                self.choose(expr, &mut types, &all)
+                self.unite(&values(expr, &types))
             }
             "LAG" | "LEAD" => self.choose(expr, &mut types, if count == 3 { &[0, 2] } else { &[0] }),
             "CONVERT_TZ" => self.convert_zone(expr, &types),
@@ -300,17 +317,11 @@ impl<'a> Check<'a> {
                 let is_extracted = part.provenance == Provenance::ExtractedPart;
                 let name = text_of(part)?.to_ascii_lowercase();
                 let known = self.apply(name.trim_end_matches('s'), expr, &types)?;
-                Some(if is_extracted { known } else { PostgresType::new(DOUBLE | (known.roles & PRINTED)) })
+                Some(if is_extracted { known } else { PostgresType::new(DOUBLE | (known.roles & (PRINTED | EXACT))) })
             }
             name if rules::is_shared(name) => {
                 let known = self.apply(name, expr, &types)?;
-                // In a comparison, a string keeps the form that an index has.
-                if !(is_rounded && known.is(TEXT))
-                    && let Some(Some(first)) = types.first()
-                    && let Some(template) = rules::watch(name, first.roles)
-                {
-                    self.watch(expr, template);
-                }
+                self.watch_call(name, expr, &known, &types, is_rounded);
                 Some(known)
             }
             _ => self.of_meaning(expr, of(expr, self.names)),
@@ -363,95 +374,8 @@ impl<'a> Check<'a> {
         None
     }
 
-    fn cast(&self, expr: &mut Expr, from: PostgresType, is_rounded: bool) -> Known {
-        let ExprKind::Cast { value, to } = &expr.kind else { return None };
-        let written = if let Provenance::Cast(written) = expr.provenance { Some(written) } else { None };
-        let is_local = written == Some(WrittenType::LocalTime);
-        let element = if let Type::Array(element) = to { &**element } else { to };
-        let name = match element {
-            Type::Double if written == Some(WrittenType::Real) && (is_literal(value) || from.is(REAL)) => {
-                return Some(PostgresType::of_sql(to, Some(&Meaning::Database(DatabaseMeaning::real()))));
-            }
-            _ if matches!(written, Some(WrittenType::Narrower | WrittenType::Real)) => {
-                self.warn_of_result(
-                    expr,
-                    Some("the cast does not shorten the value, so write LEFT, ROUND or DATE_TRUNC"),
-                );
-                return None;
-            }
-            Type::String if let Some(WrittenType::Varchar(length)) = written => {
-                return self.cast_to_varchar(expr, from, length);
-            }
-            Type::String if is_literal(expr) => return Some(from),
-            Type::Boolean if let Some(truth) = text_of(value).and_then(truth_of) => {
-                *expr = value.replaced_by(ExprKind::Boolean(truth));
-                return Some(PostgresType::new(BOOLEAN));
-            }
-            // The operator `->>`.
-            Type::String if written.is_none() && from.is(JSON) => {
-                // In a comparison, it keeps the form that an index has.
-                if !is_rounded {
-                    self.watch(expr, FIELD_TEXT);
-                }
-                return Some(PostgresType::new(TEXT));
-            }
-            Type::Json if text_of(value).is_some() => return self.read_json_cast(expr),
-            Type::String => "::TEXT",
-            Type::Int | Type::BigInt => "::INT",
-            Type::Decimal { .. } | Type::Double => "::NUMBER",
-            Type::Boolean => "::BOOLEAN",
-            Type::Date => "::DATE",
-            Type::Time => "::TIME",
-            Type::Timestamp if is_local => "::TIMESTAMP",
-            Type::Timestamp => "::TIMESTAMPTZ",
-            Type::Bytes => "::BYTES",
-            Type::Json => "::JSON",
-            Type::Null | Type::Array(_) | Type::Map(_) | Type::Struct(_) => return None,
-        };
-        let mut known = PostgresType::of_sql(to, is_local.then_some(&Meaning::LocalTime));
-        // A string with the roles of a time is a choice among literals.
-        if element.is_time() && (is_literal(value) || (from.is(TEXT) && from.is(MOMENT))) {
-            if from.roles & narrowest(known.roles) == 0 {
-                self.warn(unknown_time(&self.names.shown(expr)));
-            }
-            return Some(known);
-        }
-        if from.is(MOMENT | TIME) && known.is(MOMENT | TIME) && *to != Type::Date {
-            known.origin.clone_from(&from.origin);
-        }
-        known.roles |= role_if(name == "::INT", from.roles & NATURAL);
-        if written == Some(WrittenType::AnyDigits) {
-            known.roles &= !with_arrays(PRINTED);
-            if !self.has_enough_digits(expr, &known, is_rounded) {
-                return None;
-            }
-        }
-        if from.is_array() {
-            // A template cannot correct each element.
-            let is_right = rules::find(name, &[from.into_element().roles]).is_some_and(|rule| rule.template.is_none());
-            if !is_right || !known.is_array() {
-                self.warn_of_result(expr, None);
-                return None;
-            }
-        } else {
-            self.apply(name, expr, &[Some(from)])?;
-        }
-        Some(known)
-    }
-
-    /// The cast keeps only so many characters.
-    fn cast_to_varchar(&self, expr: &mut Expr, from: PostgresType, length: u32) -> Known {
-        if text_of(expr.children()[0]).is_some_and(|text| text.chars().count() <= length as usize) {
-            return Some(from);
-        }
-        self.apply("::TEXT", expr, &[Some(from)])?;
-        let length = Expr::new(ExprKind::Number(length.to_string()), expr.span);
-        *expr = Expr::call("LEFT", vec![expr.clone().with(Provenance::Plain), length], expr.span);
-        Some(PostgresType::new(TEXT))
-    }
-
     /// Applies the rule for the operation with this name, or warns that there is none.
-    fn apply(&self, name: &str, expr: &mut Expr, types: &[Known]) -> Known {
+    pub(super) fn apply(&self, name: &str, expr: &mut Expr, types: &[Known]) -> Known {
         let operands = values(expr, types);
         if Value::are_own(&operands) {
             return None;
@@ -460,7 +384,7 @@ impl<'a> Check<'a> {
         // Without its padding, a `char(n)` is a `text`.
         let text = PostgresType::new(TEXT).roles;
         let converted: Vec<_> = operands.iter().map(|value| value.roles() | role_if(value.is(PADDED), text)).collect();
-        let Some(rule) = rules::find(name, &converted) else {
+        let Some(rule) = rules::find(name, &converted, self.runs_once()) else {
             let mut typed = operands.iter().filter(|operand| !is_literal(operand.expr) && !operand.is(PADDED));
             match typed.find_map(|operand| difference(&self.names.shown(operand.expr), operand.known.as_ref()?)) {
                 Some(warning) => self.warn(warning),
@@ -469,6 +393,9 @@ impl<'a> Check<'a> {
             return None;
         };
         let types: Vec<_> = types.iter().cloned().collect::<Option<_>>()?;
+        if rule.applies == Applies::AsNewForm {
+            self.names.planner.need(Feature::SqlPostgresForms);
+        }
         let padded: Vec<_> = (0..roles.len()).filter(|index| !rule.accepts(*index, roles[*index])).collect();
         if !self.correct(expr, &padded, rule.template) {
             self.warn_of_result(expr, None);
@@ -487,7 +414,7 @@ impl<'a> Check<'a> {
 
     /// The type of a value that is one of the children with these indexes.
     fn choose(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) -> Known {
-        self.read_json_literals(expr, types, indexes);
+        self.read_literals(expr, types, indexes);
         self.unite(&values_at(expr, types, indexes))
     }
 

@@ -10,7 +10,7 @@ use crate::functions::uuid_text;
 use crate::types::Type;
 
 /// One bit for each role, from the narrowest type to the widest. The upper half has the roles of an array's elements.
-pub(super) type Roles = u64;
+pub(super) type Roles = u128;
 
 pub(super) const TEXT: Roles = 1;
 /// `char(n)`.
@@ -61,6 +61,14 @@ pub(super) const FILLED: Roles = 1 << 29;
 pub(super) const ZONE: Roles = 1 << 30;
 /// A regular expression that both systems read in the same way.
 pub(super) const PATTERN: Roles = 1 << 31;
+/// Such a pattern with at most one `+`, and no other choice. So the first match is also the longest, as in PostgreSQL.
+pub(super) const GREEDY: Roles = 1 << 32;
+/// A string literal without a backslash.
+pub(super) const UNESCAPED: Roles = 1 << 33;
+/// As a `DOUBLE`, it has all the bits of PostgreSQL's number. A mean or a logarithm can differ in the last ones.
+pub(super) const EXACT: Roles = 1 << 34;
+/// An `integer`, but no negative literal. In Levada's own queries, such a literal counts from the end.
+pub(super) const POSITION: Roles = 1 << 35;
 
 pub(super) const ANY: Roles = Roles::MAX;
 pub(super) const ARRAYS: Roles = ANY << ELEMENT_SHIFT;
@@ -68,15 +76,15 @@ pub(super) const ARRAYS: Roles = ANY << ELEMENT_SHIFT;
 pub(super) const TYPES: Roles = with_arrays(PRINTED - 1);
 pub(super) const ZONED: Roles = MOMENT | SERIALIZED;
 
-const ELEMENT_SHIFT: u32 = 32;
+const ELEMENT_SHIFT: u32 = 64;
 /// A value with one of the roles on the left also has those on the right. A row can extend an earlier one.
 const IMPLIED: [(Roles, Roles); 15] = [
     (TEXT, ZONE),
     (TEXT | ENUM | UUID, CHARS),
     (NATURAL, INT),
-    (INT, BIGINT),
+    (INT, BIGINT | POSITION),
     (BIGINT, NUMERIC),
-    (NUMERIC, INEXACT),
+    (NUMERIC, INEXACT | EXACT),
     (INEXACT, DOUBLE),
     (DATE, LOCAL),
     (LOCAL, MOMENT),
@@ -84,7 +92,7 @@ const IMPLIED: [(Roles, Roles); 15] = [
     (LENGTH, INTERVAL),
     (DOCUMENT, JSON),
     (CHARS | BIGINT | DATE | INTERVAL_TEXT | OTHER, PRINTED),
-    (CHARS | PADDED | CANONICAL | BOOLEAN | DOUBLE | REAL | BYTES | JSON, SERIALIZED),
+    (CHARS | PADDED | CANONICAL | BOOLEAN | EXACT | REAL | BYTES | JSON, SERIALIZED),
     (DATE | TIME | INTERVAL_TEXT, SERIALIZED),
 ];
 
@@ -126,7 +134,7 @@ impl PostgresType {
             (Type::BigInt, _) => BIGINT,
             (Type::Decimal { .. }, _) if *sql_type == Type::ANY_DIGITS => NUMERIC,
             (Type::Decimal { .. }, _) => NUMERIC | PRINTED,
-            (Type::Double, _) => DOUBLE,
+            (Type::Double, _) => DOUBLE | EXACT,
             (Type::Bytes, _) => BYTES,
             (Type::Date, _) => DATE,
             (Type::Time, _) => TIME,
@@ -143,11 +151,12 @@ impl PostgresType {
             Ok(number) if i32::try_from(number).is_err() => BIGINT,
             Ok(0..) => NATURAL,
             Ok(_) => INT,
-            Err(_) if digits.contains(['e', 'E']) => INEXACT,
+            Err(_) if digits.contains(['e', 'E']) => INEXACT | EXACT,
             Err(_) => NUMERIC | PRINTED,
         };
         let is_real = digits.parse::<f32>().ok().map(f64::from) == digits.parse().ok();
-        Self::new(roles | role_if(is_real, REAL))
+        let known = Self::new(roles | role_if(is_real, REAL));
+        Self { roles: known.roles & !role_if(digits.starts_with('-'), POSITION), ..known }
     }
 
     /// A string literal takes the type of the value beside it. It has the role of each type that reads it correctly.
@@ -158,7 +167,8 @@ impl PostgresType {
             role_if(text.trim() != "null", DOCUMENT | JSON),
             role_if(!text.is_empty(), FILLED),
             role_if(text.contains('/') || text.eq_ignore_ascii_case("UTC"), ZONE),
-            role_if(is_common_pattern(text), PATTERN),
+            role_if(is_common_pattern(text), PATTERN | role_if(is_greedy_pattern(text), GREEDY)),
+            role_if(!text.contains('\\'), UNESCAPED),
             role_if(uuid_text(text).is_ok_and(|usual| usual == text), UUID),
             role_if(text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text), CANONICAL),
             if text.parse::<f64>().is_ok_and(f64::is_finite) { Self::of_number(text).roles } else { 0 },
@@ -170,6 +180,12 @@ impl PostgresType {
     /// Of a value that has this type in some rows, and the other type in the rest.
     pub(in crate::plan) fn merged(self, other: &Self) -> Self {
         let mut roles = self.roles & other.roles;
+        // PostgreSQL reads a literal as the other type, and so gives `'A0EE…'` beside a `uuid` in lower case.
+        for (literal, typed) in [(&self, other), (other, &self)] {
+            if literal.is_literal() && !typed.is_literal() && literal.roles & narrowest(typed.roles) == 0 {
+                roles = 0;
+            }
+        }
         // Levada gives all numbers the same number of digits.
         if roles & (TEXT | BIGINT) == 0 && roles & NUMERIC != 0 {
             roles &= !PRINTED;
@@ -200,6 +216,11 @@ impl PostgresType {
     /// Whether it has one of these roles, and is not only NULL.
     pub(super) fn is(&self, roles: Roles) -> bool {
         self.roles & roles != 0 && self.roles != ANY
+    }
+
+    /// Only a string literal and NULL can be both a `text` and an enum.
+    fn is_literal(&self) -> bool {
+        self.roles & TEXT != 0 && self.roles & ENUM != 0
     }
 }
 
@@ -250,6 +271,11 @@ fn is_clock(text: &str) -> bool {
 /// A `0` in the shape stands for any digit.
 fn has_shape(text: &str, shape: &str) -> bool {
     text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(shape.bytes())
+}
+
+/// A number is no pattern, because it can be the position in `SUBSTR`.
+fn is_greedy_pattern(pattern: &str) -> bool {
+    !pattern.contains(['|', '(', '?', '*', '{']) && pattern.matches('+').count() <= 1 && pattern.parse::<i32>().is_err()
 }
 
 /// The operator `~` puts one of the two flags before its pattern.

@@ -2,9 +2,9 @@
 //! (`comparisons`), and the conditions that roles cannot express (`operations`).
 
 use super::roles::{
-    ANY, ARRAYS, BIGINT, BOOLEAN, BYTES, CANONICAL, CHARS, DATE, DOCUMENT, DOUBLE, FILLED, INEXACT, INT, INTERVAL,
-    INTERVAL_TEXT, JSON, LENGTH, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PATTERN, PRINTED, REAL, ROW, Roles,
-    SERIALIZED, SPAN, TEXT, TIME, TYPES, ZONE, ZONED, with_arrays,
+    ANY, ARRAYS, BIGINT, BOOLEAN, BYTES, CANONICAL, CHARS, DATE, DOCUMENT, DOUBLE, EXACT, FILLED, GREEDY, INEXACT, INT,
+    INTERVAL, INTERVAL_TEXT, JSON, LENGTH, LOCAL, MOMENT, NATURAL, NUMERIC, PADDED, PATTERN, POSITION, PRINTED, REAL,
+    ROW, Roles, SERIALIZED, SPAN, TEXT, TIME, TYPES, UNESCAPED, ZONE, ZONED, with_arrays,
 };
 
 const INTERVALS: Roles = INTERVAL | INTERVAL_TEXT;
@@ -15,6 +15,8 @@ const WHOLE: Roles = NUMERIC | PRINTED;
 
 const ROOTS_AND_LOGARITHMS: &str = "SQRT EXP LN LOG LOG10 POWER";
 const OF_DOUBLES: &str = "CBRT DEGREES RADIANS SIN COS TAN COT ASIN ACOS ATAN ATAN2 SINH COSH TANH";
+const ROUNDINGS: &str = "ROUND TRUNC FLOOR CEIL SIGN";
+const OF_PAIRS: &str = "CORR COVAR_POP COVAR_SAMP PERCENTILE_CONT";
 const STATISTICS: &str = "AVG STDDEV_SAMP STDDEV_POP VAR_SAMP VAR_POP";
 const PARTS_OF_DAY: &str = "hour minute";
 const PARTS_OF_DATE: &str = "decade year isoyear quarter month week day doy dow isodow";
@@ -27,6 +29,18 @@ const ROUND_TO_EVEN: &str = "CASE WHEN x % 2 IN (0.5, -1.5) THEN ROUND(x) - 1 EL
 const PAD_LEFT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE LPAD(x, y, z) END";
 const PAD_RIGHT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE RPAD(x, y, z) END";
 const SPLIT_OR_WHOLE: &str = "CASE WHEN y = '' THEN REPEAT(x, 2 - ABS(z)) ELSE SPLIT_PART(x, y, z) END";
+/// The positions before the first one count for the length, but have no characters.
+const CUT_START: &str =
+    "CASE WHEN y < 1 THEN LEFT(x, CASE WHEN y + z < 1 THEN 0 ELSE y + z - 1 END) ELSE SUBSTR(x, y, z) END";
+const REPLACE_ALL: &str = r"REGEXP_REPLACE(x, '(?s)' || y, REPLACE(z, '$', '\$'))";
+const BASE64_LINES: &str = "REGEXP_REPLACE(FROM_BYTES(x, 'base64'), '[^=]{76}', '$0' || CHR(10))";
+const PLAIN_WORDS: &str = "WARN_IF(INITCAP(x), REGEXP_LIKE(x, '[^0-9A-Za-z ]'), \
+    'of a string with other signs than letters, although only whitespace begins a new word')";
+const PLAIN_BYTES: &str =
+    r"WARN_IF(TO_BYTES(x, 'utf8'), STRPOS(x, '\') > 0, 'of a string with escapes: write TO_BYTES(…, ''hex'')')";
+const WITHOUT_KEY: &str = "CASE WHEN y IS NULL THEN NULL \
+    WHEN CONTAINS_ALL(x, '{}') THEN CAST(FILTER(CAST(x AS MAP<STRING, JSON>), (k, v) => k <> y) AS JSON) \
+    ELSE CAST(FILTER(CAST(x AS ARRAY<JSON>), v => TO_JSON_STRING(v) <> TO_JSON_STRING(y)) AS JSON) END";
 /// PostgreSQL's year has 5.25 days more than 12 months of 30 days.
 const EPOCH: &str = "DATE_PART(x, y) + DATE_PART('year', y) * 453600";
 const EPOCH_OF_TEXT: &str = "DATE_PART(x, INTERVAL(y)) + DATE_PART('year', INTERVAL(y)) * 453600";
@@ -40,25 +54,26 @@ const RULES: &[Rule] = &[
     right("+ - * / % MOD ABS", &[BIGINT], BIGINT),
     passes("+ - * % MOD ABS", &[NUMERIC], Gives::Common),
     right("+ - * / ABS", &[INEXACT], INEXACT),
+    right("+ - * / ABS", &[EXACT], DOUBLE | EXACT),
     right("+ - * / ABS", &[DOUBLE], DOUBLE),
-    right("- ABS", &[REAL], REAL),
+    right("ABS", &[REAL], REAL),
     // Functions of numbers. For an integer, PostgreSQL chooses the variant for `double precision`.
-    right("TRUNC", &[INEXACT, INT], INEXACT),
+    right("TRUNC", &[INEXACT, INT], INEXACT | EXACT),
     right("ROUND", &[BIGINT, NATURAL], NUMERIC),
-    corrected("ROUND", &[INEXACT, INT], INEXACT, ROUND_AWAY_TO),
-    right("ROUND TRUNC", &[DOUBLE, INT], DOUBLE),
-    right("ROUND TRUNC FLOOR CEIL SIGN", &[BIGINT], DOUBLE | PRINTED),
+    corrected("ROUND", &[INEXACT, INT], INEXACT | EXACT, ROUND_AWAY_TO),
+    right("ROUND TRUNC", &[DOUBLE, INT], DOUBLE | EXACT),
+    right(ROUNDINGS, &[BIGINT], DOUBLE | EXACT | PRINTED),
     corrected("ROUND", &[INEXACT], WHOLE, ROUND_AWAY),
-    corrected("ROUND", &[DOUBLE | REAL], DOUBLE, ROUND_TO_EVEN),
+    corrected("ROUND", &[DOUBLE], DOUBLE | EXACT, ROUND_TO_EVEN),
     right("TRUNC SIGN", &[INEXACT], WHOLE),
     right("FLOOR CEIL", &[NUMERIC], WHOLE),
     right("FLOOR CEIL", &[INEXACT], NUMERIC),
-    right("TRUNC FLOOR CEIL SIGN", &[DOUBLE | REAL], DOUBLE),
+    right("TRUNC FLOOR CEIL SIGN", &[DOUBLE], DOUBLE | EXACT),
     right(ROOTS_AND_LOGARITHMS, &[BIGINT], DOUBLE),
     right(ROOTS_AND_LOGARITHMS, &[INEXACT], INEXACT),
     right(ROOTS_AND_LOGARITHMS, &[DOUBLE], DOUBLE),
     right(OF_DOUBLES, &[DOUBLE], DOUBLE),
-    right("PI", &[], DOUBLE),
+    right("PI", &[], DOUBLE | EXACT),
     // Strings. A `char(n)` loses its padding in a position that takes only `text`.
     right("||", &[PATTERN], TEXT | PATTERN),
     right("||", &[PRINTED | BOOLEAN], TEXT),
@@ -77,7 +92,14 @@ const RULES: &[Rule] = &[
     right("LEFT RIGHT REPEAT", &[CHARS, INT], TEXT),
     right("SUBSTR", &[CHARS, NATURAL, INT], TEXT),
     corrected("SUBSTRING", &[CHARS, NATURAL, INT], TEXT, "SUBSTR(x, y, z)"),
+    corrected("SUBSTR SUBSTRING", &[CHARS, POSITION, INT], TEXT, CUT_START),
     right("SUBSTR SUBSTRING", &[CHARS, NATURAL], TEXT),
+    corrected("SUBSTR SUBSTRING", &[CHARS, POSITION], TEXT, "SUBSTR(x, CASE WHEN y < 1 THEN 1 ELSE y END)"),
+    added("SUBSTR SUBSTRING", &[CHARS, GREEDY], TEXT, "REGEXP_EXTRACT('(?s)' || y, x)"),
+    added("REGEXP_REPLACE:g", &[TEXT, GREEDY, UNESCAPED, TEXT], TEXT, REPLACE_ALL),
+    added("ENCODE:hex", &[BYTES, TEXT], TEXT, "LOWER(FROM_BYTES(x, 'hex'))"),
+    added("ENCODE:base64", &[BYTES, TEXT], TEXT, BASE64_LINES),
+    once("INITCAP", &[CHARS], TEXT, PLAIN_WORDS),
     right("LPAD RPAD", &[CHARS, NATURAL, FILLED], TEXT),
     corrected("LPAD", &[CHARS, INT, CHARS], TEXT, PAD_LEFT),
     corrected("RPAD", &[CHARS, INT, CHARS], TEXT, PAD_RIGHT),
@@ -108,6 +130,7 @@ const RULES: &[Rule] = &[
     right("* /", &[INTERVALS, DOUBLE], INTERVAL),
     right("*", &[DOUBLE, INTERVALS], INTERVAL),
     right("INTERVAL", &[TEXT | INTERVAL_TEXT], INTERVAL),
+    added("INTERVAL", &[TIME], LENGTH, "x - TIME '00:00'"),
     right("NOW", &[], ZONED),
     right("CURRENT_DATE", &[], DATE),
     right("DATE", &[MOMENT], DATE),
@@ -121,14 +144,17 @@ const RULES: &[Rule] = &[
     right(PARTS_OF_DATE, &[TEXT, MOMENT], WHOLE),
     right(PARTS_OF_DAY, &[TEXT, MOMENT | TIME | SPAN], WHOLE),
     right("day", &[TEXT, SPAN], WHOLE),
+    added("year month", &[TEXT, INTERVAL_TEXT], WHOLE, "DATE_PART(x, INTERVAL(y))"),
     right("millisecond", &[TEXT, MOMENT | TIME | SPAN], NUMERIC),
-    right("epoch", &[TEXT, MOMENT | TIME | LENGTH], INEXACT),
+    right("epoch", &[TEXT, MOMENT | TIME | LENGTH], INEXACT | EXACT),
     corrected("epoch", &[TEXT, INTERVAL], INEXACT, EPOCH),
     corrected("epoch", &[TEXT, INTERVAL_TEXT], INEXACT, EPOCH_OF_TEXT),
     // JSON and arrays.
     right("TO_JSON JSON_AGG JSON_BUILD_ARRAY", &[IN_JSON], DOCUMENT),
     right("JSON_BUILD_OBJECT", &[OUTPUT, IN_JSON], DOCUMENT),
     right("JSON_BUILD_ARRAY JSON_BUILD_OBJECT", &[], DOCUMENT),
+    right("JSONB_CONCAT", &[JSON], DOCUMENT),
+    added("-", &[JSON, FILLED], DOCUMENT, WITHOUT_KEY),
     right("JSON_ARRAY_LENGTH", &[JSON], NATURAL),
     right("CONTAINS_ALL CONTAINS_ANY", &[JSON | ARRAYS], BOOLEAN),
     right("ARRAY_ANY", &[ANY], BOOLEAN),
@@ -136,20 +162,23 @@ const RULES: &[Rule] = &[
     passes("GENERATE_ARRAY", &[NUMERIC], Gives::Array),
     right("GENERATE_ARRAY", &[MOMENT, MOMENT, INTERVAL], with_arrays(ZONED) & ARRAYS),
     passes("[]", &[ARRAYS, NATURAL], Gives::Element),
+    Rule { template: Some("x[CASE WHEN y > 0 THEN y END]"), ..passes("[]", &[ARRAYS, POSITION], Gives::Element) },
     passes("EXPLODE", &[ARRAYS], Gives::Element),
     passes("ARRAY_REMOVE", &[ARRAYS, ANY], Gives::First),
     // Aggregates and window functions.
     right("COUNT ROW_NUMBER RANK DENSE_RANK", &[], BIGINT),
-    right("PERCENT_RANK CUME_DIST", &[], DOUBLE),
+    right("PERCENT_RANK CUME_DIST", &[], DOUBLE | EXACT),
     right("NTILE", &[INT], NATURAL),
     right("COUNT COUNT_DISTINCT", &[TYPES & !JSON], BIGINT),
     right("SUM", &[INT], BIGINT),
     right("SUM", &[BIGINT], WHOLE),
-    passes("SUM", &[DOUBLE], Gives::First),
+    passes("SUM", &[NUMERIC], Gives::First),
+    right("SUM", &[INEXACT], INEXACT),
+    right("SUM", &[DOUBLE], DOUBLE),
     right("SUM AVG", &[LENGTH], LENGTH),
     right(STATISTICS, &[INEXACT], INEXACT),
     right(STATISTICS, &[DOUBLE], DOUBLE),
-    right("CORR COVAR_POP COVAR_SAMP PERCENTILE_CONT", &[DOUBLE], DOUBLE),
+    right(OF_PAIRS, &[DOUBLE], DOUBLE),
     right("BOOL_AND BOOL_OR", &[BOOLEAN], BOOLEAN),
     right("STRING_AGG", &[CHARS], TEXT),
     passes("ARRAY_AGG", &[ANY], Gives::Array),
@@ -159,7 +188,7 @@ const RULES: &[Rule] = &[
     // Casts. They have the type of their target, and a template replaces only their operand.
     right("::INT", &[BIGINT | BOOLEAN | CHARS], ANY),
     corrected("::INT", &[INEXACT | JSON], ANY, ROUND_AWAY),
-    corrected("::INT", &[DOUBLE | REAL], ANY, ROUND_TO_EVEN),
+    corrected("::INT", &[DOUBLE], ANY, ROUND_TO_EVEN),
     right("::NUMBER", &[DOUBLE | CHARS | JSON], ANY),
     right("::BOOLEAN", &[BOOLEAN | CHARS | JSON], ANY),
     corrected("::BOOLEAN", &[INT], ANY, "x <> 0"),
@@ -167,7 +196,8 @@ const RULES: &[Rule] = &[
     right("::DATE ::TIMESTAMPTZ", &[MOMENT | TEXT], ANY),
     right("::TIMESTAMP", &[MOMENT], ANY),
     right("::TIME", &[MOMENT | TIME], ANY),
-    right("::BYTES", &[BYTES], ANY),
+    right("::BYTES ::BYTEA", &[BYTES], ANY),
+    once("::BYTEA", &[TEXT | PADDED], ANY, PLAIN_BYTES),
     corrected("::JSON", &[CHARS], ANY, "CAST('[' || x || ']' AS ARRAY<JSON>)[1]"),
     right("::JSON", &[JSON], ANY),
 ];
@@ -175,7 +205,7 @@ const RULES: &[Rule] = &[
 /// What to write where no rule applies. It also has the functions of PostgreSQL that have no rule at all.
 const REMEDIES: [(&str, &str); 10] = [
     ("|| CONCAT CONCAT_WS ::TEXT", "write TO_CHAR for a time, and cast a number to DECIMAL(p, s) first"),
-    ("SUBSTR SUBSTRING []", "a negative position counts from the end, so write ABS(…) around a positive one"),
+    ("SUBSTR SUBSTRING []", "a negative position counts from the end"),
     ("~ ~* REGEXP_LIKE", r"give a literal pattern without flags, in which only \d, \s, \w and punctuation are escaped"),
     ("REGEXP_REPLACE", r"it replaces all matches, and a group is $1 instead of \1"),
     ("INITCAP", "only whitespace begins a new word"),
@@ -183,16 +213,22 @@ const REMEDIES: [(&str, &str); 10] = [
     ("GENERATE_SERIES", "it gives an array, so move it to FROM"),
     ("second", "it drops the fraction, so write EXTRACT(MILLISECOND FROM …) / 1000.0"),
     ("::TIMESTAMP", "an offset in the string is applied, so cast it to TIMESTAMPTZ"),
-    ("TO_JSON JSON_AGG JSON_BUILD_ARRAY JSON_BUILD_OBJECT", "a time always ends with +00:00, so write TO_CHAR"),
+    ("TO_JSON JSON_AGG JSON_BUILD_ARRAY JSON_BUILD_OBJECT", "write TO_CHAR for a local time, and ROUND for a mean"),
 ];
 
-/// The functions that are right for most values with these roles. Their query checks each result `x`, and its operand
-/// `y`.
-const WATCHED: [(&str, Roles, &str); 4] = [
+/// The functions that are right for most results with these roles. Their query checks each result `x`, and its first
+/// operand `y`.
+const WATCHED: [(&str, Roles, &str); 6] = [
     ("STDDEV_SAMP STDDEV_POP", INEXACT, "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it')"),
-    ("EXP POWER", INEXACT, "WARN_IF(x, ABS(x) < 1e-300 AND y <> 0, 'too small for a DOUBLE')"),
-    ("SIN COS TAN COT", INEXACT, "WARN_IF(x, ABS(y) > 10000 AND y % 1 <> 0, 'of an angle whose last digits count')"),
-    ("UPPER LOWER", CHARS | PADDED, "WARN_IF(x, LEN(x) > LEN(y), 'longer than its string, unlike in most locales')"),
+    ("EXP", INEXACT, "WARN_IF(x, x < 1e-300, 'too small for a DOUBLE')"),
+    ("POWER", INEXACT, "WARN_IF(x, ABS(x) < 1e-4 AND y <> 0, 'too small to have the digits of PostgreSQL')"),
+    ("LN LOG LOG10", INEXACT, "WARN_IF(x, ABS(x) < 1e-4 AND x <> 0, 'too small to have the digits of PostgreSQL')"),
+    ("UPPER LOWER", TEXT, "WARN_IF(x, LEN(x) > LEN(y), 'longer than its string, unlike in most locales')"),
+    (
+        "JSONB_CONCAT",
+        JSON,
+        "WARN_IF(x, LEFT(TO_JSON_STRING(y), 1) = '\"' AND IS_JSON_STRING(CAST(y AS STRING)), 'of JSON in a string')",
+    ),
 ];
 
 pub(super) struct Rule {
@@ -203,6 +239,17 @@ pub(super) struct Rule {
     pub(super) gives: Gives,
     /// What the planner must write to get PostgreSQL's result. `x`, `y` and `z` are the operands.
     pub(super) template: Option<&'static str>,
+    pub(super) applies: Applies,
+}
+
+/// The queries for which a rule holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Applies {
+    Always,
+    /// To a signature that only mirrored tables have, with no further operands. Older nodes refuse it.
+    AsNewForm,
+    /// To a query that runs once. The template checks its values, and a stored result would lose that advice.
+    Once,
 }
 
 /// The type of a result in PostgreSQL.
@@ -226,17 +273,23 @@ impl Rule {
     }
 }
 
-pub(super) fn find(name: &str, operands: &[Roles]) -> Option<&'static Rule> {
+pub(super) fn find(name: &str, operands: &[Roles], runs_once: bool) -> Option<&'static Rule> {
     RULES.iter().find(|rule| {
-        operands.len() >= rule.takes.len()
+        let applies = match rule.applies {
+            Applies::Always => true,
+            Applies::AsNewForm => operands.len() == rule.takes.len(),
+            Applies::Once => runs_once,
+        };
+        applies
+            && operands.len() >= rule.takes.len()
             && has_name(rule.names, name)
             && operands.iter().enumerate().all(|(index, roles)| rule.accepts(index, *roles))
     })
 }
 
-/// The template that checks the results of a function whose first operand has these roles.
-pub(super) fn watch(name: &str, operand: Roles) -> Option<&'static str> {
-    let found = WATCHED.iter().find(|(names, roles, _)| has_name(names, name) && operand & roles != 0);
+/// The template that checks the results of a function if they have these roles.
+pub(super) fn watch(name: &str, result: Roles) -> Option<&'static str> {
+    let found = WATCHED.iter().find(|(names, roles, _)| has_name(names, name) && result & roles != 0);
     found.map(|(.., template)| *template)
 }
 
@@ -249,6 +302,18 @@ pub(super) fn is_shared(name: &str) -> bool {
     RULES.iter().any(|rule| has_name(rule.names, name)) || remedy(name).is_some()
 }
 
+/// Whether PostgreSQL converts a `real` to `double precision` for this function.
+pub(super) fn takes_doubles(name: &str) -> bool {
+    [ROUNDINGS, ROOTS_AND_LOGARITHMS, OF_DOUBLES, STATISTICS, OF_PAIRS, "TO_TIMESTAMP"]
+        .iter()
+        .any(|names| has_name(names, name))
+}
+
+/// Whether a small error in an operand can become a large one in the result.
+pub(super) fn amplifies_errors(name: &str) -> bool {
+    has_name("EXP LN LOG LOG10 POWER SIN COS TAN COT ASIN ACOS SINH COSH", name)
+}
+
 fn has_name(names: &str, name: &str) -> bool {
     names.split(' ').any(|own| own == name)
 }
@@ -258,9 +323,17 @@ const fn right(names: &'static str, takes: &'static [Roles], gives: Roles) -> Ru
 }
 
 const fn passes(names: &'static str, takes: &'static [Roles], gives: Gives) -> Rule {
-    Rule { names, takes, gives, template: None }
+    Rule { names, takes, gives, template: None, applies: Applies::Always }
 }
 
 const fn corrected(names: &'static str, takes: &'static [Roles], gives: Roles, template: &'static str) -> Rule {
     Rule { template: Some(template), ..right(names, takes, gives) }
+}
+
+const fn added(names: &'static str, takes: &'static [Roles], gives: Roles, template: &'static str) -> Rule {
+    Rule { applies: Applies::AsNewForm, ..corrected(names, takes, gives, template) }
+}
+
+const fn once(names: &'static str, takes: &'static [Roles], gives: Roles, template: &'static str) -> Rule {
+    Rule { applies: Applies::Once, ..corrected(names, takes, gives, template) }
 }

@@ -1,0 +1,217 @@
+//! The digits of numbers over mirrored tables. PostgreSQL's `numeric` has as many as it needs, but a `DECIMAL` has a
+//! fixed number, and a `DOUBLE` about 15. The planner adds digits where no reader sees them, and otherwise warns.
+
+use rust_decimal::Decimal;
+
+use super::operations::{Check, Known};
+use super::roles::{BIGINT, DOUBLE, EXACT, INEXACT, NUMERIC, PRINTED, PostgresType, Roles};
+use super::rules;
+use crate::plan::expressions::trees;
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
+use crate::types::{ANY_DIGITS_SCALE, Type};
+
+const WIDE_SCALE: u8 = 13;
+/// It has as many digits before the point as a cast to `NUMERIC`.
+const WIDE: Type = Type::Decimal { precision: 28, scale: WIDE_SCALE };
+/// The digits that a computed `DOUBLE` has in common with PostgreSQL's number.
+const SURE_DIGITS: i32 = 14;
+/// Each quotient has so many digits after the point.
+const QUOTIENT_SCALE: u8 = 6;
+
+/// The only term of a product that can have more digits after the point than its factors.
+const FRACTIONS: &str = "CAST(y % 1 AS DECIMAL(14, 13)) * CAST(z % 1 AS DECIMAL(14, 13))";
+const SHORT_CAST: &str = "WARN_IF(x, CAST(x AS DOUBLE) <> CAST(y AS DOUBLE) OR ABS(x) >= 1e12, \
+    'rounded, so it loses digits that PostgreSQL keeps: write DECIMAL(28,13) as its type')";
+/// A whole difference of smaller numbers has no rounding error.
+const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 0 OR ABS(y) > 1e14), \
+    'so much smaller than its terms that their rounding errors show: write ROUND around it')";
+/// `y` is the same aggregate of the absolute values.
+const SMALL_SUM: &str = "WARN_IF(x, ABS(x) < y * 1e-3, \
+    'so much smaller than its terms that their rounding errors show: write ROUND around it')";
+/// `y` is the result for slightly smaller operands.
+const SENSITIVE: &str = "WARN_IF(x, ABS(y - x) > ABS(x) * 3e-12, 'sensitive to the last digits of its operand')";
+const SLIGHTLY_SMALLER: &str = "x * 9.999999999999e-1";
+
+impl Check<'_> {
+    /// Checks the result of an arithmetic operator, whose operands have these types.
+    pub(super) fn check_arithmetic(
+        &self,
+        expr: &mut Expr,
+        known: PostgresType,
+        types: &[Known],
+        is_rounded: bool,
+    ) -> Known {
+        let ExprKind::Binary { operator, right, .. } = &expr.kind else { return Some(known) };
+        let is_approximate = known.is(DOUBLE) && !known.is(EXACT);
+        let is_exact_quotient =
+            *operator == Operator::Divide && all_have(types, NUMERIC) && adds_few_digits(right, QUOTIENT_SCALE);
+        if matches!(operator, Operator::Add | Operator::Subtract) && is_approximate && !is_rounded {
+            self.watch(expr, SMALL_DIFFERENCE);
+        } else if !self.has_enough_digits(expr, &known, is_rounded) {
+            return None;
+        }
+        Some(if is_exact_quotient { PostgresType::new(known.roles | EXACT) } else { known })
+    }
+
+    /// Lets the query check the results of a call whose arguments have these types.
+    pub(super) fn watch_call(
+        &self,
+        name: &str,
+        call: &mut Expr,
+        known: &PostgresType,
+        types: &[Known],
+        is_rounded: bool,
+    ) {
+        let original = call.clone();
+        if let Some(template) = rules::watch(name, known.roles) {
+            self.watch(call, template);
+        }
+        if matches!(name, "SUM" | "AVG") && known.is(DOUBLE) && !all_have(types, NUMERIC) && !is_rounded {
+            self.watch_with(call, SMALL_SUM, &[self.vary(original, types, NUMERIC, "ABS(x)")]);
+        } else if rules::amplifies_errors(name) && !all_have(types, EXACT) {
+            self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
+        }
+    }
+
+    /// Applies the template to each argument that lacks the role.
+    fn vary(&self, mut call: Expr, types: &[Known], role: Roles, template: &str) -> Expr {
+        for (argument, known) in call.children_mut().into_iter().zip(types) {
+            if known.as_ref().is_some_and(|known| known.roles & role == 0)
+                && let Some(varied) = self.fill(template, &[&*argument])
+            {
+                *argument = varied;
+            }
+        }
+        call
+    }
+
+    /// For an expression that has rounded an operand to the type `to`, and may have been corrected since.
+    pub(super) fn finish_rounding(
+        &self,
+        expr: &mut Expr,
+        known: Known,
+        operand: Option<&PostgresType>,
+        to: &Type,
+    ) -> Known {
+        // A corrected expression keeps its type.
+        if self.final_type(expr).is_some_and(|own| own != *to) {
+            *expr = trees::cast(expr.clone(), to);
+        }
+        let known = known?;
+        let is_decimal = matches!(to, Type::Decimal { .. });
+        if let Some(operand) = operand
+            && known.is(EXACT)
+            && operand.is(DOUBLE)
+            && !operand.is(NUMERIC)
+            && (is_decimal || operand.is(INEXACT) || !operand.is(EXACT))
+        {
+            let exponent = SURE_DIGITS - to.digits().map_or(0, |(_, scale)| i32::from(scale));
+            self.watch(expr, &format!("WARN_IF(x, ABS(x) >= 1e{exponent}, 'too large for the digits of a DOUBLE')"));
+        }
+        let is_fixed = is_decimal && known == PostgresType::new(INEXACT | EXACT);
+        Some(if is_fixed { PostgresType::new(NUMERIC | PRINTED) } else { known })
+    }
+
+    /// Checks a quotient, a product, or a cast to `NUMERIC` without a precision. If it is rounded later, it gets the
+    /// digits that it lacks.
+    pub(super) fn has_enough_digits(&self, expr: &mut Expr, known: &PostgresType, is_rounded: bool) -> bool {
+        if known.is(BIGINT) || !known.is(DOUBLE) || self.lacks_digits(expr, is_rounded) != Some(true) {
+            return true;
+        }
+        // A `numeric` without a precision seldom uses all the digits of its type.
+        if let ExprKind::Binary { operator: Operator::Multiply, .. } = expr.kind
+            && let Some(scale @ ANY_DIGITS_SCALE..) = self.scale(expr)
+        {
+            let reason = format!("rounded to {scale} digits after the point");
+            self.watch(expr, &format!("WARN_IF(x, TRUNC({FRACTIONS}, {scale}) <> {FRACTIONS}, '{reason}')"));
+            return true;
+        }
+        let shown = self.names.shown(expr);
+        let can_widen = is_rounded && self.may_correct();
+        let remedy = match &mut expr.kind {
+            ExprKind::Cast { to, .. } if can_widen => {
+                *to = WIDE;
+                return true;
+            }
+            ExprKind::Cast { .. } if self.runs_once() => {
+                self.watch(expr, SHORT_CAST);
+                return true;
+            }
+            ExprKind::Binary { left, .. } if can_widen => {
+                **left = trees::cast((**left).clone(), &WIDE);
+                return true;
+            }
+            ExprKind::Binary { left, .. } => format!("CAST({} AS {WIDE}) on its left", self.names.shown(left)),
+            _ => format!("{WIDE} as its type"),
+        };
+        self.warn(format!("{shown} loses digits after the point that PostgreSQL keeps: write {remedy}"));
+        false
+    }
+
+    /// The type of an expression that rounds its operand to a fixed number of digits.
+    pub(super) fn rounded_type(&self, expr: &Expr) -> Option<Type> {
+        let places = match &expr.kind {
+            ExprKind::Cast { to, .. } if to.is_number() => {
+                return (expr.provenance != Provenance::Cast(WrittenType::AnyDigits)).then(|| to.clone());
+            }
+            ExprKind::Call { name, arguments, .. }
+                if matches!(self.names.built_in(name)?.name, "ROUND" | "TRUNC" | "FLOOR" | "CEIL") =>
+            {
+                match arguments.get(1).map(|places| &places.kind) {
+                    None => 0,
+                    Some(ExprKind::Number(digits)) => digits.parse::<i32>().ok()?,
+                    Some(_) => return None,
+                }
+            }
+            _ => return None,
+        };
+        self.final_type(expr).filter(|ty| ty.digits().is_none_or(|(_, scale)| i32::from(scale) >= places))
+    }
+
+    /// None if that is not known.
+    fn lacks_digits(&self, expr: &Expr, is_rounded: bool) -> Option<bool> {
+        let (left, right) = match &expr.kind {
+            ExprKind::Binary { operator: Operator::Multiply | Operator::Divide, left, right } => (left, right),
+            ExprKind::Cast { value, to } => {
+                let scale = match &value.kind {
+                    ExprKind::Null => Some(0),
+                    ExprKind::String(text) => Decimal::from_str_exact(text).ok().map(|number| number.scale()),
+                    _ => self.scale(value).map(u32::from),
+                };
+                let kept = u32::from(to.digits()?.1);
+                return Some(scale.is_none_or(|scale| scale > kept));
+            }
+            _ => return None,
+        };
+        let scale = self.scale(expr)?;
+        let spare = scale.checked_sub(self.scale(left)?)?;
+        if matches!(expr.kind, ExprKind::Binary { operator: Operator::Multiply, .. }) {
+            return Some(spare < self.scale(right)?);
+        }
+        // With a cast, the query has chosen the digits of its quotient.
+        let is_chosen = matches!(&left.kind, ExprKind::Cast { to, .. }
+            if *to == WIDE || (matches!(to, Type::Decimal { .. }) && !trees::is_constant(left)));
+        if scale >= WIDE_SCALE && (is_rounded || is_chosen) {
+            return Some(false);
+        }
+        Some(!adds_few_digits(right, spare))
+    }
+
+    /// The digits after the point of an exact number.
+    fn scale(&self, expr: &Expr) -> Option<u8> {
+        Some(self.final_type(expr)?.digits()?.1)
+    }
+}
+
+/// Whether it is a literal such as 100.0 or 8, whose quotients need only so many more digits.
+fn adds_few_digits(divisor: &Expr, spare: u8) -> bool {
+    let ExprKind::Number(digits) = &divisor.kind else { return false };
+    Decimal::from_str_exact(digits).is_ok_and(|divisor| {
+        let power = 10_i128.checked_pow(u32::from(spare) + divisor.scale());
+        power.and_then(|power| power.checked_rem(divisor.mantissa())) == Some(0)
+    })
+}
+
+fn all_have(types: &[Known], role: Roles) -> bool {
+    types.iter().flatten().all(|known| known.roles & role != 0)
+}

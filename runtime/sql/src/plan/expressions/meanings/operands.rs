@@ -1,0 +1,104 @@
+//! The conversions that PostgreSQL applies to the operands of an expression before it chooses the operation.
+
+use levada_model::Feature;
+
+use super::comparisons::is_literal;
+use super::operations::{CHOICES, Check, Known, Value, values, values_at};
+use super::roles::{ARRAYS, BOOLEAN, DOUBLE, EXACT, INTERVAL, INTERVAL_TEXT, PostgresType, REAL, TEXT, truth_of};
+use super::{DatabaseMeaning, rules, text_of};
+use crate::plan::expressions::postgres::parse_array;
+use crate::plan::expressions::trees;
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
+use crate::types::Type;
+
+impl Check<'_> {
+    /// A `real` becomes a `double precision` beside another number, and a `citext` becomes a `text` beside a `text`.
+    pub(super) fn convert_operands(&self, expr: &mut Expr, types: &mut [Known]) {
+        let operands = values(expr, types);
+        let function = match &expr.kind {
+            ExprKind::Call { name, .. } => self.names.built_in(name),
+            ExprKind::Over(call) => self.names.built_in(&call.name),
+            _ => None,
+        };
+        let function = function.map_or("", |function| function.name);
+        let widens_reals = match &expr.kind {
+            _ if !self.names.planner.can_advise() => false,
+            ExprKind::Binary { operator: Operator::Concat, .. } => false,
+            ExprKind::Binary { .. } | ExprKind::Between { .. } => {
+                // Such a comparison is right as it is, and can use an index.
+                let compares_reals = expr.compares_operands() && operands.iter().all(|operand| operand.is(REAL));
+                operands.iter().any(|operand| operand.is(DOUBLE | INTERVAL | INTERVAL_TEXT))
+                    && !operands.iter().any(|operand| is_literal(operand.expr))
+                    && !compares_reals
+            }
+            ExprKind::Cast { to: Type::Double | Type::Int | Type::BigInt, .. } => {
+                expr.provenance != Provenance::Cast(WrittenType::Real)
+            }
+            _ => rules::takes_doubles(function),
+        };
+        let has_one_type = matches!(expr.kind, ExprKind::Binary { .. })
+            || matches!(function, "STRPOS" | "SPLIT_PART" | "REPLACE")
+            || CHOICES.contains(&function);
+        let drops_citext = has_one_type && operands.iter().any(|operand| operand.is(TEXT));
+        for (operand, known) in expr.children_mut().into_iter().zip(types) {
+            let Some(own) = known else { continue };
+            if widens_reals
+                && own.is(REAL)
+                && !own.is(DOUBLE)
+                && let Some(widened) = self.fill("TO_REAL(x)", &[&*operand])
+            {
+                *operand = widened;
+                *own = PostgresType::new(DOUBLE | EXACT);
+            } else if drops_citext && own.origin == Some(DatabaseMeaning::Citext) && !own.is_array() {
+                *own = PostgresType::new(TEXT);
+            }
+        }
+    }
+
+    /// Among the children with these indexes, a string literal takes the type of the others.
+    pub(super) fn read_literals(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
+        self.read_json_literals(expr, types, indexes);
+        let operands = values_at(expr, types, indexes);
+        if operands.iter().any(|operand| text_of(operand.expr).is_some())
+            && let Some(typed) = operands.iter().find(|operand| operand.is(BOOLEAN | ARRAYS))
+            && let Some(to) = self.final_type(typed.expr)
+        {
+            self.read_literals_as(&to, expr, types, indexes);
+        }
+    }
+
+    /// It changes only the literals that the binder would refuse.
+    pub(super) fn read_literals_as(&self, to: &Type, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
+        let mut children = expr.children_mut();
+        for index in indexes {
+            let child = &mut *children[*index];
+            let Some(text) = text_of(child) else { continue };
+            let read = match to {
+                Type::Boolean if !PostgresType::of_literal(text).is(BOOLEAN) => {
+                    truth_of(text).map(|truth| child.replaced_by(ExprKind::Boolean(truth)))
+                }
+                Type::Array(_) => {
+                    parse_array(text, child).map(|all| trees::cast(child.replaced_by(ExprKind::Array(all)), to))
+                }
+                _ => None,
+            };
+            if let Some(read) = read {
+                self.names.planner.need(Feature::SqlPostgresForms);
+                *child = read;
+                types[*index] = self.visit(child, false);
+            }
+        }
+    }
+
+    /// For `||` with an array. A string beside the array would turn both into strings, so it becomes an array too.
+    pub(super) fn read_array_operands(&self, expr: &mut Expr, types: &mut [Known]) {
+        self.read_literals(expr, types, &[0, 1]);
+        for (operand, known) in expr.children_mut().into_iter().zip(types) {
+            let value = Value { expr: operand, known: known.clone() };
+            if value.is(!ARRAYS) && self.final_type(operand) == Some(Type::String) {
+                *operand = Expr::new(ExprKind::Array(vec![operand.clone()]), operand.span);
+                *known = known.take().map(PostgresType::into_array);
+            }
+        }
+    }
+}
