@@ -3,9 +3,11 @@
 use levada_model::Feature;
 
 use super::comparisons::is_literal;
+use super::corrections::is_equality;
 use super::operations::{CHOICES, Check, Known, Value, values, values_at};
 use super::roles::{ARRAYS, BOOLEAN, DOUBLE, EXACT, INTERVAL, INTERVAL_TEXT, PostgresType, REAL, TEXT, truth_of};
 use super::{DatabaseMeaning, rules, text_of};
+use crate::intervals::is_comparison;
 use crate::plan::expressions::postgres::parse_array;
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
@@ -26,7 +28,8 @@ impl Check<'_> {
             ExprKind::Binary { operator: Operator::Concat, .. } => false,
             ExprKind::Binary { .. } | ExprKind::Between { .. } => {
                 // Such a comparison is right as it is, and can use an index.
-                let compares_reals = expr.compares_operands() && operands.iter().all(|operand| operand.is(REAL));
+                let compares_reals =
+                    (is_comparison(expr) || is_equality(expr)) && operands.iter().all(|operand| operand.is(REAL));
                 operands.iter().any(|operand| operand.is(DOUBLE | INTERVAL | INTERVAL_TEXT))
                     && !operands.iter().any(|operand| is_literal(operand.expr))
                     && !compares_reals
