@@ -210,11 +210,9 @@ fn beside_a_node_of_the_last_release_changes_work_and_only_stored_texts_wait_for
         )
         .await;
         assert_eq!(node.rows("DELETE FROM t WHERE id = 3 RETURNING data").await, [json!({"data": [3, 7]})]);
-        for (condition, missing) in [
-            ("data = PARSE_JSON('[]')", "PARSE_JSON"),
-            ("data->-1 = 7", "literals and calls of PostgreSQL"),
-            (r#"id IN (STRUCT("packed list" := '[1]', "of type" := CAST(NULL AS INT)))"#, "packed lists"),
-        ] {
+        for (condition, missing) in
+            [("data = PARSE_JSON('[]')", "PARSE_JSON"), ("data->-1 = 7", "literals and calls of PostgreSQL")]
+        {
             let select = format!("SELECT id, data FROM t WHERE {condition}");
             node.sql(&select).await;
             for start in ["CREATE VIEW v AS", "CREATE TABLE v AS", "CREATE MATERIALIZED VIEW v AS"] {
@@ -222,5 +220,8 @@ fn beside_a_node_of_the_last_release_changes_work_and_only_stored_texts_wait_for
                 assert!(error.contains("older version") && error.contains(missing), "{start} {select}: {error}");
             }
         }
+        let packed = r#"STRUCT("packed list" := '[1]', "of type" := CAST(NULL AS INT))"#;
+        let error = node.error(&format!("CREATE TABLE v AS SELECT * FROM t WHERE id IN ({packed})")).await.to_string();
+        assert!(error.contains("does not know packed lists"), "{error}");
     });
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{TABLE, changed, start};
 use crate::cases::check;
 use crate::statements::permissions::principal;
-use crate::support::{on_one_node, sql_request};
+use crate::support::{on_one_node, rows_of, sql_request};
 
 #[test]
 fn no_row_changes_by_a_value_that_cannot_be_read() {
@@ -126,7 +126,8 @@ fn strict_changes_stop_a_principal_at_each_node_and_tell_nothing_without_the_per
             let request = SqlRequest { sql: format!("DELETE FROM t WHERE {condition}"), ..strict.clone() };
             assert_eq!(cluster.node(2).try_sql(who, request).await.expect(condition)[0]["rows"], 1);
         }
-        assert_eq!(cluster.node(3).rows("SELECT id FROM t").await, [json!({"id": "c"})]);
+        let left = cluster.node(3).try_sql(&editor, sql_request("SELECT id FROM t")).await.expect("it may read");
+        assert_eq!(rows_of(&left), [json!({"id": "c"})]);
     });
 }
 

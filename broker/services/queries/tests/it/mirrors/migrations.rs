@@ -225,13 +225,13 @@ fn an_erasure_is_refused_beside_a_node_that_does_not_know_it() {
     simulate(1, async {
         let cluster = Cluster::start_with(2, |node, options| {
             options.cluster.feature_level =
-                if node == 2 { Feature::MirrorMigrations.level() - 1 } else { FEATURE_LEVEL };
+                if node == 1 { Feature::MirrorMigrations.level() - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let _mirror = FakeMirror::start(&cluster, &[("t", &[])]).await;
         let change = MirrorChange::Migrate { table: name("t"), step: MigrationStep::Erase(Offset(0)) };
         let command = Command::ChangeMirror { name: MirrorName::new("shop").expect("a name"), change };
-        let Err(error) = cluster.node(1).processors.engine().propose(&me(), command).await else {
+        let Err(error) = cluster.node(2).processors.engine().propose(&me(), command).await else {
             panic!("it is stored")
         };
         assert!(error.to_string().contains("older version"), "{error}");
