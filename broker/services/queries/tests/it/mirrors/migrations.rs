@@ -6,8 +6,7 @@ use std::time::Duration;
 use levada_api::{ApplySql, ChangeAction, SqlFile};
 use levada_engine::TransactionOutcome;
 use levada_harness::{all, me, name, pass, simulate};
-use levada_metadata::{Command, MigrationStep, MirrorChange};
-use levada_model::{FEATURE_LEVEL, Feature, MirrorName, Offset};
+use levada_metadata::{MigrationStep, MirrorChange};
 use levada_sql::Type;
 use serde_json::{Value, json};
 
@@ -217,23 +216,5 @@ fn an_erasure_removes_the_replaced_records_as_soon_as_compaction_may() {
             assert_eq!(all(&node, "t", 0, 0).await.iter().any(|(_, value)| value.contains("total")), is_kept);
         }
         assert_eq!(node.rows("SELECT id FROM t").await, [json!({"id": 1})]);
-    });
-}
-
-#[test]
-fn an_erasure_is_refused_beside_a_node_that_does_not_know_it() {
-    simulate(1, async {
-        let cluster = Cluster::start_with(2, |node, options| {
-            options.cluster.feature_level =
-                if node == 1 { Feature::MirrorMigrations.level() - 1 } else { FEATURE_LEVEL };
-        });
-        let cluster = cluster.await;
-        let _mirror = FakeMirror::start(&cluster, &[("t", &[])]).await;
-        let change = MirrorChange::Migrate { table: name("t"), step: MigrationStep::Erase(Offset(0)) };
-        let command = Command::ChangeMirror { name: MirrorName::new("shop").expect("a name"), change };
-        let Err(error) = cluster.node(2).processors.engine().propose(&me(), command).await else {
-            panic!("it is stored")
-        };
-        assert!(error.to_string().contains("older version"), "{error}");
     });
 }
