@@ -143,7 +143,7 @@ fn processor_use(processor: &Processor, topic: &str) -> Option<String> {
 }
 
 fn definition(processor: &Processor) -> Option<ProcessorDocument> {
-    serde_json::from_str(processor.document.get()).ok()
+    processor.document.get().parse().ok()
 }
 
 /// A query has the name of its last stage.

@@ -267,7 +267,7 @@ pub(crate) fn rules_topics_of(document: &ProcessorDocument) -> BTreeSet<&String>
 
 async fn create_missing_topics(client: &Client, text: &str) -> anyhow::Result<()> {
     // The broker says best what is wrong with a document.
-    let Ok(document) = serde_json::from_str(text) else { return Ok(()) };
+    let Ok(document) = text.parse() else { return Ok(()) };
     let existing: BTreeSet<_> = client.topics().await?.into_iter().map(|topic| topic.name).collect();
     let mut missing = topics_of(&document);
     missing.retain(|topic, _| !existing.contains(*topic));

@@ -154,7 +154,7 @@ impl ViewQuery {
         let (text, statement, layout) = run_for(&self.owner, CpuWork::Unpack, usize::MAX, move || {
             let (query, view) = spec.sql.query.as_ref().zip(spec.view()).expect("the task is that of a view");
             let statement = parse_statements(&query.statement)?.pop().and_then(|statement| statement.view_query());
-            let sink = spec.sql.sink_row.as_deref().and_then(|text| serde_json::from_str::<SinkRow>(text).ok());
+            let sink = spec.sql.sink_row.as_deref().and_then(|text| text.parse::<SinkRow>().ok());
             let schema = sink.and_then(|sink| sink.value_schema);
             let layout = ViewLayout::new(view.columns.as_deref(), view.key.as_deref().unwrap_or_default(), schema)?;
             Ok::<_, QueryCause>((query.statement.clone(), statement.expect("it has created the view"), layout))

@@ -1,6 +1,7 @@
 //! The definition of a processor. Not here: the types of its windows, aggregates, rows and joins.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use levada_model::TimeUnit;
 use serde::de::Error;
@@ -12,9 +13,10 @@ use utoipa::ToSchema;
 use super::aggregation::{EmitWord, GroupBy, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord};
 use super::joins::ProcessorJoin;
 use super::relations::{AfterSteps, ProcessorInput, ProcessorOver, ProcessorRank};
-use super::rows::{CallStep, ProcessorRow, ProcessorTable, SelectStep, SinkRow};
+use super::rows::{CallStep, ProcessorRow, ProcessorTable, SelectStep, SinkRow, SqlAggregate};
 use super::stateful::{ProcessorOutput, ProcessorStateful};
-use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
+use crate::Problem;
+use crate::strict::{self, object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
 use crate::time::read_time;
 
 /// The definition of a processor: a stream processing job that reads source topics, applies steps, optionally
@@ -376,6 +378,14 @@ pub enum GuaranteeWord {
 }
 
 impl ProcessorDocument {
+    /// Reads a definition that a user has written.
+    ///
+    /// # Errors
+    /// As [`strict::from_json`].
+    pub fn from_body(body: &[u8]) -> Result<Self, Problem> {
+        strict::from_json(body)
+    }
+
     /// Every `row` specification with which the processor reads its sources.
     pub fn source_rows_mut(&mut self) -> Vec<&mut ProcessorRow> {
         let mut rows: Vec<_> = self.row.iter_mut().collect();
@@ -387,6 +397,23 @@ impl ProcessorDocument {
         rows
     }
 }
+
+/// Reads a stored definition, or one of its parts, from JSON text. Other crates use `parse`, because each crate that
+/// calls `serde_json` for these types compiles their large readers again.
+macro_rules! parse_from_json {
+    ($($part:ty),*) => {$(
+        impl FromStr for $part {
+            type Err = serde_json::Error;
+
+            fn from_str(text: &str) -> Result<Self, Self::Err> {
+                serde_json::from_str(text)
+            }
+        }
+    )*};
+}
+
+parse_from_json!(ProcessorDocument, ProcessorJoin, ProcessorOver, ProcessorRank, ProcessorRow, ProcessorTable);
+parse_from_json!(CallStep, SelectStep, SinkRow, SqlAggregate);
 
 impl<'de> Deserialize<'de> for ProcessorTime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

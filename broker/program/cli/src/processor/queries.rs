@@ -151,8 +151,7 @@ async fn is_stateful(name: &str, entries: &[StateEntry], client: &Client) -> boo
         return true;
     }
     let Ok(processor) = client.processor(name).await else { return false };
-    serde_json::from_str::<ProcessorDocument>(processor.document.get())
-        .is_ok_and(|document| document.stateful.is_some())
+    processor.document.get().parse::<ProcessorDocument>().is_ok_and(|document| document.stateful.is_some())
 }
 
 fn keys_table(entries: &[StateEntry]) -> String {

@@ -6,8 +6,8 @@ use std::env;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use levada_api::FieldError;
 use levada_api::strict::{from_json, pointer_token};
+use levada_api::{FieldError, Problem};
 use levada_client::ClientError;
 use levada_model::{ConfigKey, ProjectName};
 use serde::de::DeserializeOwned;
@@ -190,7 +190,11 @@ impl Manifest {
 
 impl Entry<'_> {
     pub(super) fn parse<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
-        from_json(self.members.to_string().as_bytes()).map_err(|problem| {
+        self.parse_with(from_json)
+    }
+
+    pub(super) fn parse_with<T>(&self, read: fn(&[u8]) -> Result<T, Problem>) -> anyhow::Result<T> {
+        read(self.members.to_string().as_bytes()).map_err(|problem| {
             let Some(FieldError { pointer, detail }) = problem.errors.first() else {
                 return self.error("", &problem.detail);
             };

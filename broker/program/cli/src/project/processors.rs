@@ -137,11 +137,11 @@ fn change_of<'p>(processor: &Processor, plan: &'p mut Plan<'_>) -> Option<&'p mu
 
 fn document(entry: &Entry<'_>) -> anyhow::Result<Box<RawValue>> {
     if entry.members.get("file").is_none() {
-        entry.parse::<ProcessorDocument>()?;
+        entry.parse_with(ProcessorDocument::from_body)?;
         return Ok(to_raw_value(&entry.members)?);
     }
     let file = entry.at("/file", TextFile::read(entry.path(&entry.parse::<FileEntry>()?.file)))?;
-    if let Err(error) = serde_json::from_str::<ProcessorDocument>(&file.text) {
+    if let Err(error) = file.text.parse::<ProcessorDocument>() {
         return Err(file.error(Position { line: error.line() as u32, column: error.column() as u32, length: 0 }, error));
     }
     Ok(RawValue::from_string(file.text)?)

@@ -85,7 +85,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
 /// Each entry has its `cleanup.policy`, and a stored stream its retention, so that no statement adds settings to it.
 pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFolder) -> anyhow::Result<()> {
     let queries = client.processors().await?.into_iter().filter(|processor| processor.query.is_some());
-    let documents = queries.filter_map(|stage| serde_json::from_str::<ProcessorDocument>(stage.document.get()).ok());
+    let documents = queries.filter_map(|stage| stage.document.get().parse::<ProcessorDocument>().ok());
     let results: BTreeSet<_> = documents.map(|document| document.sink.topic).collect();
     for Topic { name, internal, partition_count, mut config, effective_config, mirror, .. } in topics.iter().cloned() {
         if internal || !folder.takes(DefinitionKind::TopicSettings, &name) {

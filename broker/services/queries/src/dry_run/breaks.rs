@@ -81,7 +81,7 @@ impl Change {
     }
 
     fn of_document(&self, text: &str, topic: &TopicName) -> Vec<Broken> {
-        let Ok(document) = serde_json::from_str::<ProcessorDocument>(text) else { return Vec::new() };
+        let Ok(document) = text.parse::<ProcessorDocument>() else { return Vec::new() };
         let rows = source_rows(&document, topic.as_str()).into_iter();
         rows.flat_map(|(row, steps)| self.of_row(row, &read_columns(row, steps).unwrap_or_default())).collect()
     }

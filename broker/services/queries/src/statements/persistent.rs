@@ -365,7 +365,7 @@ fn keep_form_of_payload(stage: &mut Stage, old: &ProcessorSpec) {
     let document = Arc::make_mut(&mut stage.document);
     match (old.operator.as_ref().map(|operator| &operator.kind), &mut document.join, &mut document.row) {
         (Some(OperatorKind::Join { text, .. }), Some(join), _) => {
-            if let Ok(old) = serde_json::from_str::<ProcessorJoin>(text) {
+            if let Ok(old) = text.parse::<ProcessorJoin>() {
                 join.left.row.decodes_payload &= old.left.row.decodes_payload;
                 join.right.row.decodes_payload &= old.right.row.decodes_payload;
             }
@@ -373,7 +373,7 @@ fn keep_form_of_payload(stage: &mut Stage, old: &ProcessorSpec) {
         (Some(_), _, Some(row))
             if old.sql.query.as_ref().is_some_and(|query| has_name(&query.statement, "payload")) =>
         {
-            let old = old.sql.row.as_deref().and_then(|text| serde_json::from_str::<ProcessorRow>(text).ok());
+            let old = old.sql.row.as_deref().and_then(|text| text.parse::<ProcessorRow>().ok());
             row.decodes_payload &= old.is_some_and(|old| old.decodes_payload);
         }
         _ => (),

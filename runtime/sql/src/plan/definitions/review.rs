@@ -91,7 +91,7 @@ fn of_rejected(statement: &str, remedy: &str) -> Review {
 
 /// `document` is stored JSON.
 fn has_rewrite(document: &str, rewrite: &Rewrite) -> bool {
-    serde_json::from_str(document).is_ok_and(|document| expressions(&document).is_ok_and(|all| rewrite.is_in(&all)))
+    document.parse().is_ok_and(|document| expressions(&document).is_ok_and(|all| rewrite.is_in(&all)))
 }
 
 /// The expressions of all documents that this release makes of the query. None if it cannot plan the query.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail};
-use levada_api::{ProcessorDocument, ProcessorDryRun, ProcessorSource, ProcessorStep, WorldWord, strict};
+use levada_api::{ProcessorDocument, ProcessorDryRun, ProcessorSource, ProcessorStep, WorldWord};
 use levada_client::{Client, ClientError, NewRecord, NewValue, Producer, ProducerOptions};
 use levada_model::limits::{DRY_RUN_BYTES_MAX, DRY_RUN_RECORDS_MAX, JSON_INTEGER_MAX, MESSAGE_BYTES_CEILING};
 use serde::de::IgnoredAny;
@@ -77,7 +77,7 @@ pub(super) fn module_file(text: &str) -> Result<(String, PathBuf), &'static str>
 
 fn parse_document(text: &str) -> anyhow::Result<ProcessorDocument> {
     parse_json::<IgnoredAny>(text)?;
-    let document: ProcessorDocument = strict::from_json(text.as_bytes()).map_err(|problem| anyhow!(problem.detail))?;
+    let document = ProcessorDocument::from_body(text.as_bytes()).map_err(|problem| anyhow!(problem.detail))?;
     if document.sources.is_empty() {
         bail!("/sources: expected at least one source");
     }

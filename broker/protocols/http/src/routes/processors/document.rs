@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
-use levada_api::{ErrorCode, Problem, ProcessorDocument, RulesByTopic, strict};
+use levada_api::{ErrorCode, Problem, ProcessorDocument, RulesByTopic};
 use levada_model::Timestamp;
 use levada_processors::{ProcessorSpec, to_spec};
 use serde_json::value::RawValue;
@@ -76,7 +76,7 @@ pub(super) fn without_option_names(mut problem: Problem) -> Problem {
 /// # Errors
 /// 400 if it is not JSON, 422 with all errors if it is invalid.
 pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
-    let read: ProcessorDocument = strict::from_json(body)?;
+    let read = ProcessorDocument::from_body(body)?;
     let document = serde_json::from_slice::<&RawValue>(body);
     let document = document.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.to_string()))?;
     let spec = to_spec(&read, document.get().to_owned()).map_err(problems::processors::document)?;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use levada_api::strict::{from_json, pointer_token};
+use levada_api::strict::pointer_token;
 use levada_api::{
     Assumed, AssumedSchema, AssumedTopic, ChangeAction, MirrorColumn, PlannedChange, ProcessorDocument, SqlPlan,
 };
@@ -182,8 +182,8 @@ impl Attempt<'_> {
         let text = assumed.processors[name].get();
         let name = checked_name(ProcessorName::new(name), self.span)?;
         self.authorize(Operation::Describe, Resource::Processor(&name))?;
-        let document: ProcessorDocument =
-            from_json(text.as_bytes()).map_err(|error| SqlError::invalid(self.span, error.detail))?;
+        let document = ProcessorDocument::from_body(text.as_bytes())
+            .map_err(|error| SqlError::invalid(self.span, error.detail))?;
         let spec = to_spec(&document, text.to_owned()).map_err(ProcessorError::Document)?;
         if let Some(old) = self.image.processors.get(&name).map(|old| &old.spec) {
             if old.sql.query.is_some() {
@@ -191,7 +191,7 @@ impl Attempt<'_> {
                     SqlError::name_conflict(self.span, format!("{name} belongs to a query: use another name")).into()
                 );
             }
-            let stored = json!(serde_json::from_str::<ProcessorDocument>(&old.document).ok());
+            let stored = json!(old.document.parse::<ProcessorDocument>().ok());
             change = PlannedChange::between("processor", name.as_str(), Some(&stored), &json!(document));
             let conflict = match self.image.states.get(&name) {
                 Some(state) if !state.is_empty => state.conflict(&spec),

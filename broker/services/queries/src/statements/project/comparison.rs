@@ -406,7 +406,7 @@ impl<'a> Comparison<'a> {
 /// A new column of a source changes no query that does not use it.
 pub(super) fn documents(change: &StatementChange) -> impl Iterator<Item = String> {
     change.stages.iter().map(|(_, spec)| {
-        let mut document: ProcessorDocument = serde_json::from_str(&spec.document).expect("the planner has written it");
+        let mut document: ProcessorDocument = spec.document.parse().expect("the planner has written it");
         normalize_columns(&mut document);
         serde_json::to_string(&document).expect("plain data has a JSON form")
     })

@@ -85,7 +85,7 @@ impl Comparison<'_> {
             }
         }
         for text in self.request.assume.processors.values() {
-            let document: ProcessorDocument = serde_json::from_str(text.get()).unwrap_or_default();
+            let document: ProcessorDocument = text.get().parse().unwrap_or_default();
             links.extend(document.sources.iter().map(|source| (document.sink.topic.clone(), source.topic.clone())));
         }
         links

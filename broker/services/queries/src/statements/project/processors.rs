@@ -127,7 +127,7 @@ impl Comparison<'_> {
         let specs = self.request.assume.processors.iter().filter_map(|(name, text)| {
             let name = ProcessorName::new(name).ok()?;
             let old = self.real.image.processors.get(&name)?;
-            let document: ProcessorDocument = serde_json::from_str(text.get()).ok()?;
+            let document: ProcessorDocument = text.get().parse().ok()?;
             let spec = to_spec(&document, text.get().to_owned()).ok()?;
             old.spec.sql.query.is_none().then(|| (name, Arc::new(spec)))
         });

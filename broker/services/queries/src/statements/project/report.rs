@@ -250,7 +250,7 @@ pub(super) fn change_of<'a>(plan: &'a mut SqlPlan, kind: &str, name: &str) -> &'
 }
 
 fn time_dependencies(image: &Image, spec: &ProcessorSpec) -> Vec<&'static str> {
-    let document: ProcessorDocument = serde_json::from_str(&spec.document).unwrap_or_default();
+    let document: ProcessorDocument = spec.document.parse().unwrap_or_default();
     let sides = document.join.as_ref().map(|join| [join.left.row.kind, join.right.row.kind]);
     let mut starts = document.sources.iter().map(|source| source.start.as_str());
     let causes = [
