@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, Digest, checksum};
 use levada_extension::{Fields, ModuleDescription, ModuleDigest, ModuleWorld};
+use levada_model::CollectTree;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use wasmtime::Engine;
@@ -104,7 +105,7 @@ impl Artifacts {
         let name = code_name(meter, engine);
         self.write(digest, COMPONENT, component)?;
         self.write(digest, &name, code)?;
-        let files = [(COMPONENT.to_owned(), sum(component)), (name, sum(code))].into();
+        let files = [(COMPONENT.to_owned(), sum(component)), (name, sum(code))].into_iter().collect_tree();
         let manifest = Manifest {
             format: FORMAT,
             size_bytes: description.size_bytes,

@@ -9,7 +9,7 @@ mod unsticky;
 
 use std::sync::Arc;
 
-use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName};
+use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName, ordered};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -95,10 +95,10 @@ pub struct AssignorPartition {
 impl AssignorInput {
     /// Sorts the input.
     pub fn new(mut members: Vec<AssignorMember>, mut topics: Vec<AssignorTopic>) -> Self {
-        members.sort_by(|a, b| a.rank().cmp(&b.rank()));
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        ordered::sort_by(&mut members, |a, b| a.rank().cmp(&b.rank()));
+        ordered::sort_by(&mut topics, |a, b| a.name.cmp(&b.name));
         for topic in &mut topics {
-            topic.partitions.sort_by_key(|partition| partition.partition);
+            ordered::sort_by_key(&mut topic.partitions, |partition| partition.partition);
         }
         Self { members, topics }
     }

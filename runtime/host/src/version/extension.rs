@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_extension::{CallBatch, Exception, LogLevel, ModuleCallError, ModuleCaller, ModuleConfigError};
 use levada_model::limits::{MODULE_CALL_BYTES_MAX, MODULE_REASON_BYTES_MAX};
-use levada_model::{Principal, cancellation_point_now};
+use levada_model::{Principal, cancellation_point_now, ordered};
 use wasmtime::Store;
 
 use super::Version;
@@ -246,7 +246,7 @@ fn call_and_take<A>(
             }
             exceptions.push(Exception { index: index as usize, reason: truncated(reason, MODULE_REASON_BYTES_MAX) });
         }
-        exceptions.sort_by_key(|exception| exception.index);
+        ordered::sort_by_key(&mut exceptions, |exception| exception.index);
     }
     Ok((result, exceptions))
 }

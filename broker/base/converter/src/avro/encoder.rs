@@ -12,7 +12,7 @@ use std::iter::repeat_n;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::{DECODED_BYTES_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{Number, TimeDoubt, cancellation_point, decimal, json, parse_integer};
+use levada_model::{CollectTree, Number, TimeDoubt, cancellation_point, decimal, json, parse_integer};
 use uuid::Uuid;
 
 use self::stored::{History, Stored};
@@ -305,7 +305,7 @@ impl<'a> Encoder<'a> {
         depth: usize,
     ) -> Result<(), Mismatch> {
         cancellation_point();
-        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect();
+        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect_tree();
         // Members in the order of the fields are written at once. From the first other one on, they wait in `later`.
         let mut written = 0;
         let mut later = Vec::new();
@@ -405,7 +405,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn map(&mut self, values: TypeId, json: &str, stored: Option<Stored<'a>>, depth: usize) -> Result<(), Mismatch> {
-        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect();
+        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect_tree();
         let start = self.begin_block();
         let mut keys = Vec::new();
         for (key, value) in json::members(json) {

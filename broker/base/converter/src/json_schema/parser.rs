@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use fluent_uri::{Uri, UriRef};
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{cancellation_point, cancellation_point_now, json};
+use levada_model::{cancellation_point, cancellation_point_now, json, ordered};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -211,8 +211,8 @@ impl<'a> Parser<'a> {
             }
         }
         node.types &= node.values().map_or(ANY, |values| values.iter().fold(0, |types, value| types | type_of(value)));
-        node.children.sort_by(|one, other| (one.keyword, &one.name).cmp(&(other.keyword, &other.name)));
-        node.rules.sort_by_key(|(keyword, _)| *keyword);
+        ordered::sort_by(&mut node.children, |one, other| (one.keyword, &one.name).cmp(&(other.keyword, &other.name)));
+        ordered::sort_by_key(&mut node.rules, |(keyword, _)| *keyword);
         self.graph.nodes[id] = node;
         Ok(id)
     }
@@ -322,7 +322,7 @@ impl<'a> Parser<'a> {
             _ => (true, ""),
         };
         if let (Form::Names, Value::Array(names)) = (form, &mut value) {
-            names.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+            ordered::sort_by(names, |one, other| one.as_str().cmp(&other.as_str()));
             names.dedup();
         }
         if is_valid {
@@ -487,7 +487,7 @@ fn text_of<'a>(members: &Members<'a>, keyword: &str) -> Option<Cow<'a, str>> {
 
 fn in_text_order(members: Members<'_>) -> Vec<(Cow<'_, str>, &str)> {
     let mut members: Vec<_> = members.into_iter().collect();
-    members.sort_by_key(|(_, value)| value.as_ptr());
+    ordered::sort_by_key(&mut members, |(_, value)| value.as_ptr());
     members
 }
 

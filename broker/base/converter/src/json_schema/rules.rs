@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use levada_model::cancellation_point_now;
 use levada_model::limits::SCHEMA_DEPTH_MAX;
+use levada_model::{CollectTree, cancellation_point_now};
 use serde_json::Value;
 
 use super::graph::{Graph, Node, NodeId};
@@ -94,7 +94,7 @@ impl SchemaRules {
                 rules.nodes[id].branches = Some(rules.index_branches(graph, node).into());
             }
         }
-        for keyword in used.iter().filter_map(|id| graph.nodes[*id].unchecked).collect::<BTreeSet<_>>() {
+        for keyword in used.iter().filter_map(|id| graph.nodes[*id].unchecked).collect_tree::<BTreeSet<_>>() {
             let remedy = if keyword.starts_with("unevaluated") { UNEVALUATED_REMEDY } else { "" };
             rules.gaps.push(format!("the broker does not check {keyword}, but it checks all other rules{remedy}"));
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_model::limits::{SCHEMA_DEPTH_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{ConnectType, TimeUnit};
+use levada_model::{ConnectType, TimeUnit, ordered};
 use serde_json::{Value, json};
 
 use super::graph::{ANY, ARRAY, BOOLEAN, Child, Graph, INTEGER, NULL, NUMBER, Node, NodeId, OBJECT, ROOT, STRING};
@@ -106,7 +106,7 @@ impl Expander<'_> {
             self.nested_fields += by_name.len();
         }
         let mut fields: Vec<_> = by_name.into_iter().collect();
-        fields.sort_by_key(|(_, ids)| ids[0]);
+        ordered::sort_by_key(&mut fields, |(_, ids)| ids[0]);
         Shape::Struct(
             fields
                 .into_iter()
@@ -192,7 +192,7 @@ fn merge(
         by_name.entry(name).or_insert((index, Vec::new())).1.push(shape);
     }
     let mut fields: Vec<_> = by_name.into_iter().collect();
-    fields.sort_by_key(|(_, (index, _))| *index);
+    ordered::sort_by_key(&mut fields, |(_, (index, _))| *index);
     fields.into_iter().map(|(name, (_, shapes))| (name, select(shapes))).collect()
 }
 

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::io::Write as _;
 
 use levada_model::json::{self, Cursor, JsonError};
+use levada_model::ordered;
 use serde_json::{Map, Value};
 
 /// The tree of valid JSON. `serde_json` would reject some of it: 128 levels, `1e999`, and half of a surrogate pair.
@@ -27,7 +28,7 @@ pub(super) fn write_normal_form(json: &str, is_properties: bool, out: &mut Vec<u
     if json.starts_with('{') {
         let mut members: Vec<_> = json::members(json).collect();
         if !is_properties {
-            members.sort_by(|(one, _), (other, _)| one.cmp(other));
+            ordered::sort_by(&mut members, |(one, _), (other, _)| one.cmp(other));
         }
         out.push(b'{');
         for (name, value) in members {

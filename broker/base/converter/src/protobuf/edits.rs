@@ -5,6 +5,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use levada_model::ordered;
+
 use super::limits::tokens;
 use super::printer::camel_case;
 
@@ -174,7 +176,7 @@ impl<'a> Edits<'a> {
         if self.list.is_empty() {
             return Cow::Borrowed(self.text);
         }
-        self.list.sort_by_key(|(range, _)| range.start);
+        ordered::sort_by_key(&mut self.list, |(range, _)| range.start);
         let mut edited = String::new();
         let mut copied = 0;
         // An edit within a part that has moved is left out.

@@ -2,6 +2,7 @@
 //! input.
 
 use levada_model::limits::SCHEMA_DEPTH_MAX;
+use levada_model::ordered;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
@@ -148,7 +149,7 @@ fn check_ranges(name: &str, count: usize) -> Result<(), String> {
 /// The ranges include their ends.
 fn overlap(ranges: impl Iterator<Item = (i32, i32)>) -> bool {
     let mut ranges: Vec<_> = ranges.collect();
-    ranges.sort_unstable();
+    ordered::sort(&mut ranges);
     ranges.windows(2).any(|pair| pair[1].0 <= pair[0].1)
 }
 

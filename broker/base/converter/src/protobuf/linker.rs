@@ -67,7 +67,8 @@ impl Linker<'_> {
         // It also follows public imports wrongly, and can take exponential time for them. So it gets them as direct
         // imports.
         let public = std::mem::take(&mut file.public_dependency);
-        let mut exported = BTreeSet::from([name.clone()]);
+        let mut exported = BTreeSet::new();
+        exported.insert(name.clone());
         let mut visible = BTreeSet::new();
         self.exports.insert(name.clone(), None);
         for (index, import) in (0..).zip(&file.dependency) {

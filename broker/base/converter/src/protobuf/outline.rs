@@ -4,9 +4,10 @@
 //! Unlike the normal form, an outline is never stored, so it may change. Not here: where the types of maps stand among
 //! the nested messages, which only message indexes show.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
+use levada_model::ordered;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
@@ -36,11 +37,11 @@ macro_rules! options {
 
 impl Outline {
     pub(super) fn of(self, file: &FileDescriptorProto) -> String {
-        let weak: BTreeSet<_> = file.weak_dependency.iter().collect();
-        let public: BTreeSet<_> = file.public_dependency.iter().collect();
+        let weak: HashSet<_> = file.weak_dependency.iter().copied().collect();
+        let public: HashSet<_> = file.public_dependency.iter().copied().collect();
         // Confluent's registry drops weak imports.
         let imports = (0..).zip(&file.dependency).filter(|(index, _)| !weak.contains(index));
-        let imports: BTreeSet<_> = imports.map(|(index, name)| (name, public.contains(&index))).collect();
+        let imports = distinct(imports.map(|(index, name)| (name, public.contains(&index))));
         let scope = scope_of(file);
         let mut text = format!("{} {scope} {imports:?}{}\n", file.syntax() == "proto3", options!(self, file));
         self.definitions(&scope, file.message_type.iter(), &file.enum_type, &file.extension, &mut text);
@@ -62,20 +63,20 @@ impl Outline {
         text.extend(enums.iter().map(|symbols| self.symbols(symbols)));
         let extensions =
             extensions.iter().map(|field| field.extendee().to_owned() + &self.field(field, &type_of(field)));
-        text.extend(extensions.collect::<BTreeSet<_>>());
+        text.extend(distinct(extensions));
     }
 
     fn message(self, name: &str, message: &DescriptorProto, text: &mut String) {
         let ranges = message.reserved_range.iter().map(|range| (range.start(), range.end()));
         let reserved = reserved(ranges, &message.reserved_name);
         let extended = message.extension_range.iter().map(|range| (range.start(), range.end(), options!(self, range)));
-        let extended: BTreeSet<_> = extended.collect();
+        let extended = distinct(extended);
         writeln!(text, "message {name} {reserved} {extended:?}{} {{", options!(self, message)).expect("it is a string");
         let mut fields: Vec<_> = message.field.iter().collect();
         if self.ignores_order {
-            fields.sort_by_key(|field| field.number());
+            ordered::sort_by_key(&mut fields, |field| field.number());
         } else {
-            fields.sort_by_key(|field| oneof_of(field));
+            ordered::sort_by_key(&mut fields, |field| oneof_of(field));
         }
         let entries = message.nested_type.iter().filter(|nested| is_map_entry(nested));
         let entries: HashMap<_, _> = entries.map(|entry| (format!("{name}.{}", entry.name()), entry)).collect();
@@ -106,7 +107,7 @@ impl Outline {
         let mut values: Vec<_> =
             symbols.value.iter().map(|value| (value.number(), value.name(), options!(self, value))).collect();
         if self.ignores_order {
-            values.sort_unstable();
+            ordered::sort(&mut values);
         }
         let ranges = symbols.reserved_range.iter().map(|range| (range.start(), range.end()));
         let reserved = reserved(ranges, &symbols.reserved_name);
@@ -132,8 +133,16 @@ impl Outline {
 
 /// Java writes each end from the highest number of a field on as `max`, which an enum reads as a higher number.
 fn reserved(ranges: impl Iterator<Item = (i32, i32)>, names: &[String]) -> String {
-    let ranges: BTreeSet<_> = ranges.map(|(start, end)| (start, end.min((1 << 29) - 1))).collect();
-    format!("{ranges:?} {:?}", names.iter().collect::<BTreeSet<_>>())
+    let ranges = distinct(ranges.map(|(start, end)| (start, end.min((1 << 29) - 1))));
+    format!("{ranges:?} {:?}", distinct(names.iter()))
+}
+
+/// Returns the items in ascending order, without duplicates.
+fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut items: Vec<_> = items.collect();
+    ordered::sort(&mut items);
+    items.dedup();
+    items
 }
 
 fn oneof_of(field: &FieldDescriptorProto) -> Option<i32> {

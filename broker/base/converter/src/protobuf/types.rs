@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use levada_model::ordered;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
@@ -134,7 +135,7 @@ impl Types {
             all.add_messages(file, &scope, &[], &file.message_type);
             all.add_others(file, &scope, &file.enum_type, &file.extension);
         }
-        all.messages.sort_by_key(|declared| !std::ptr::eq(declared.file, own));
+        ordered::sort_by_key(&mut all.messages, |declared| !std::ptr::eq(declared.file, own));
         all.targets = all.messages.iter().map(|declared| declared.name.clone()).zip(0..).collect();
         all.targets.extend(all.enums.iter().map(|(name, _)| name.clone()).zip(0..));
         let own_count = all.messages.partition_point(|declared| std::ptr::eq(declared.file, own));
@@ -238,7 +239,7 @@ impl MessageType {
         // A declared name wins over the JSON name of another field.
         names.extend(fields.iter().map(|field| field.name.clone()).zip(0..));
         let mut numbers: Vec<_> = fields.iter().map(|field| field.number).zip(0..).collect();
-        numbers.sort_unstable();
+        ordered::sort(&mut numbers);
         Self {
             name: name[1..].to_owned(),
             form: Form::of(file.name(), message.name()),
@@ -344,7 +345,7 @@ impl EnumType {
         let mut symbols: Vec<_> =
             declared.value.iter().map(|value| (value.number(), value.name().to_owned())).collect();
         let numbers = symbols.iter().map(|(number, name)| (name.clone(), *number)).collect();
-        symbols.sort_by_key(|(number, _)| *number);
+        ordered::sort_by_key(&mut symbols, |(number, _)| *number);
         symbols.dedup_by_key(|(number, _)| *number);
         Self { is_null: name == "google.protobuf.NullValue", name: name.to_owned(), symbols, numbers }
     }

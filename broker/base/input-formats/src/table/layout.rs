@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::ordered;
+
 use super::cells::is_number;
 use super::rows::{Row, Rows};
 use crate::error::{Remedy, quoted};
@@ -128,7 +130,7 @@ fn detect_delimiter(sample: &[u8], quoting: Quoting, from_line: u64) -> Result<u
             scores.push(((count, width), delimiter));
         }
     }
-    scores.sort_unstable();
+    ordered::sort(&mut scores);
     match scores[..] {
         [.., (second, one), (best, other)] if second == best => {
             let cause = format!("the delimiter could be {:?} or {:?}", char::from(one), char::from(other));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
-use levada_model::{Feature, Operation, Resource, TopicName};
+use levada_model::{CollectTree, Feature, Operation, Resource, TopicName};
 use levada_processors::{Dependency, ProcessorError, StatementChange, dependants, gives_same_rows, stored_declaration};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind, PersistentQuery};
 use levada_sql::syntax::differs_only_by_case;
@@ -229,7 +229,7 @@ impl Attempt<'_> {
 pub(super) fn to_create(name: &TopicName, new: NewTopic) -> CreateTopic {
     let settings = new.config.into_iter().map(|(setting, text)| (setting, setting_value(text)));
     let settings = settings.chain(new.replicas.map(|count| ("replication.factor", count.into())));
-    let config = settings.map(|(setting, value)| (setting.to_owned(), value)).collect();
+    let config = settings.map(|(setting, value)| (setting.to_owned(), value)).collect_tree();
     CreateTopic { name: name.clone(), partitions: new.partitions, config }
 }
 

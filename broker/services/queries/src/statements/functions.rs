@@ -12,7 +12,7 @@ use levada_engine::{Extension, FromModule, ModuleError};
 use levada_extension::{Aggregator, ModuleWork, Script, Transform};
 use levada_metadata::Command;
 use levada_model::limits::MODULE_CONFIG_BYTES_MAX;
-use levada_model::{ModuleName, ModuleRef, Operation, Resource, Warning};
+use levada_model::{CollectTree, ModuleName, ModuleRef, Operation, Resource, Warning};
 use levada_processors::{CatalogEntry, StatementChange};
 use levada_sql::plan::{Catalog as _, FunctionDeclaration, FunctionScript, IfExists};
 use levada_sql::{Span, SqlError};
@@ -84,7 +84,7 @@ impl Attempt<'_> {
                 (is_script && text != new.module) || replaced == Some(text)
             })
         });
-        let queries: BTreeSet<_> = queries.map(|query| self.describe_query(query)).collect();
+        let queries: BTreeSet<_> = queries.map(|query| self.describe_query(query)).collect_tree();
         let keep = if queries.len() == 1 { "keeps" } else { "keep" };
         let list = queries.into_iter().reduce(|list, query| format!("{list}, {query}"))?;
         Some(format!(

@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 
 use levada_api::{ApplySql, SqlDone, SqlPlan};
 use levada_metadata::{Flaw, Image, ProcessorImage, ProcessorSpec, QuerySpec, ResultUpdate};
-use levada_model::{Feature, Operation, Principal, ProcessorName, Resource, TopicName, Warning};
+use levada_model::{CollectTree, Feature, Operation, Principal, ProcessorName, Resource, TopicName, Warning, ordered};
 use levada_processors::{Confirmations, Dependents, ProcessorError, ReaderEffects, SourceChange, StatementChange};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
@@ -266,8 +266,8 @@ impl Comparison<'_> {
         let Attempt { service, who, .. } = *self.real;
         let confirmed = Confirmations {
             repeats: self.request.accept_repeats,
-            losses: self.request.accept_loss.iter().cloned().collect(),
-            errors: self.request.accept_errors.iter().cloned().collect(),
+            losses: self.request.accept_loss.iter().cloned().collect_tree(),
+            errors: self.request.accept_errors.iter().cloned().collect_tree(),
         };
         // A definition outside the rebuild has taken the place of such a text, and so its name stays in use.
         let is_taken =
@@ -299,7 +299,7 @@ impl Comparison<'_> {
                 let queries =
                     steps.iter().filter(|step| step.is_rebuilt()).filter_map(Step::query).map(QuerySpec::name);
                 let mut names: Vec<_> = queries.chain(self.rebuilt_processors().map(|(name, _)| name)).collect();
-                names.sort_by_key(|name| !real.image.processors.contains_key(*name));
+                ordered::sort_by_key(&mut names, |name| !real.image.processors.contains_key(*name));
                 return Ok(names.iter().map(ToString::to_string).collect());
             }
         }

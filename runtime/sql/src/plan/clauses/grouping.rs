@@ -12,6 +12,7 @@ use levada_api::{
     SqlAggregate, TumblingWindow,
 };
 use levada_model::limits::WINDOWS_PER_RECORD_MAX;
+use levada_model::{CollectTree, ordered};
 
 use super::outputs::Outputs;
 use crate::aggregates::{AggregateModule, AggregatePlan, AggregateQuery};
@@ -69,7 +70,7 @@ impl Grouping {
         let key_count = lifter.input.named.len();
         clauses.values().try_for_each(|value| lifter.lift(value))?;
         let Lifter { mut input, calls, .. } = lifter;
-        input.named[key_count..].sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        ordered::sort_by(&mut input.named[key_count..], |a, b| a.name.cmp(&b.name));
         input.values().into_iter().try_for_each(|value| names.check_no_window(value))?;
         let mut input_columns = input.columns(names)?;
         input_columns[..key_count].iter_mut().for_each(|column| column.is_key = true);
@@ -115,7 +116,7 @@ impl Clauses {
             ExprKind::Call { name, .. } => names.module(name),
             _ => None,
         });
-        let modules: BTreeMap<_, _> = modules.map(|module| (module.declaration.name.clone(), module)).collect();
+        let modules: BTreeMap<_, _> = modules.map(|module| (module.declaration.name.clone(), module)).collect_tree();
         let plan = AggregatePlan::new(&AggregateQuery {
             input: input.iter().map(|column| (column.name.clone(), column.sql_type.clone())).collect(),
             keys: input.iter().filter(|column| column.is_key).map(|column| column.name.clone()).collect(),

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use levada_api::RowFormat;
-use levada_model::{RecordPart, json};
+use levada_model::{RecordPart, json, ordered};
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -38,7 +38,7 @@ pub fn with_values(statement: &str, params: &[Box<RawValue>]) -> Result<String, 
         edits.push((span.start, span.end, literal));
         edits.extend(quantifier.map(|(span, words)| (span.start, span.end, words.to_owned())));
     }
-    edits.sort_by_key(|(start, end, _)| (*start, *end));
+    ordered::sort_by_key(&mut edits, |(start, end, _)| (*start, *end));
     let mut text = statement.to_owned();
     for (start, end, new) in edits.into_iter().rev() {
         text.replace_range(start as usize..end as usize, &new);

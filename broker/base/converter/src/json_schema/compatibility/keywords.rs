@@ -4,8 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet};
 
-use levada_model::CompatibilityPolicy;
 use levada_model::limits::SCHEMA_STEPS_MAX;
+use levada_model::{CollectTree, CompatibilityPolicy};
 use serde_json::Value;
 
 use super::{Comparison, Conflicts, TooComplex, Written, add};
@@ -145,7 +145,7 @@ impl<'a> Comparison<'a> {
         }
         self.spend(declared.iter().map(|child| (1 + child.name.len() / 64) * written.parts.len().max(1)).sum())?;
         let mut conflicts = Vec::new();
-        for name in declared.iter().map(|child| child.name.as_str()).collect::<BTreeSet<_>>() {
+        for name in declared.iter().map(|child| child.name.as_str()).collect_tree::<BTreeSet<_>>() {
             let readers = self.schemas_of(node, name)?;
             let mut writers = Vec::new();
             for part in self.parts(written) {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::CollectTree;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::encode;
@@ -57,7 +58,7 @@ fn merge(types: &Types, message: &MessageType, versions: [&[u8]; 3], out: &mut V
     // A step that removes fields may be meant to pass only those that it names.
     let keeps_unknown = base.keys().all(|number| new.contains_key(number));
     // For each changed field, whether it is written.
-    let mut changed: BTreeMap<_, _> = base.keys().chain(new.keys()).map(|number| (*number, false)).collect();
+    let mut changed: BTreeMap<_, _> = base.keys().chain(new.keys()).map(|number| (*number, false)).collect_tree();
     changed.retain(|number, _| base.get(number) != new.get(number));
     let mut added =
         new.iter().filter(|(number, _)| !stored.contains_key(*number) && !base.contains_key(*number)).peekable();

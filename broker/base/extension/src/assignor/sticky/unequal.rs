@@ -8,6 +8,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
+use levada_model::{CollectTree, ordered};
+
 use crate::assignor::board::{Board, Member, Place, Topic};
 
 /// The owner of each partition; none for topics without subscribers.
@@ -74,7 +76,7 @@ impl<'a> Shares<'a> {
     fn release_above(&mut self, load: usize) {
         for member in 0..self.board.members() {
             let mut topics: Vec<Topic> = self.held[member].keys().copied().collect();
-            topics.sort_by_key(|topic| Reverse(self.board.subscribers(*topic).len()));
+            ordered::sort_by_key(&mut topics, |topic| Reverse(self.board.subscribers(*topic).len()));
             let mut topics = topics.into_iter().peekable();
             while let Some(topic) = topics.peek()
                 && self.loads[member] > load
@@ -92,7 +94,7 @@ impl<'a> Shares<'a> {
         let board = self.board;
         let mut topics: Vec<Topic> =
             (0..board.topics()).filter(|topic| !board.subscribers(*topic).is_empty()).collect();
-        topics.sort_by_key(|topic| board.subscribers(*topic).len());
+        ordered::sort_by_key(&mut topics, |topic| board.subscribers(*topic).len());
         for topic in topics {
             let ranked = board.subscribers(topic).iter().map(|member| Reverse((self.loads[*member], *member)));
             let mut ranked: BinaryHeap<_> = ranked.collect();
@@ -109,7 +111,7 @@ impl<'a> Shares<'a> {
     /// Takes partitions from the members with the most, until no chain leads to a member with at least two less.
     fn even_out(&mut self) {
         let mut search = Search::new(self.board);
-        let mut ranked: BTreeSet<(usize, Member)> = self.loads.iter().copied().zip(0..).collect();
+        let mut ranked: BTreeSet<(usize, Member)> = self.loads.iter().copied().zip(0..).collect_tree();
         while let Some((load, member)) = ranked.last().copied() {
             match search.chain(self, member, Steps::Any, |loads, other| loads[other] + 2 <= load) {
                 Some(chain) => {
@@ -134,7 +136,7 @@ impl<'a> Shares<'a> {
     fn send_home(&mut self) -> bool {
         let mut lost: Vec<Place> = (0..self.board.partitions()).collect();
         lost.retain(|place| self.claims[*place].is_some() && self.owners[*place] != self.claims[*place]);
-        lost.sort_by_key(|place| self.claims[*place]);
+        ordered::sort_by_key(&mut lost, |place| self.claims[*place]);
 
         let mut search = Search::new(self.board);
         let mut sent = false;

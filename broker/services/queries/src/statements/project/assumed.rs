@@ -9,7 +9,7 @@ use levada_api::{
 };
 use levada_engine::{CreateTopic, NewSchema, PreparedSchemas, TopicError};
 use levada_metadata::{Command, Image, MirrorImage, ProcessorSpec, RegistryChange, RegistrySettings};
-use levada_model::{ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig};
+use levada_model::{CollectTree, ModuleRef, Operation, ProcessorName, Resource, Subject, TopicConfig};
 use levada_processors::{ProcessorError, to_spec};
 use levada_sql::SqlError;
 use levada_sql::plan::{DatabaseType, Declaration, MirroredColumn};
@@ -124,7 +124,7 @@ impl Attempt<'_> {
         let AssumedTopic { partitions, config } = topic;
         TopicConfig::new(&config).map_err(TopicError::from)?;
         if image.topics.contains_key(&name) && self.catalog().sees(Resource::Topic(&name)) {
-            let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
+            let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect_tree();
             return imagine(
                 image,
                 &Command::AlterTopic { name, if_version: None, partitions, config, assignments: Vec::new() },

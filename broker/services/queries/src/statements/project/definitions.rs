@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_api::SqlFile;
+use levada_model::CollectTree;
 use levada_sql::limits::SQL_DECLARATIONS_MAX;
 use levada_sql::plan::{Catalog as _, ObjectKind};
 use levada_sql::syntax::{Outline, Statement, check_text_to_store, parse_statements};
@@ -87,7 +88,7 @@ impl Attempt<'_> {
         let views = catalog.views().map(|(name, view)| (name.as_str().to_lowercase(), view.reads));
         views
             .chain(catalog.declarations().map(|declaration| (declaration.name.to_lowercase(), vec![declaration.topic])))
-            .collect()
+            .collect_tree()
     }
 
     /// An `INSERT` without a name gets that of the stored one with its target and its sources, or else a free one.
@@ -95,7 +96,7 @@ impl Attempt<'_> {
         let inserts = stored.iter().filter(|text| text.kind.is_none());
         let inserts: Vec<_> = inserts.filter_map(|text| Definition::of_stored(text).ok()).collect();
         let mut taken: BTreeSet<_> =
-            definitions.iter().filter_map(|definition| definition.outline.query_id.clone()).collect();
+            definitions.iter().filter_map(|definition| definition.outline.query_id.clone()).collect_tree();
         for definition in definitions.iter_mut().filter(|definition| definition.is_unnamed) {
             let running = inserts.iter().filter(|old| old.ends() == definition.ends()).map(|old| old.name().to_owned());
             let free = (1_u32..).map(|number| format!("{}.insert-{number}", definition.outline.name.text));
@@ -189,7 +190,7 @@ impl Definition {
     fn ends(&self) -> (String, BTreeSet<String>) {
         (
             self.outline.name.text.to_lowercase(),
-            self.outline.reads.iter().map(|name| name.text.to_lowercase()).collect(),
+            self.outline.reads.iter().map(|name| name.text.to_lowercase()).collect_tree(),
         )
     }
 

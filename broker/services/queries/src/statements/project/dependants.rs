@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{Feature, Operation, Resource, TopicName};
+use levada_model::{CollectTree, Feature, Operation, Resource, TopicName};
 use levada_processors::{Dependency, Dependents, SourceChange, dependants};
 use levada_sql::plan::ObjectKind;
 use levada_threads::boxed;
@@ -34,7 +34,7 @@ impl Comparison<'_> {
     pub(super) async fn affected(&self, steps: &[Step], after: &Image) -> Result<Vec<Definition>, ApplyError> {
         let changed = steps.iter().filter(|step| step.outcome != Outcome::Kept).map(|step| &step.definition);
         let (functions, sources): (Vec<_>, Vec<_>) = changed.partition(|definition| definition.is_function());
-        let names: BTreeSet<_> = sources.into_iter().map(Definition::name).collect();
+        let names: BTreeSet<_> = sources.into_iter().map(Definition::name).collect_tree();
         let mut dependencies: Vec<_> = functions.into_iter().map(Definition::name).map(Dependency::Calls).collect();
         dependencies.extend(names.iter().flat_map(|name| [Dependency::Reads(name), Dependency::Writes(name)]));
         let users = dependants(&self.real.image, &dependencies);
@@ -94,7 +94,7 @@ impl Comparison<'_> {
             step.dependents.push(self.follow_view(&sink, &ViewCause::Replaced(name), after));
         } else if step.outcome == Outcome::Rebuilt {
             // The rebuild has all readers of its own results.
-            let readers = real.image.processors.keys().cloned().collect();
+            let readers = real.image.processors.keys().cloned().collect_tree();
             let dependents = Dependents::find(&real.image, after, &sink, SourceChange::Redefined, readers);
             for query in dependents.affected.keys().filter_map(|name| real.image.query_of(name)) {
                 // The next request looks for flaws only in the results of the files.
@@ -115,7 +115,7 @@ impl Comparison<'_> {
             return;
         }
         let mut followed: BTreeSet<_> =
-            steps.iter().filter(|step| step.changes_view()).filter_map(Step::sink).cloned().collect();
+            steps.iter().filter(|step| step.changes_view()).filter_map(Step::sink).cloned().collect_tree();
         for step in steps.iter_mut().filter(|step| step.outcome == Outcome::Replaced) {
             let name = step.definition.name();
             let is_view = step.definition.outline.kind == Some(ObjectKind::View) && !self.converted.contains(name);

@@ -11,8 +11,8 @@ use levada_engine::QueueError;
 use levada_metadata::Command;
 use levada_model::limits::PROJECTS_PER_DEFINITION_MAX;
 use levada_model::{
-    DefinitionKind, Feature, GroupName, InletName, ModuleName, Operation, ProcessorName, ProjectMember, ProjectName,
-    Resource, Subject, TopicName,
+    CollectTree, DefinitionKind, Feature, GroupName, InletName, ModuleName, Operation, ProcessorName, ProjectMember,
+    ProjectName, Resource, Subject, TopicName,
 };
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::plan::{ObjectKind, Plan};
@@ -46,7 +46,7 @@ impl Comparison<'_> {
             .nodes
             .require(Feature::ProjectNames)
             .map_err(|older| QueryCause::from(ProcessorError::from(older)))?;
-        let mut wanted: BTreeSet<_> = request.members.iter().cloned().collect();
+        let mut wanted: BTreeSet<_> = request.members.iter().cloned().collect_tree();
         for step in steps.iter().filter(|step| step.definition.file.is_some()) {
             let definition = &step.definition;
             let member = member_of(definition.outline.kind, definition.name());
@@ -83,9 +83,9 @@ impl Attempt<'_> {
     pub(super) fn visible_projects(&self) -> Projects {
         let projects = self.image.projects.iter().map(|(name, members)| {
             let visible = members.iter().filter(|member| self.allows(Operation::Describe, member));
-            (name.to_string(), visible.cloned().collect::<BTreeSet<_>>())
+            (name.to_string(), visible.cloned().collect_tree::<BTreeSet<_>>())
         });
-        projects.filter(|(_, members)| !members.is_empty()).collect()
+        projects.filter(|(_, members)| !members.is_empty()).collect_tree()
     }
 
     /// Stores the members that exist now. Those that a rebuild creates join with the next request.

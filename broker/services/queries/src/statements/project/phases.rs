@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_model::Feature;
+use levada_model::{CollectTree, Feature};
 use levada_processors::StatementChange;
 
 use super::comparison::Comparison;
@@ -86,7 +86,7 @@ impl Comparison<'_> {
             .iter()
             .filter(|(_, cause)| matches!(cause, ViewCause::RebuiltSource(_)))
             .map(|(sink, _)| sink)
-            .collect();
+            .collect_tree();
         // All writers of a sink wait if one does, also those that come earlier.
         loop {
             let known = sinks.len();

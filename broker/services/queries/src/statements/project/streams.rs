@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{TopicConfig, TopicName};
+use levada_model::{CollectTree, TopicConfig, TopicName};
 use levada_processors::StatementChange;
 use levada_sql::plan::ObjectKind;
 
@@ -24,7 +24,7 @@ impl Comparison<'_> {
         for (name, entry) in entries {
             let Ok(name) = TopicName::new(name) else { continue };
             let old = stored.get(&name).map(|topic| topic.config.clone()).unwrap_or_default();
-            planned.insert(name, old.into_iter().chain(entry.config.clone()).collect());
+            planned.insert(name, old.into_iter().chain(entry.config.clone()).collect_tree());
         }
         let mut retentions = BTreeMap::new();
         // Each reader comes after all writers of its source.

@@ -2,7 +2,7 @@
 //! of one clause (the files beside this one).
 
 use levada_api::EmitWord;
-use levada_model::Feature;
+use levada_model::{Feature, ordered};
 
 use super::Select;
 use crate::error::{Span, SqlError};
@@ -94,7 +94,9 @@ impl Select<'_> {
         self.outputs.note_changes();
         // Another order of the columns is not worth a step for each result of an aggregate.
         if let Operation::Aggregate(_) = rows.operation {
-            carried.named.sort_by_key(|output| rows.columns.iter().position(|column| column.name == output.name));
+            ordered::sort_by_key(&mut carried.named, |output| {
+                rows.columns.iter().position(|column| column.name == output.name)
+            });
         }
         let rows = rows.select(ready, carried, &self.names)?.checked(self.query.span)?;
         self.names.define(&rows.columns);
