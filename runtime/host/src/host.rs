@@ -207,12 +207,10 @@ impl ModuleHost for Host {
         if let Some(version) = self.inner.load_stored(digest)? {
             return Ok(version);
         }
-        let bytes = wasm().map_err(|error| host_error(&error))?;
+        let bytes = wasm().map_err(host_error)?;
         match ModuleDigest::of(&bytes) == digest {
             true => Ok(self.inner.compile(digest, &bytes)?),
-            false => Err(ModuleLoadError::Host {
-                reason: format!("the module's file is damaged: its digest is not {digest}"),
-            }),
+            false => Err(host_error(format!("the module's file is damaged: its digest is not {digest}"))),
         }
     }
 
@@ -284,15 +282,16 @@ impl Inner {
         if let Some(component) = self.artifacts.code(digest, Meter::Instructions, engine) {
             return link(&component);
         }
-        let component = self.artifacts.component(digest).ok_or_else(|| ModuleLoadError::Host {
-            reason: "the module's compiled files were deleted or damaged; upload it again".to_owned(),
-        })?;
+        let component = self
+            .artifacts
+            .component(digest)
+            .ok_or_else(|| host_error("the module's compiled files were deleted or damaged; upload it again"))?;
         with_large_stack(|| {
             let code = self.run_compiler(Task::Compile(Meter::Instructions), &[&component])?;
-            self.artifacts.add_code(digest, Meter::Instructions, &code, engine).map_err(|error| host_error(&error))?;
+            self.artifacts.add_code(digest, Meter::Instructions, &code, engine).map_err(host_error)?;
             match self.artifacts.code(digest, Meter::Instructions, engine) {
                 Some(component) => link(&component),
-                None => Err(host_error(&io::Error::other("compiled code cannot be read after it was written"))),
+                None => Err(host_error("compiled code cannot be read after it was written")),
             }
         })
     }
@@ -354,15 +353,13 @@ impl Inner {
             let encoded = self.encode_component(wasm)?;
             let component = encoded.as_deref().unwrap_or(wasm);
             let code = self.run_compiler(Task::Compile(self.meter), &[component])?;
-            let pre = link(&load_compiled(&code, engine).map_err(|error| host_error(&io::Error::other(error)))?)?;
+            let pre = link(&load_compiled(&code, engine).map_err(host_error)?)?;
             let template = self.template(pre.clone(), self.meter);
             let description = describe(&template, digest, wasm.len())?;
             if let Some(schema) = &description.config_schema {
                 check_uploaded(self, schema)?;
             }
-            self.artifacts
-                .store(&description, component, self.meter, &code, engine)
-                .map_err(|error| host_error(&error))?;
+            self.artifacts.store(&description, component, self.meter, &code, engine).map_err(host_error)?;
             Ok((description, pre))
         })?;
         Ok(self.add_version(description, pre))
@@ -374,7 +371,7 @@ impl Inner {
         let component = self.run_compiler(Task::Encode { wasi }, &[wasm])?;
         match inspect(&component, self.instance_memory_bytes_max)? {
             Form::Component => Ok(Some(component)),
-            Form::Core { .. } => Err(ModuleLoadError::Host { reason: "the compiler returned no component".to_owned() }),
+            Form::Core { .. } => Err(host_error("the compiler returned no component")),
         }
     }
 
@@ -401,7 +398,7 @@ fn with_large_stack<R: Send>(
 ) -> Result<R, ModuleLoadError> {
     thread::scope(|scope| {
         let builder = thread::Builder::new().name("levada-compiler".to_owned()).stack_size(COMPILER_STACK_BYTES);
-        let compiler = builder.spawn_scoped(scope, compile).map_err(|error| host_error(&error))?;
+        let compiler = builder.spawn_scoped(scope, compile).map_err(host_error)?;
         compiler.join().unwrap_or_else(|_| Err(ModuleLoadError::Invalid { detail: "the compiler panicked".to_owned() }))
     })
 }
@@ -446,6 +443,6 @@ fn refusal(during: &'static str, error: CallError) -> ModuleLoadError {
     }
 }
 
-fn host_error(error: &io::Error) -> ModuleLoadError {
+fn host_error(error: impl ToString) -> ModuleLoadError {
     ModuleLoadError::Host { reason: error.to_string() }
 }

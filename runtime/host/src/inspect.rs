@@ -227,10 +227,7 @@ fn check_table(table: TableType) -> Result<(), ModuleLoadError> {
 }
 
 fn at_most(what: &'static str, got: u64, max: u64) -> Result<(), ModuleLoadError> {
-    match got > max {
-        true => Err(ModuleLoadError::Limit { what, got, max }),
-        false => Ok(()),
-    }
+    if got > max { Err(ModuleLoadError::Limit { what, got, max }) } else { Ok(()) }
 }
 
 fn invalid(error: wasmparser::BinaryReaderError) -> ModuleLoadError {

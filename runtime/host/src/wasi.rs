@@ -59,13 +59,9 @@ impl WasiFunction {
         }
         let mut left = EMPTY_VALUES_MAX;
         for (result, ty) in results.iter_mut().zip(ty.results()) {
-            let value = match &known {
-                Some(value) => Some(value.clone()),
-                None => empty_value(&ty, &mut store, &mut left)?,
-            };
-            *result = match value {
-                Some(value) => value,
-                None => bail!("modules cannot call {}#{}", self.interface, self.name),
+            *result = match &known {
+                Some(value) => value.clone(),
+                None => self.empty_value(&ty, &mut store, &mut left)?,
             };
         }
         Ok(())
@@ -118,6 +114,65 @@ impl WasiFunction {
             _ => return Ok(None),
         }))
     }
+
+    /// Creates the value of a type that means "nothing exists": zero, empty, none, or an error. The call fails if the
+    /// type has no such value, or if the value would contain more than `left` others.
+    fn empty_value(
+        &self,
+        ty: &Type,
+        store: &mut StoreContextMut<'_, State>,
+        left: &mut usize,
+    ) -> wasmtime::Result<Val> {
+        *left = left.checked_sub(1).ok_or_else(|| self.unsupported())?;
+        Ok(match ty {
+            Type::Bool => Val::Bool(false),
+            Type::S8 => Val::S8(0),
+            Type::U8 => Val::U8(0),
+            Type::S16 => Val::S16(0),
+            Type::U16 => Val::U16(0),
+            Type::S32 => Val::S32(0),
+            Type::U32 => Val::U32(0),
+            Type::S64 => Val::S64(0),
+            Type::U64 => Val::U64(0),
+            Type::Float32 => Val::Float32(0.0),
+            Type::Float64 => Val::Float64(0.0),
+            Type::Char => Val::Char('\0'),
+            Type::String => Val::String(String::new()),
+            Type::List(_) => Val::List(Vec::new()),
+            Type::Map(_) => Val::Map(Vec::new()),
+            Type::Option(_) => Val::Option(None),
+            Type::Flags(_) => Val::Flags(Vec::new()),
+            Type::Enum(cases) => Val::Enum(cases.names().next().ok_or_else(|| self.unsupported())?.to_owned()),
+            Type::Own(_) => resource(0, store)?,
+            Type::Result(result) => {
+                let error = result.err().map(|error| self.empty_value(&error, store, left)).transpose()?;
+                Val::Result(Err(error.map(Box::new)))
+            }
+            Type::Variant(variant) => {
+                // A case without a value, such as `closed`, is preferred.
+                let cases: Vec<_> = variant.cases().collect();
+                let plain = cases.iter().find(|case| case.ty.is_none());
+                let case = plain.or(cases.first()).ok_or_else(|| self.unsupported())?;
+                let value = case.ty.as_ref().map(|ty| self.empty_value(ty, store, left)).transpose()?;
+                Val::Variant(case.name.to_owned(), value.map(Box::new))
+            }
+            Type::Record(record) => {
+                let mut fields = Vec::new();
+                for field in record.fields() {
+                    fields.push((field.name.to_owned(), self.empty_value(&field.ty, store, left)?));
+                }
+                Val::Record(fields)
+            }
+            Type::Tuple(tuple) => {
+                Val::Tuple(tuple.types().map(|ty| self.empty_value(&ty, store, left)).collect::<Result<_, _>>()?)
+            }
+            _ => return Err(self.unsupported()),
+        })
+    }
+
+    fn unsupported(&self) -> wasmtime::Error {
+        wasmtime::Error::msg(format!("modules cannot call {}#{}", self.interface, self.name))
+    }
 }
 
 /// The number of bytes or items of a value, for the cost of a call.
@@ -157,75 +212,6 @@ fn release(value: &Val, store: &mut StoreContextMut<'_, State>) -> wasmtime::Res
         _ => Vec::new(),
     };
     parts.into_iter().try_for_each(|value| release(value, store))
-}
-
-/// Creates the value of a type that means "nothing exists": zero, empty, none, or an error. Returns none if the type
-/// has no such value, or if the value would contain more than `left` others.
-fn empty_value(ty: &Type, store: &mut StoreContextMut<'_, State>, left: &mut usize) -> wasmtime::Result<Option<Val>> {
-    let Some(after) = left.checked_sub(1) else { return Ok(None) };
-    *left = after;
-    Ok(Some(match ty {
-        Type::Bool => Val::Bool(false),
-        Type::S8 => Val::S8(0),
-        Type::U8 => Val::U8(0),
-        Type::S16 => Val::S16(0),
-        Type::U16 => Val::U16(0),
-        Type::S32 => Val::S32(0),
-        Type::U32 => Val::U32(0),
-        Type::S64 => Val::S64(0),
-        Type::U64 => Val::U64(0),
-        Type::Float32 => Val::Float32(0.0),
-        Type::Float64 => Val::Float64(0.0),
-        Type::Char => Val::Char('\0'),
-        Type::String => Val::String(String::new()),
-        Type::List(_) => Val::List(Vec::new()),
-        Type::Map(_) => Val::Map(Vec::new()),
-        Type::Option(_) => Val::Option(None),
-        Type::Flags(_) => Val::Flags(Vec::new()),
-        Type::Enum(cases) => match cases.names().next() {
-            Some(name) => Val::Enum(name.to_owned()),
-            None => return Ok(None),
-        },
-        Type::Own(_) => resource(0, store)?,
-        Type::Result(result) => match result.err() {
-            None => Val::Result(Err(None)),
-            Some(error) => match empty_value(&error, store, left)? {
-                Some(error) => Val::Result(Err(Some(Box::new(error)))),
-                None => return Ok(None),
-            },
-        },
-        Type::Variant(variant) => {
-            // A case without a value, such as `closed`, is preferred.
-            let cases: Vec<_> = variant.cases().collect();
-            let plain = cases.iter().find(|case| case.ty.is_none());
-            let Some(case) = plain.or(cases.first()) else { return Ok(None) };
-            let value = match &case.ty {
-                None => None,
-                Some(ty) => match empty_value(ty, store, left)? {
-                    Some(value) => Some(Box::new(value)),
-                    None => return Ok(None),
-                },
-            };
-            Val::Variant(case.name.to_owned(), value)
-        }
-        Type::Record(record) => {
-            let mut fields = Vec::new();
-            for field in record.fields() {
-                let Some(value) = empty_value(&field.ty, store, left)? else { return Ok(None) };
-                fields.push((field.name.to_owned(), value));
-            }
-            Val::Record(fields)
-        }
-        Type::Tuple(tuple) => {
-            let mut values = Vec::new();
-            for ty in tuple.types() {
-                let Some(value) = empty_value(&ty, store, left)? else { return Ok(None) };
-                values.push(value);
-            }
-            Val::Tuple(values)
-        }
-        _ => return Ok(None),
-    }))
 }
 
 fn resource(number: u32, store: &mut StoreContextMut<'_, State>) -> wasmtime::Result<Val> {

@@ -13,9 +13,10 @@ pub struct Reference {
 }
 
 /// How carefully a schema is checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strictness {
     /// By all rules, as for a new schema.
+    #[default]
     New,
     /// Without the rules for Avro's names and defaults and for JSON Schema's patterns, which other registries do not
     /// check.

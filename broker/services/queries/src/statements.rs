@@ -32,7 +32,7 @@ use levada_api::{SqlChange, SqlColumn, SqlDone};
 use levada_engine::Placed;
 use levada_metadata::Image;
 use levada_model::limits::PROCESSORS_MAX;
-use levada_model::{Denied, Operation, Principal, Resource, ShareUse, Warning, check_share};
+use levada_model::{Denied, Feature, Operation, Principal, Resource, ShareUse, Warning, check_share};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_sql::limits::{SQL_DECLARATION_BYTES_MAX, SQL_DECLARATIONS_MAX};
 use levada_sql::plan::{ObjectKind, PersistentQuery, Plan};
@@ -163,6 +163,16 @@ impl Attempt<'_> {
 
     fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.service.engine.access().authorize(self.who, operation, resource)
+    }
+
+    /// Whether the principal has the right. Unlike `authorize`, this is no attempt to use it.
+    fn has_access(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.service.engine.check_access(self.who, operation, resource).is_ok()
+    }
+
+    /// Fails unless all nodes have the feature.
+    fn require(&self, feature: Feature) -> Result<(), QueryCause> {
+        Ok(self.image.nodes.require(feature).map_err(ProcessorError::from)?)
     }
 
     /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as

@@ -164,10 +164,10 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     // An operator, a system that is short of memory, a pipe that breaks.
     for other in ["kill -TERM $$", "kill -KILL $$", "exit 1"] {
         let ended = with("/bin/sh", &["-c", other]).compile(&wasm).err().expect("rejected");
-        assert!(ended.is_hosts(), "{other}: {ended}");
+        assert!(matches!(ended, ModuleLoadError::Host { .. }), "{other}: {ended}");
     }
     let absent = with("/nonexistent/compiler", &[]).compile(&wasm).err().expect("rejected");
-    assert!(absent.is_hosts(), "{absent}");
+    assert!(matches!(absent, ModuleLoadError::Host { .. }), "{absent}");
     // Its output is checked: here it returns a core module instead of a component, and a component instead of machine
     // code.
     let other = Bench::new();
@@ -175,7 +175,7 @@ fn a_crash_of_the_compiler_is_the_modules_error_and_any_other_end_is_the_hosts()
     let kept = other.directory.path().join("compiled").join(digest.hex()).join("component.wasm");
     for wasm in [wasm, fs::read(kept).expect("it is kept")] {
         let wrong = with("/bin/sh", &["-c", "tail -c +2"]).compile(&wasm).err().expect("rejected");
-        assert!(wrong.is_hosts(), "{wrong}");
+        assert!(matches!(wrong, ModuleLoadError::Host { .. }), "{wrong}");
     }
 }
 

@@ -247,11 +247,7 @@ impl KeyLayout {
         let text = self.connect_payload(whole).unwrap_or(whole);
         for (name, ty) in &self.columns {
             let takes_object = matches!(ty, Type::Json | Type::Map(_) | Type::Struct(_));
-            let member = match Choice::among(json::members(text), name, false)
-                .get()
-                .map_err(Failure::Invalid)
-                .map_err(describe)?
-            {
+            let member = match Choice::among(json::members(text), name, false).get()? {
                 _ if self.columns.len() == 1 && (!text.starts_with('{') || (takes_object && *ty != Type::Json)) => text,
                 Some(member) => member,
                 None if self.columns.len() == 1 && takes_object => text,

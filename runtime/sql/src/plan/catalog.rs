@@ -105,7 +105,7 @@ pub struct TopicFacts {
 }
 
 /// A stream or a table. The metadata store its JSON.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
     pub name: String,
     /// The topic that has its records.
@@ -373,14 +373,7 @@ fn find_named<T>(
 fn undeclared(topic: &str, catalog: &dyn Catalog) -> Option<Declaration> {
     let kind = row_kind(catalog.topic(topic)?.is_compacted);
     let row = schemas::row_of_topic(topic, kind, catalog).unwrap_or(ProcessorRow { kind, ..ProcessorRow::default() });
-    Some(Declaration {
-        name: topic.to_owned(),
-        topic: topic.to_owned(),
-        row,
-        is_read_only: false,
-        schemas: None,
-        selected: None,
-    })
+    Some(Declaration { name: topic.to_owned(), topic: topic.to_owned(), row, ..Declaration::default() })
 }
 
 /// A stream often has the name of its topic.

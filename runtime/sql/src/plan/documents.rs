@@ -23,10 +23,7 @@ pub fn depends_on_order(document: &ProcessorDocument) -> bool {
 pub(super) fn expressions(document: &ProcessorDocument) -> Result<Vec<Expr>, SqlError> {
     let mut all = Vec::new();
     for text in sql_texts(document) {
-        all.extend(parse_select_list(text)?.into_iter().filter_map(|item| match item {
-            SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
-            SelectItem::All { .. } => None,
-        }));
+        all.extend(parse_select_list(text)?.iter().filter_map(SelectItem::value).cloned());
     }
     Ok(all)
 }

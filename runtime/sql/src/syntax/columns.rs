@@ -106,7 +106,7 @@ impl Parser<'_> {
             ColumnRole::Key
         } else if self.take("PRIMARY") {
             self.expect("KEY")?;
-            self.take_newest("NOT ENFORCED");
+            self.take_gated("NOT ENFORCED", Feature::SqlStandardForms);
             ColumnRole::PrimaryKey
         } else if self.take("HEADERS") {
             ColumnRole::Headers
@@ -148,7 +148,7 @@ impl Parser<'_> {
 
     fn type_within(&mut self, levels: usize) -> Result<Type, SqlError> {
         let mut found = self.element_type(levels)?;
-        while self.take_newest("[ ]") {
+        while self.take_gated("[ ]", Feature::SqlStandardForms) {
             if levels_of(&found) >= levels {
                 return Err(self.too_deep());
             }

@@ -7,6 +7,7 @@ use std::fmt::{Display, Formatter, Result};
 
 use super::calls::print_call;
 use super::name::Name;
+use super::string_literal;
 use super::tree::{ColumnDefinition, ColumnRole, Expr, ExprKind, Operator, Precedence, SelectItem};
 use crate::types::Type;
 
@@ -15,9 +16,6 @@ pub(crate) struct List<'a, T>(pub(crate) &'a [T]);
 
 /// An expression where one of this precedence is expected.
 struct Operand<'a>(&'a Expr, Precedence);
-
-/// A string literal.
-struct Quoted<'a>(&'a str);
 
 /// A name after `.` or `->`, where no word is reserved.
 struct Member<'a>(&'a Name);
@@ -28,7 +26,7 @@ impl Display for Expr {
             ExprKind::Null => f.write_str("NULL"),
             ExprKind::Boolean(value) => f.write_str(if *value { "TRUE" } else { "FALSE" }),
             ExprKind::Number(digits) => f.write_str(digits),
-            ExprKind::String(text) => Quoted(text).fmt(f),
+            ExprKind::String(text) => f.write_str(&string_literal(text)),
             ExprKind::Parameter(_) => f.write_str("?"),
             ExprKind::Column { source: None, name } => name.fmt(f),
             ExprKind::Column { source: Some(source), name } => write!(f, "{source}.{}", Member(name)),
@@ -51,7 +49,7 @@ impl Display for Expr {
             }
             ExprKind::Like { value, pattern, escape, is_negated } => {
                 write!(f, "{} {}LIKE {}", compared(value), not(*is_negated), compared(pattern))?;
-                escape.map_or(Ok(()), |escape| write!(f, " ESCAPE {}", Quoted(&escape.to_string())))
+                escape.map_or(Ok(()), |escape| write!(f, " ESCAPE {}", string_literal(&escape.to_string())))
             }
             ExprKind::Case { operand, branches, otherwise } => {
                 case(f, operand.as_deref(), branches, otherwise.as_deref())
@@ -101,7 +99,7 @@ impl Display for ColumnDefinition {
             ColumnRole::Key => f.write_str(" KEY"),
             ColumnRole::PrimaryKey => f.write_str(" PRIMARY KEY"),
             ColumnRole::Headers => f.write_str(" HEADERS"),
-            ColumnRole::Header(name) => write!(f, " HEADER({})", Quoted(name)),
+            ColumnRole::Header(name) => write!(f, " HEADER({})", string_literal(name)),
         }
     }
 }
@@ -154,12 +152,6 @@ impl Display for Operand<'_> {
             _ => Precedence::Operand,
         };
         if precedence < expected { write!(f, "({expr})") } else { expr.fmt(f) }
-    }
-}
-
-impl Display for Quoted<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        write!(f, "'{}'", self.0.replace('\'', "''"))
     }
 }
 

@@ -96,11 +96,7 @@ impl Query {
 
     /// Those of its own columns and clauses, in the order of the text.
     pub(crate) fn expressions(&self) -> Vec<&Expr> {
-        let items = self.items.iter().filter_map(|item| match item {
-            SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
-            SelectItem::All { .. } => None,
-        });
-        let items = self.distinct_on.iter().chain(items);
+        let items = self.distinct_on.iter().chain(self.items.iter().filter_map(SelectItem::value));
         let of_joins = self.join_conditions();
         let rows = items.chain(of_joins).chain(&self.condition).chain(&self.group_by.values).chain(&self.partition_by);
         let of_windows = self.named_windows.iter().flat_map(|(_, window)| window.values());

@@ -230,8 +230,7 @@ impl Parser<'_> {
 
     pub(super) fn names_in_parentheses(&mut self) -> Result<Vec<Name>, SqlError> {
         self.expect("(")?;
-        let names = self.short_list(Self::name)?;
-        self.close(")").and(Ok(names))
+        self.in_parentheses(Self::name)
     }
 
     /// What follows `FROM`. PostgreSQL prints the joins of a view as `((a JOIN b ON …) JOIN c ON …)`. Joins run from

@@ -27,18 +27,14 @@ const WORDED_CALLS: [(&str, &str); 10] = [
 impl Parser<'_> {
     /// Takes a phrase that older nodes do not know, if it comes next.
     pub(super) fn take_newer(&mut self, phrase: &str) -> bool {
-        let is_there = self.take(phrase);
-        if is_there {
-            self.needs.add(Feature::SqlSpellings);
-        }
-        is_there
+        self.take_gated(phrase, Feature::SqlSpellings)
     }
 
-    /// The same for a phrase of [`Feature::SqlStandardForms`].
-    pub(super) fn take_newest(&mut self, phrase: &str) -> bool {
+    /// Takes a phrase that needs the feature, if it comes next.
+    pub(super) fn take_gated(&mut self, phrase: &str, feature: Feature) -> bool {
         let is_there = self.take(phrase);
         if is_there {
-            self.needs.add(Feature::SqlStandardForms);
+            self.needs.add(feature);
         }
         is_there
     }

@@ -101,8 +101,7 @@ impl Parser<'_> {
     /// What follows the first comma of `(a, b)`. A comparison becomes one of each value. Alone, the list is a `STRUCT`.
     pub(super) fn row(&mut self, first: Expr) -> Result<Expr, SqlError> {
         let start = first.span;
-        let values = [vec![first], self.short_list(Self::expression)?].concat();
-        self.close(")")?;
+        let values = [vec![first], self.in_parentheses(Self::expression)?].concat();
         let is_negated = self.is_at("NOT IN") || self.is_at("<>") || self.is_at("!=");
         let is_list = self.take("IN") || self.take("NOT IN");
         let rows = if is_list && self.is_at_subquery() {
@@ -136,8 +135,7 @@ impl Parser<'_> {
 
     pub(super) fn row_values(&mut self) -> Result<Vec<Expr>, SqlError> {
         self.expect("(")?;
-        let values = self.short_list(Self::expression)?;
-        self.close(")").and(Ok(values))
+        self.in_parentheses(Self::expression)
     }
 
     fn negated_if(&mut self, is_negated: bool, kind: ExprKind, start: Span) -> Result<ExprKind, SqlError> {

@@ -24,9 +24,7 @@ impl Parser<'_> {
     pub(super) fn table_function(&mut self) -> Result<Source, SqlError> {
         self.take("LATERAL");
         let function = self.name()?;
-        self.expect("(")?;
-        let arguments = self.short_list(Self::expression)?;
-        self.close(")")?;
+        let arguments = self.row_values()?;
         let span = self.since(function.span);
         let arrays = if function.is("GENERATE_SERIES") { vec![series(arguments, span)?] } else { arguments };
         let positions = self.take("WITH ORDINALITY").then(|| positions(&arrays, span));

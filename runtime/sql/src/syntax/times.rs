@@ -98,7 +98,7 @@ impl Parser<'_> {
         let zone = self.zone()?;
         let span = time.span;
         let utc = Expr::new(ExprKind::String("UTC".to_owned()), span).with(Provenance::ImpliedZone);
-        let arguments = if is_local(&time) { vec![time, zone, utc] } else { vec![time, utc, zone] };
+        let arguments = if time.is_local_time() { vec![time, zone, utc] } else { vec![time, utc, zone] };
         Ok(Expr::call("CONVERT_TZ", arguments, span).kind)
     }
 
@@ -178,31 +178,28 @@ impl Expr {
         is_turned
     }
 
-    /// Whether its text shows that it is a local time.
+    /// Whether the expression is a time on the clocks of some zone: a literal without an offset, or what has been
+    /// converted to a zone. The planner finds more such times, in the columns of other queries.
     pub(crate) fn is_local_time(&self) -> bool {
-        is_local(self)
-    }
-}
-
-/// Whether it is a time on the clocks of some zone: a literal without an offset, or what has been converted to a zone.
-/// The planner finds more such times, in the columns of other queries.
-fn is_local(time: &Expr) -> bool {
-    match &time.kind {
-        ExprKind::String(text) => {
-            !text.get("2026-01-31T".len()..).unwrap_or_default().contains(['Z', 'z', '+', '-', 'U'])
-                && !text.contains("GMT")
-                && !text.starts_with("/Date(")
-        }
-        ExprKind::Cast { value, .. }
-        | ExprKind::Binary { operator: Operator::Add | Operator::Subtract, left: value, .. } => is_local(value),
-        ExprKind::Call { name, arguments, .. } => match &arguments[..] {
-            [_, _, zone] if name.is("CONVERT_TZ") => {
-                !matches!(&zone.kind, ExprKind::String(zone) if zone.eq_ignore_ascii_case("UTC"))
+        match &self.kind {
+            ExprKind::String(text) => {
+                !text.get("2026-01-31T".len()..).unwrap_or_default().contains(['Z', 'z', '+', '-', 'U'])
+                    && !text.contains("GMT")
+                    && !text.starts_with("/Date(")
             }
-            [_, time] if name.is("DATE_TRUNC") || name.is("TIME_BUCKET") => is_local(time),
-            [time] if name.is("DATE") => is_local(time),
+            ExprKind::Cast { value, .. }
+            | ExprKind::Binary { operator: Operator::Add | Operator::Subtract, left: value, .. } => {
+                value.is_local_time()
+            }
+            ExprKind::Call { name, arguments, .. } => match &arguments[..] {
+                [_, _, zone] if name.is("CONVERT_TZ") => {
+                    !matches!(&zone.kind, ExprKind::String(zone) if zone.eq_ignore_ascii_case("UTC"))
+                }
+                [_, time] if name.is("DATE_TRUNC") || name.is("TIME_BUCKET") => time.is_local_time(),
+                [time] if name.is("DATE") => time.is_local_time(),
+                _ => false,
+            },
             _ => false,
-        },
-        _ => false,
+        }
     }
 }

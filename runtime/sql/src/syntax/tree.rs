@@ -228,6 +228,16 @@ impl Expr {
     }
 }
 
+impl SelectItem {
+    /// The expression of the item. A `*` has none.
+    pub(crate) fn value(&self) -> Option<&Expr> {
+        match self {
+            Self::Value { value, .. } | Self::Fields { value, .. } => Some(value),
+            Self::All { .. } => None,
+        }
+    }
+}
+
 impl Operator {
     /// How it is written.
     pub fn text(self) -> &'static str {

@@ -24,6 +24,7 @@ const ITEM_BYTES: usize = 100;
 
 type Parsed<T> = Result<T, InvalidSchema>;
 
+#[derive(Default)]
 struct Parser {
     types: Vec<Type>,
     /// The named types, by their full names.
@@ -53,19 +54,7 @@ struct Scope<'a> {
 }
 
 pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness) -> Parsed<Avro> {
-    let mut parser = Parser {
-        types: Vec::new(),
-        named: HashMap::new(),
-        definitions: HashMap::new(),
-        awaited: HashMap::new(),
-        connect_types: HashMap::new(),
-        first_own: 0,
-        strictness: Strictness::Stored,
-        place: String::new(),
-        size_bytes: 0,
-        warnings: Vec::new(),
-        newer_syntax: None,
-    };
+    let mut parser = Parser { strictness: Strictness::Stored, ..Parser::default() };
     let mut reference_forms = Vec::new();
     for Reference { name, text } in references {
         let (_, document) = parser

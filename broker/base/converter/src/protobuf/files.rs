@@ -32,6 +32,7 @@ const MESSAGE_ENUM: i32 = 4;
 const MESSAGE_EXTENSION: i32 = 6;
 const FIELD_NUMBER: i32 = 3;
 
+#[derive(Default)]
 struct Loader<'a> {
     references: &'a [Reference],
     /// Each after its imports.
@@ -43,6 +44,7 @@ struct Loader<'a> {
     lost_import: Option<InvalidSchema>,
 }
 
+#[derive(Default)]
 struct File {
     descriptor: FileDescriptorProto,
     positions: SourceCodeInfo,
@@ -76,8 +78,7 @@ fn read_with(
     references: &[Reference],
     unimported: impl IntoIterator<Item = String>,
 ) -> Result<Vec<FileDescriptorProto>, InvalidSchema> {
-    let mut loader =
-        Loader { references, files: Vec::new(), exports: HashMap::new(), counts: Counts::default(), lost_import: None };
+    let mut loader = Loader { references, ..Loader::default() };
     let own = loader.parse(OWN_NAME, text)?;
     for name in unimported {
         loader.import(&name)?;
@@ -146,12 +147,7 @@ impl Loader<'_> {
         if !self.exports.contains_key(name) {
             let file = match source::find(name, self.references) {
                 Some(Source::Text(text)) => self.parse(name, &text)?,
-                Some(Source::Descriptor(descriptor)) => File {
-                    descriptor: *descriptor,
-                    positions: SourceCodeInfo::default(),
-                    edited_lines: HashSet::new(),
-                    visible: BTreeSet::new(),
-                },
+                Some(Source::Descriptor(descriptor)) => File { descriptor: *descriptor, ..File::default() },
                 None => return Ok(None),
             };
             self.exports.insert(name.to_owned(), BTreeSet::new());

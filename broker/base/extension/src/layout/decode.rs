@@ -103,10 +103,7 @@ pub(crate) fn at_most_in_all(item: usize, part: &'static str, got: usize, max: u
 }
 
 pub(crate) fn at_most(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
-    match got > max {
-        true => Err(ModuleResultError::TooMany { item, part, got, max }),
-        false => Ok(()),
-    }
+    if got > max { Err(ModuleResultError::TooMany { item, part, got, max }) } else { Ok(()) }
 }
 
 /// Reads at most the allowed number of records: each one needs one byte here, but about a hundred in memory.
@@ -216,10 +213,7 @@ fn decode(
     for item in 0..expected {
         reader.item = item;
         let bytes = reader.nullable(part)?;
-        let got = bytes.as_ref().map_or(0, Bytes::len);
-        if got > bytes_max {
-            return Err(ModuleResultError::TooMany { item, part: "bytes", got, max: bytes_max });
-        }
+        at_most(item, "bytes", bytes.as_ref().map_or(0, Bytes::len), bytes_max)?;
         items.push(bytes);
     }
     reader.close()?;

@@ -13,7 +13,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::json::{Few, JsonFormError, RecordParts, Written, emitted, json_error, present, raw, show};
+use super::json::{Few, JsonFormError, RecordParts, Written, emitted, json_error, present, show};
 use super::{ModuleResultError, at_most};
 use crate::{Events, Fields, Part, Reaction, Update, check_reactions};
 
@@ -21,7 +21,7 @@ use crate::{Events, Fields, Part, Reaction, Update, check_reactions};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Reacted<'a> {
-    #[serde(borrow, default, deserialize_with = "raw")]
+    #[serde(borrow, default, deserialize_with = "present")]
     state: Option<&'a RawValue>,
     #[serde(default, deserialize_with = "present")]
     timer: Option<Option<i64>>,

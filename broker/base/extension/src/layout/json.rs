@@ -94,7 +94,7 @@ pub(super) struct Written<'a> {
     pub(super) to: Option<String>,
     #[serde(default, deserialize_with = "present")]
     key: Option<Option<String>>,
-    #[serde(borrow, default, deserialize_with = "raw")]
+    #[serde(borrow, default, deserialize_with = "present")]
     value: Option<&'a RawValue>,
     text: Option<String>,
     key_base64: Option<String>,
@@ -346,9 +346,4 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for FewVisitor<T, 
 /// Distinguishes null from a missing field.
 pub(super) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
-}
-
-/// Distinguishes null from a missing field, for raw JSON.
-pub(super) fn raw<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(Some)
 }

@@ -99,13 +99,6 @@ pub struct ModuleBusy {
     pub reason: String,
 }
 
-impl ModuleLoadError {
-    /// Whether the host caused the failure, not the module.
-    pub fn is_hosts(&self) -> bool {
-        matches!(self, Self::Host { .. })
-    }
-}
-
 impl From<ModuleConfigError> for ModuleCallError {
     /// For instances that must be set up again during their work.
     fn from(error: ModuleConfigError) -> Self {

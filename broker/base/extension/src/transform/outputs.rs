@@ -5,6 +5,7 @@ use bytes::Bytes;
 use levada_model::{Header, Record, Timestamp, limits};
 
 use super::{EmittedRecord, Part, Verdict};
+use crate::layout::at_most_in_all;
 use crate::{CallBatch, ModuleCallError, ModuleResultError};
 
 /// The memory of a record besides its parts: the struct, its position and its timestamp.
@@ -12,8 +13,8 @@ const RECORD_BYTES: usize = size_of::<(Record, [Timestamp; 4])>();
 /// The memory of a header besides its name and value: the struct, and the allocation of the name.
 const HEADER_BYTES: usize = size_of::<Header>() + 16;
 
-/// The remaining space for the emitted records of one call, counted as memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The space for the emitted records of one call, counted as memory. The fields are the part that is taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutputRoom {
     records: usize,
     bytes: usize,
@@ -31,34 +32,15 @@ impl OutputRoom {
         }
         let (records, bytes) = match verdict {
             Verdict::Drop | Verdict::Reject(_) => (0, 0),
-            Verdict::Pass => (1, held_bytes(input)),
+            Verdict::Pass => (1, held(input.key.as_deref(), input.value.as_deref(), &input.headers)),
             Verdict::Emit(emitted) => (emitted.len(), emitted.iter().map(|emitted| held_instead(emitted, input)).sum()),
         };
-        let records_left = self.records.checked_sub(records);
-        let bytes_left = self.bytes.checked_sub(bytes);
-        let max = Self::default();
-        *self = Self {
-            records: records_left.ok_or_else(|| ModuleResultError::TooManyInAll {
-                item,
-                part: "records",
-                got: (max.records - self.records).saturating_add(records),
-                max: max.records,
-            })?,
-            bytes: bytes_left.ok_or_else(|| ModuleResultError::TooManyInAll {
-                item,
-                part: "bytes of records",
-                got: (max.bytes - self.bytes).saturating_add(bytes),
-                max: max.bytes,
-            })?,
-        };
+        let records = self.records.saturating_add(records);
+        let bytes = self.bytes.saturating_add(bytes);
+        at_most_in_all(item, "records", records, limits::REQUEST_RECORDS_MAX)?;
+        at_most_in_all(item, "bytes of records", bytes, limits::MODULE_OUTPUT_BYTES_MAX)?;
+        *self = Self { records, bytes };
         Ok(())
-    }
-}
-
-impl Default for OutputRoom {
-    /// The space for one call.
-    fn default() -> Self {
-        Self { records: limits::REQUEST_RECORDS_MAX, bytes: limits::MODULE_OUTPUT_BYTES_MAX }
     }
 }
 
@@ -81,10 +63,6 @@ pub(crate) fn check_timestamp(item: usize, emitted: &EmittedRecord) -> Result<()
         }
         _ => Ok(()),
     }
-}
-
-fn held_bytes(Record { key, value, headers }: &Record) -> usize {
-    held(key.as_deref(), value.as_deref(), headers)
 }
 
 fn held_instead(emitted: &EmittedRecord, input: &Record) -> usize {

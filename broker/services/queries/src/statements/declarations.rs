@@ -7,7 +7,7 @@ use levada_api::SqlDone;
 use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{CollectTree, Feature, Operation, Resource, TopicName};
-use levada_processors::{Dependency, ProcessorError, StatementChange, dependants, gives_same_rows, stored_declaration};
+use levada_processors::{Dependency, StatementChange, dependants, gives_same_rows, stored_declaration};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind, PersistentQuery};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
@@ -63,7 +63,7 @@ impl Attempt<'_> {
         }
         let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
         if declaration.schemas.is_some() {
-            self.image.nodes.require(Feature::Schemas).map_err(ProcessorError::from)?;
+            self.require(Feature::Schemas)?;
         }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
         let retention_ms = self.inherited_retention(query.iter(), &BTreeMap::new());
@@ -163,9 +163,7 @@ impl Attempt<'_> {
     pub(super) fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
         let others = self.image.topics.keys().filter(|other| *other != name && *other != own);
         let mut hidden = others.filter(|other| differs_only_by_case(other.as_str(), name.as_str()));
-        if hidden
-            .any(|other| self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(other)).is_err())
-        {
+        if hidden.any(|other| !self.has_access(Operation::Create, Resource::Topic(other))) {
             return Err(SqlError::name_conflict(span, format!("{name} is taken in another case: use another name")));
         }
         Ok(())
@@ -213,7 +211,7 @@ impl Attempt<'_> {
     ) -> Result<Option<CreateTopic>, QueryCause> {
         let exists = self.image.topics.contains_key(name);
         // Without either permission, the error is the same whether the topic exists or not.
-        if exists || self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(name)).is_err() {
+        if exists || !self.has_access(Operation::Create, Resource::Topic(name)) {
             self.authorize(Operation::Describe, Resource::Topic(name))?;
         }
         if exists {

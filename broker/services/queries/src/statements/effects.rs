@@ -131,8 +131,7 @@ impl Attempt<'_> {
         };
         let name = user_topic(&name, self.span)?;
         let topic = user_topic(&topic, self.span)?;
-        let may_write = self.service.engine.check_access(self.who, Operation::Write, Resource::Topic(&topic)).is_ok();
-        if !may_write {
+        if !self.has_access(Operation::Write, Resource::Topic(&topic)) {
             return Ok(Vec::new());
         }
         let Some(mut query) = query else { return Ok(Vec::new()) };

@@ -23,7 +23,7 @@ impl Attempt<'_> {
         stages: &[Stage],
         query: QuerySpec,
     ) -> Result<Arc<ProcessorSpec>, QueryCause> {
-        self.image.nodes.require(Feature::MaterializedViews).map_err(ProcessorError::from)?;
+        self.require(Feature::MaterializedViews)?;
         for stage in stages {
             let spec = to_spec(&stage.document, String::new()).map_err(ProcessorError::Document)?;
             spec.modules().try_for_each(|module| self.authorize(Operation::Read, Resource::Module(&module.name)))?;

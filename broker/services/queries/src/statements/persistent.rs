@@ -129,7 +129,7 @@ impl Attempt<'_> {
         // An older node could run the stages, but could not plan the stored text again. Earlier levels have accepted
         // that.
         if let Some(feature) = needs.newest().filter(|feature| feature.level() >= Feature::CurrentRows.level()) {
-            self.image.nodes.require(feature).map_err(ProcessorError::from)?;
+            self.require(feature)?;
         }
         let writes = writes.clone();
         let statement = self.text.to_owned();
@@ -203,8 +203,8 @@ impl Attempt<'_> {
     /// The error for a query that prevents a statement; `relation` is such as "reads orders". It asks only for what the
     /// caller can do.
     pub(super) fn in_the_way(&self, query: &QuerySpec, relation: &str, span: Span) -> SqlError {
-        let allowed = self.service.engine.check_access(self.who, Operation::Delete, Resource::Processor(query.name()));
-        let remedy = if allowed.is_ok() { "TERMINATE it first" } else { "ask an operator to end it" };
+        let allowed = self.has_access(Operation::Delete, Resource::Processor(query.name()));
+        let remedy = if allowed { "TERMINATE it first" } else { "ask an operator to end it" };
         SqlError::name_conflict(span, format!("{} {relation}: {remedy}", self.describe_query(query)))
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use levada_engine::{Message, NewSchema, PreparedSchemas, RegistryError, Schema, Shape};
 use levada_model::{Compatibility, DecodedSchemas, Feature, RecordPart, SchemaId, SchemaType, Subject, TopicName};
-use levada_processors::ProcessorError;
 use levada_processors::{misfits, shape_of, type_of};
 use levada_sql::plan::{self, PersistentQuery, WrittenSchema, WrittenSchemas, copied_path};
 use levada_sql::{SqlError, Type};
@@ -118,7 +117,7 @@ impl Attempt<'_> {
                 shape = self.with_wide_decimals(shape, query);
             }
             if new.has_connect_types {
-                self.image.nodes.require(Feature::ConnectSinks).map_err(ProcessorError::from)?;
+                self.require(Feature::ConnectSinks)?;
                 shape = match shape {
                     Shape::Struct(_) => shape.map_parts(&|_, column| column.with_connect_times(new.kind)),
                     value => value.with_connect_times(new.kind),

@@ -5,7 +5,7 @@
 
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Feature, Operation, Resource, TopicName};
-use levada_processors::{Dependency, ProcessorError, StatementChange, StoredView, dependants, is_same_definition};
+use levada_processors::{Dependency, StatementChange, StoredView, dependants, is_same_definition};
 use levada_sql::plan::{IfExists, ObjectKind, Plan, QueryPlan, ViewPlan};
 use levada_sql::{Span, SqlError};
 
@@ -50,7 +50,7 @@ impl Attempt<'_> {
         let view = StoredView::text_of(reads, self.text);
         let declaration = Some(self.to_stored_source(Ok(view), replaces, span)?);
         for feature in [Feature::Views].into_iter().chain(query.needs.newest()) {
-            self.image.nodes.require(feature).map_err(ProcessorError::from)?;
+            self.require(feature)?;
         }
         Ok(Command::Declare { name, declaration })
     }

@@ -154,7 +154,7 @@ fn bytes_with_another_digest_are_rejected() {
     let bench = Bench::new();
     let wasm = Bytes::from(Guest::new().build());
     let refusal = bench.host.load(ModuleDigest([7; 32]), &|| Ok(wasm.clone())).err().expect("rejected");
-    assert!(refusal.is_hosts(), "{refusal}");
+    assert!(matches!(refusal, ModuleLoadError::Host { .. }), "{refusal}");
     let lost = bench.host.load(ModuleDigest::of(&wasm), &|| Err(io::Error::other("the disk is gone"))).err();
     assert!(matches!(lost, Some(ModuleLoadError::Host { reason }) if reason == "the disk is gone"));
 }

@@ -146,7 +146,7 @@ fn a_call_fails_as_busy_while_all_memory_is_in_use() {
     assert!(matches!(answer, Err(ModuleCallError::Busy(_))), "{answer:?}");
     let starved = Bench::with(|options| options.instances_max = 0);
     let refusal = starved.compile(Guest::new().build()).err().expect("rejected");
-    assert!(refusal.is_hosts(), "{refusal}");
+    assert!(matches!(refusal, ModuleLoadError::Host { .. }), "{refusal}");
 }
 
 #[test]

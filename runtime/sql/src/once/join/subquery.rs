@@ -85,15 +85,9 @@ impl Subquery {
         let mut start = b"{".to_vec();
         json::write_string(column, &mut start);
         start.push(b':');
-        let equalities = values.iter().map(|[left, right]| {
-            Expr::new(
-                ExprKind::Binary {
-                    operator: Comparison::Equal,
-                    left: left.clone().into(),
-                    right: right.clone().into(),
-                },
-                left.span,
-            )
+        let equalities = values.iter().cloned().map(|[left, right]| {
+            let span = left.span;
+            Expr::new(ExprKind::Binary { operator: Comparison::Equal, left: left.into(), right: right.into() }, span)
         });
         let exists = ExistsState {
             start,

@@ -187,10 +187,7 @@ impl Outputs {
     }
 
     pub(in crate::plan) fn values(&self) -> Vec<&Expr> {
-        let open = self.open.iter().filter_map(|spread| match &spread.item {
-            SelectItem::Fields { value, .. } => Some(value),
-            _ => None,
-        });
+        let open = self.open.iter().filter_map(|spread| spread.item.value());
         self.named.iter().map(|output| &output.value).chain(open).collect()
     }
 

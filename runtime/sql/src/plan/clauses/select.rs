@@ -229,14 +229,9 @@ impl<'a> Select<'a> {
         self.check_equal_values(&distinct);
         let has_calls = self.results().into_iter().any(|value| self.names.find_aggregate(value).is_some());
         if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
-            let values = self
-                .outputs
-                .named
-                .iter_mut()
-                .map(|output| &mut output.value)
-                .chain(&mut self.having)
-                .chain(&mut self.qualify);
-            let values = values.chain(&mut self.distinct_on).chain(self.order.iter_mut().map(|item| &mut item.value));
+            let selected = self.outputs.named.iter_mut().map(|output| &mut output.value);
+            let order = self.distinct_on.iter_mut().chain(self.order.iter_mut().map(|item| &mut item.value));
+            let values = selected.chain(&mut self.having).chain(&mut self.qualify).chain(order);
             meanings::settle_results(values, &groups, &self.names);
             self.aggregate_keyed_columns(&groups)?;
             self.outputs.note_changes();

@@ -56,14 +56,7 @@ impl Declaration {
         let meanings = columns.iter().filter_map(|column| Some((column.name.clone(), column.meaning()?)));
         let selected =
             Selected { meanings: ColumnMeanings(meanings.collect()), is_mirrored: true, ..Selected::default() };
-        Ok(Self {
-            name: name.to_owned(),
-            topic: name.to_owned(),
-            row,
-            is_read_only: false,
-            schemas: None,
-            selected: Some(selected),
-        })
+        Ok(Self { name: name.to_owned(), topic: name.to_owned(), row, selected: Some(selected), ..Self::default() })
     }
 
     /// Notes whether other tables inherit from the mirrored one. It lacks their rows, so its queries warn.

@@ -149,7 +149,9 @@ fn uses_of(rows: &Relation) -> Vec<ClockUse> {
         let is_of_rows = matches!(&rows.operation, Operation::Aggregate(aggregate) if aggregate.calls.calls == *text);
         let inputs = if is_of_rows { &rows.inputs[..] } else { &[] };
         match parse_select_list(text) {
-            Ok(items) => items.iter().filter_map(value_of).for_each(|expr| add_uses(expr, inputs, false, &mut uses)),
+            Ok(items) => {
+                items.iter().filter_map(SelectItem::value).for_each(|expr| add_uses(expr, inputs, false, &mut uses))
+            }
             Err(error) => add_uses(&Expr::call("NOW", Vec::new(), error.span), &[], false, &mut uses),
         }
     }
@@ -161,7 +163,7 @@ fn expressions_of(operation: &Operation) -> (Vec<&Expr>, Vec<&String>) {
     let trees = match operation {
         Operation::Scan(_) | Operation::OneRow | Operation::Union { .. } | Operation::Sort(_) => Vec::new(),
         Operation::Filter(conditions) => conditions.iter().collect(),
-        Operation::Project(items) => items.iter().filter_map(value_of).collect(),
+        Operation::Project(items) => items.iter().filter_map(SelectItem::value).collect(),
         Operation::Join(join) => join.on.iter().flatten().flatten().collect(),
         Operation::OnceJoin(join) => {
             let of_result = match &join.result {
@@ -177,13 +179,6 @@ fn expressions_of(operation: &Operation) -> (Vec<&Expr>, Vec<&String>) {
         Operation::Aggregate(aggregate) => return (Vec::new(), texts_of_aggregate(&aggregate.calls)),
     };
     (trees, Vec::new())
-}
-
-fn value_of(item: &SelectItem) -> Option<&Expr> {
-    match item {
-        SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
-        SelectItem::All { .. } => None,
-    }
 }
 
 /// Adds the largest parts of an expression that read only the clock. `is_required`: a row must meet the expression.

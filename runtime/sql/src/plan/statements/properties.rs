@@ -169,8 +169,7 @@ impl<'a> Properties<'a> {
             _ => Ok(NamedSchema {
                 id: self.number(&id, 1..=i32::MAX.cast_unsigned())?,
                 full_name: name.or(old_name).map(|name| name.value.clone()),
-                has_connect_types: connect
-                    .map_or(Ok(false), |property| word(property, &[("true", true), ("false", false)]))?,
+                has_connect_types: connect.is_some() && self.is_true("CONNECT_TYPES")?,
             }),
         }
     }

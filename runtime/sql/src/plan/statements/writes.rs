@@ -193,6 +193,11 @@ impl Inserter {
         })
     }
 
+    /// The indexes of the declared columns that the statement names.
+    fn named_indexes(&self) -> impl Iterator<Item = usize> {
+        self.places.iter().filter_map(|(place, _)| if let Place::Column(index) = place { Some(*index) } else { None })
+    }
+
     /// A key has the rules of a query, so that the same expression finds its row again.
     fn json_target(&self, place: &Place) -> Option<JsonTarget> {
         match place {
@@ -215,11 +220,7 @@ impl Inserter {
 
     /// A row of a table replaces the whole row of its key.
     fn missing_columns_warning(&self) -> Result<Option<String>, SqlError> {
-        let named: Vec<_> = self
-            .places
-            .iter()
-            .filter_map(|(place, _)| if let Place::Column(index) = place { Some(&self.columns[*index]) } else { None })
-            .collect();
+        let named: Vec<_> = self.named_indexes().map(|index| &self.columns[index]).collect();
         let written = self.target.written_columns()?;
         let missing = written.iter().filter(|column| !named.contains(column));
         let missing: Vec<_> = missing.map(|column| Name::exact(&column.name)).collect();
@@ -324,10 +325,7 @@ impl Inserter {
 
     /// The JSON for a schema. It lacks the columns that the statement does not name, so that they get their defaults.
     fn encoded_value(&self, schema: &SinkSchema, row: &[Value<'_>]) -> Option<Vec<u8>> {
-        let mut named = self.places.iter().filter_map(|(place, _)| match place {
-            Place::Column(index) => Some((&self.columns[*index], &row[*index])),
-            _ => None,
-        });
+        let mut named = self.named_indexes().map(|index| (&self.columns[index], &row[index]));
         let mut out = Vec::new();
         if self.target.row.format.unwrapped {
             encoded::write(

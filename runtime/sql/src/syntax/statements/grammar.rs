@@ -225,8 +225,7 @@ impl<'a> Parser<'a> {
 
     pub(in crate::syntax) fn values(&mut self) -> Result<(Vec<Expr>, Span), SqlError> {
         let start = self.peek().span;
-        self.expect("(")?;
-        Ok((self.in_parentheses(Self::expression)?, self.since(start)))
+        Ok((self.row_values()?, self.since(start)))
     }
 
     fn drop(&mut self) -> Result<StatementKind, SqlError> {

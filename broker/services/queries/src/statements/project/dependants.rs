@@ -157,11 +157,7 @@ impl Comparison<'_> {
     }
 
     fn may_alter(&self, query: &QuerySpec) -> bool {
-        self.real
-            .service
-            .engine
-            .check_access(self.real.who, Operation::Alter, Resource::Processor(query.name()))
-            .is_ok()
+        self.real.has_access(Operation::Alter, Resource::Processor(query.name()))
     }
 
     /// It plans as the owner of the query, because the caller may not see what the query uses. The caller learns

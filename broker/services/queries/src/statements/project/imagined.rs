@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
 use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicId, TopicName};
-use levada_processors::{ProcessorError, StatementChange, stored_declaration};
+use levada_processors::{StatementChange, stored_declaration};
 use levada_sql::plan::{CreatePlan, FunctionDeclaration, ObjectKind, Plan, Settings, topics_to_sample};
 use levada_sql::{Span, SqlError};
 use levada_threads::{boxed, random_id};
@@ -156,7 +156,7 @@ impl Attempt<'_> {
             declaration.selected = None;
         }
         if declaration.schemas.is_some() {
-            self.image.nodes.require(Feature::Schemas).map_err(ProcessorError::from)?;
+            self.require(Feature::Schemas)?;
         }
         let stored = self.to_stored_source(
             serde_json::to_string(&declaration),

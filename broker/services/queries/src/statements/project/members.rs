@@ -14,7 +14,7 @@ use levada_model::{
     CollectTree, DefinitionKind, Feature, GroupName, InletName, ModuleName, Operation, ProcessorName, ProjectMember,
     ProjectName, Resource, Subject, TopicName,
 };
-use levada_processors::{ProcessorError, StatementChange};
+use levada_processors::StatementChange;
 use levada_sql::plan::{ObjectKind, Plan};
 use levada_sql::{Span, SqlError};
 use levada_threads::boxed;
@@ -42,10 +42,7 @@ impl Comparison<'_> {
         let Some(name) = &request.project else { return Ok(None) };
         let name = ProjectName::new(name)
             .map_err(|error| QueryCause::Field { field: "project", reason: error.to_string() })?;
-        real.image
-            .nodes
-            .require(Feature::ProjectNames)
-            .map_err(|older| QueryCause::from(ProcessorError::from(older)))?;
+        real.require(Feature::ProjectNames)?;
         let mut wanted: BTreeSet<_> = request.members.iter().cloned().collect_tree();
         for step in steps.iter().filter(|step| step.definition.file.is_some()) {
             let definition = &step.definition;
@@ -172,10 +169,6 @@ impl Attempt<'_> {
             }
             DefinitionKind::Grant => self.has_access(Operation::Alter, Resource::Cluster),
         }
-    }
-
-    fn has_access(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.service.engine.check_access(self.who, operation, resource).is_ok()
     }
 }
 

@@ -144,9 +144,9 @@ impl Select<'_> {
         }
         if wanted.has_spreads || self.query.is_distinct {
             for (index, spread) in open.iter().enumerate() {
-                let object = match &spread.item {
-                    SelectItem::Fields { value, .. } => value.clone(),
-                    _ => self.names.column_of(0, &Name::exact("ROWVALUE"), self.query.span)?,
+                let object = match spread.item.value() {
+                    Some(value) => value.clone(),
+                    None => self.names.column_of(0, &Name::exact("ROWVALUE"), self.query.span)?,
                 };
                 self.outputs.push(spread_column(index), object)?;
             }
@@ -206,22 +206,15 @@ fn in_common_types(
     let mut outputs = Outputs::default();
     for column in &rows.columns {
         let value = Expr::column(&column.name, Span::default());
-        match wanted
-            .names
-            .iter()
-            .position(|name| name.as_ref() == Some(&column.name))
-            .map(|at| &heading.columns[at].sql_type)
-        {
-            Some(common) if *common != column.sql_type => {
-                outputs.push(column.name.clone(), trees::cast(value, common))?
-            }
-            Some(_) => outputs.push(column.name.clone(), value)?,
-            None if wanted.fields.iter().any(|field| field.text == column.name) => {
-                outputs.push(column.name.clone(), value)?
-            }
-            None if wanted.has_spreads && column.name.starts_with('*') => outputs.push(column.name.clone(), value)?,
-            None => (),
-        }
+        let position = wanted.names.iter().position(|name| name.as_ref() == Some(&column.name));
+        let value = match position.map(|at| &heading.columns[at].sql_type) {
+            Some(common) if *common != column.sql_type => trees::cast(value, common),
+            Some(_) => value,
+            None if wanted.fields.iter().any(|field| field.text == column.name) => value,
+            None if wanted.has_spreads && column.name.starts_with('*') => value,
+            None => continue,
+        };
+        outputs.push(column.name.clone(), value)?;
     }
     rows.select(Vec::new(), outputs, &names)
 }
