@@ -13,7 +13,9 @@ use levada_engine::{EngineHandle, UploadTarget};
 use levada_log::Removal;
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
-use levada_model::{BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName};
+use levada_model::{
+    BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName, ordered,
+};
 use levada_object_store::{Store, names};
 use levada_threads::boxed;
 
@@ -190,7 +192,7 @@ async fn read_saved_ranges(engine: &EngineHandle) -> Vec<SavedRange> {
         reads.extend(topic.rows().map(|(partition, _)| SavedRange::read(engine, topic.id, partition)));
     }
     let mut saved_ranges = join_all(reads).await;
-    saved_ranges.sort_unstable_by_key(|range| (range.topic, range.partition));
+    ordered::sort_by_key(&mut saved_ranges, |range| (range.topic, range.partition));
     saved_ranges
 }
 

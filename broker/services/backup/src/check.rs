@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_iceberg::has_references;
 use levada_metadata::{BadObject, Image, TableRow, TierRow};
-use levada_model::{BackupId, ModuleDigest, Principal, TopicId, TopicName};
+use levada_model::{BackupId, ModuleDigest, Principal, TopicId, TopicName, ordered};
 use levada_object_store::names::{self, BackupKind};
 use levada_object_store::{Listed, Store, StoreError};
 use levada_threads::{CpuWork, boxed, run_for};
@@ -187,7 +187,9 @@ impl<'a> Check<'a> {
                 }
             }
         }
-        findings.bad.sort_by_key(|(bad, _)| (bad.partition, bad.offsets.as_ref().map(|offsets| offsets.start)));
+        ordered::sort_by_key(&mut findings.bad, |(bad, _)| {
+            (bad.partition, bad.offsets.as_ref().map(|offsets| offsets.start))
+        });
         Ok(findings)
     }
 

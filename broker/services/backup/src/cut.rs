@@ -13,7 +13,7 @@ use futures_util::future::{join, join_all};
 use levada_coordinator::SavedGroup;
 use levada_engine::{ANSWER_WAIT_MAX, BackupStep, EngineHandle, HeldProcessors, UploadTarget};
 use levada_metadata::{Command, Image, StateLayout, TopicImage};
-use levada_model::{GroupName, NodeId, Principal, ProcessorName, TierConfig};
+use levada_model::{CollectTree, GroupName, NodeId, Principal, ProcessorName, TierConfig};
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -52,7 +52,7 @@ impl OpenCut {
         let holding = engine.take_backup_step(hold, BackupStep::HOLD_ANSWER_WAIT).await;
 
         // The positions come first, so that a processor that was not held repeats rows, and skips none.
-        let names: BTreeSet<_> = image.processors.keys().chain(image.states.keys()).collect();
+        let names: BTreeSet<_> = image.processors.keys().chain(image.states.keys()).collect_tree();
         let groups = join_all(names.iter().map(|name| read_positions(engine, name)));
         let (groups, caught_up) = join(groups, timeout(READ_WAIT_MAX, engine.catch_up())).await;
         let held_image = engine.image();
@@ -65,7 +65,7 @@ impl OpenCut {
         let held = names.into_iter().zip(&groups).filter(|(name, group)| {
             group.is_some() && (!image.processors.contains_key(*name) || was_held(name, &answers))
         });
-        let held = held.map(|(name, _)| name.clone()).collect();
+        let held = held.map(|(name, _)| name.clone()).collect_tree();
         let saved_ranges = saved_ranges.into_iter().flatten().filter(|range| range.is_confirmed).collect();
         Self { id, image, held_image, held, groups: groups.into_iter().flatten().collect(), saved_ranges }
     }
@@ -73,7 +73,7 @@ impl OpenCut {
     /// Replaces the saved ranges of its partitions, and the earlier offsets of the groups of processors.
     pub(crate) fn replace_in(&self, positions: &mut Positions) {
         self.saved_ranges.iter().for_each(|range| positions.set_saved_range(*range));
-        let names: BTreeSet<_> = self.groups.iter().map(|group| &group.name).collect();
+        let names: BTreeSet<_> = self.groups.iter().map(|group| &group.name).collect_tree();
         positions.groups.retain(|group| !names.contains(&group.name));
         positions.groups.extend(self.groups.iter().filter(|group| !group.offsets.is_empty()).cloned());
     }
@@ -85,7 +85,7 @@ impl OpenCut {
 
     /// Lets the nodes compact and delete again. Returns those that have not done so since the hold.
     pub(crate) async fn end(&self, engine: &EngineHandle) -> BTreeSet<NodeId> {
-        engine.take_backup_step(BackupStep::End { id: self.id }, ANSWER_WAIT_MAX).await.into_keys().collect()
+        engine.take_backup_step(BackupStep::End { id: self.id }, ANSWER_WAIT_MAX).await.into_keys().collect_tree()
     }
 
     /// Ends the cut, and adds it to the positions of the backup with this image.
@@ -105,7 +105,7 @@ impl OpenCut {
         }));
         let tails = tails.await.into_iter().flatten().collect();
         let keepers = self.end(engine).await;
-        let exact: BTreeSet<_> = self.saved_ranges.iter().map(|range| (range.topic, range.partition)).collect();
+        let exact: BTreeSet<_> = self.saved_ranges.iter().map(|range| (range.topic, range.partition)).collect_tree();
         let mut ends = BTreeSet::new();
         for topic in written_topics(image) {
             let earlier = self.held_image.topics.by_id(topic.id).map(|(_, earlier)| earlier);
@@ -135,7 +135,7 @@ impl OpenCut {
                 }
             }
         }
-        let held = self.held.iter().filter(|name| self.is_unchanged(name, image)).cloned().collect();
+        let held = self.held.iter().filter(|name| self.is_unchanged(name, image)).cloned().collect_tree();
         positions.cut = Some(Cut { held, ends, tails });
         self.keep_tables(image);
     }
@@ -169,7 +169,7 @@ impl OpenCut {
 /// The topics that processors write, with their internal ones, each once.
 fn written_topics(image: &Image) -> impl Iterator<Item = &TopicImage> {
     let outputs = image.processors.values().flat_map(|processor| processor.spec.outputs());
-    let names: BTreeSet<_> = outputs.chain(image.states.keys().flat_map(StateLayout::topic_names)).collect();
+    let names: BTreeSet<_> = outputs.chain(image.states.keys().flat_map(StateLayout::topic_names)).collect_tree();
     names.into_iter().filter_map(|name| image.topics.get(&name).map(|topic| &**topic))
 }
 
@@ -196,7 +196,8 @@ async fn set_internal_tiers(engine: &EngineHandle) {
     if names.is_empty() {
         return;
     }
-    let config = BTreeMap::from([(TierConfig::ENABLE.to_owned(), is_wanted.then_some(true.into()))]);
+    let mut config = BTreeMap::new();
+    config.insert(TierConfig::ENABLE.to_owned(), is_wanted.then_some(true.into()));
     let changes = names.into_iter().map(|name| Command::AlterTopic {
         name,
         if_version: None,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, HealthChange, Image, StoreChange, StoreHealth};
-use levada_model::{Feature, Principal, StoreId, TopicId};
+use levada_model::{CollectTree, Feature, Principal, StoreId, TopicId};
 use levada_object_store::names::{self, Name};
 use levada_object_store::{Sighting, Store};
 use levada_threads::boxed;
@@ -78,13 +78,13 @@ impl Health {
     ) -> Result<(), BackupError> {
         let known = self.known();
         sightings.retain(|key, sighting| *sighting == Sighting::Repaired || !known.is_bad(key));
-        let topics: BTreeSet<_> = sightings.keys().filter_map(|key| topic_of(key)).collect();
+        let topics: BTreeSet<_> = sightings.keys().filter_map(|key| topic_of(key)).collect_tree();
         if topics.is_empty() {
             return Ok(());
         }
         let mut known = known.bad;
         known.retain(|bad| topic_of(bad.key()).is_some_and(|topic| topics.contains(&topic)));
-        let suspects = known.iter().map(|bad| bad.key().to_owned()).chain(sightings.into_keys()).collect();
+        let suspects = known.iter().map(|bad| bad.key().to_owned()).chain(sightings.into_keys()).collect_tree();
         let findings = self.check(store, Depth::Sizes, suspects, Some(&topics)).await?;
         if known.is_empty() && findings.bad.is_empty() {
             return Ok(());
@@ -125,8 +125,8 @@ impl Health {
         if findings.bad.is_empty() {
             return Ok(findings);
         }
-        let found: BTreeSet<_> = findings.bad.iter().map(|(bad, _)| bad.key().to_owned()).collect();
-        let topics = found.iter().filter_map(|key| topic_of(key)).collect();
+        let found: BTreeSet<_> = findings.bad.iter().map(|(bad, _)| bad.key().to_owned()).collect_tree();
+        let topics = found.iter().filter_map(|key| topic_of(key)).collect_tree();
         let again = Check::new(store, Depth::Sizes, &found);
         findings.bad = self.check_once(store, &again, Some(&topics), only.is_none()).await?.bad;
         findings.bad.retain(|(bad, _)| found.contains(bad.key()));

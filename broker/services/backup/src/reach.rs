@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use levada_metadata::{Image, ObjectKind, TableRow, TierRow};
-use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_model::{CollectTree, ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_object_store::{Entry, Listed, ManifestFacts, Store, StoreError, names};
 
 /// The row of a partition's tier, or of a table.
@@ -86,7 +86,7 @@ impl<'a> Row<'a> {
                     let bytes = read.clone().ok().flatten();
                     (key, Needed { content: Content::Table, bytes, error: read.err() })
                 });
-                Ok(files.collect())
+                Ok(files.collect_tree())
             }
         }
     }
@@ -119,7 +119,7 @@ async fn reach_tier(
     let contents = tier.contents(manifest, Offset(0)).await;
     let contents = match contents {
         Err(error) if error.is_damage() => {
-            return Ok([(key, Needed { content, bytes: None, error: Some(error) })].into());
+            return Ok([(key, Needed { content, bytes: None, error: Some(error) })].into_iter().collect_tree());
         }
         contents => contents?,
     };

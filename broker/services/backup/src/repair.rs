@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use levada_engine::{Repair, RepairError};
 use levada_iceberg::version_hint;
 use levada_metadata::{BadObject, ObjectKind};
-use levada_model::{PartitionIndex, Principal, TopicId};
+use levada_model::{CollectTree, PartitionIndex, Principal, TopicId};
 use levada_object_store::{ManifestFacts, Store, StoreError, names};
 use levada_threads::boxed;
 
@@ -67,7 +67,7 @@ pub(crate) async fn verify(
         findings.bad.retain(|(bad, _)| tried.insert(bad.path.clone(), bad.clone()).is_none());
         let had_manifest = repairs.repair_all(&findings).await?;
         back_up(health, who, BACKUP_WAIT_DEFAULT).await?;
-        let suspects = tried.values().map(|bad| bad.key().to_owned()).collect::<BTreeSet<_>>();
+        let suspects = tried.values().map(|bad| bad.key().to_owned()).collect_tree::<BTreeSet<_>>();
         findings = health.check_with(store, if had_manifest { depth } else { Depth::Sizes }, suspects).await?;
     }
     let mut bad = Vec::new();

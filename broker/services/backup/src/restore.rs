@@ -17,7 +17,7 @@ use futures_util::future::{join_all, try_join_all};
 use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
 use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
-use levada_model::{Clock, ModuleDigest, StoreId, Timestamp};
+use levada_model::{Clock, CollectTree, ModuleDigest, StoreId, Timestamp};
 use levada_object_store::names::BackupKind;
 use levada_object_store::{Entry, Store, StoreError, StoreRoot, Tier};
 use levada_tables::without_objects;
@@ -206,8 +206,8 @@ impl Writer<'_> {
         }
         image.store = Some(Arc::new(own));
         let files = bad.iter().filter(|bad| bad.kind == ObjectKind::Table);
-        let keys = files.clone().map(|bad| bad.key().to_owned()).collect();
-        for name in files.filter_map(|bad| bad.topic.as_ref()).collect::<BTreeSet<_>>() {
+        let keys = files.clone().map(|bad| bad.key().to_owned()).collect_tree();
+        for name in files.filter_map(|bad| bad.topic.as_ref()).collect_tree::<BTreeSet<_>>() {
             let topic = image.topics[name].id;
             let stored = Arc::make_mut(image.stored.get_mut(&topic).expect("the check has found its row"));
             stored.table = Arc::new(without_objects(self.store, topic, &stored.table, &keys, self.now).await?);

@@ -16,7 +16,7 @@ use std::time::Duration;
 use levada_api::RestoredTopic;
 use levada_engine::{EngineHandle, RestoredLogs, TopicError};
 use levada_metadata::{Command, Image, ObjectKind, RestoredTopicSpec, StoreChange, TopicImage};
-use levada_model::{Denied, Feature, Operation, Principal, Resource, TopicId, TopicName};
+use levada_model::{CollectTree, Denied, Feature, Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::Store;
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
@@ -175,7 +175,7 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
 /// Names all missing objects before the copy begins. Only the copy finds changed bytes.
 async fn check_objects(store: &Store, source: &Source) -> Result<(), RestoreTopicError> {
     let suspects = BTreeSet::new();
-    let only = BTreeSet::from([source.topic.id]);
+    let only: BTreeSet<_> = [source.topic.id].into_iter().collect_tree();
     let check = Check::new(store, Depth::Sizes, &suspects);
     let found = check.topics(&[&source.backup.image], Some(&only), &|_, _| ()).await?.bad_objects();
     let bad: Vec<_> = found.iter().filter(|bad| bad.kind != ObjectKind::Table).map(ToString::to_string).collect();

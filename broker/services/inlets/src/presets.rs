@@ -40,7 +40,9 @@ pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderSettin
     let without_options = PutInlet { options: BTreeMap::new(), ..document.clone() };
     let Ok(Value::Object(own)) = serde_json::to_value(without_options) else { unreachable!("a document is an object") };
     fields.extend(own);
-    let mut merged: PutInlet = serde_json::from_value(fields.into()).expect("a preset has the fields of a document");
+    // As text, so that the reader of stored documents is the only one that is compiled.
+    let text = Value::from(fields).to_string();
+    let mut merged: PutInlet = serde_json::from_str(&text).expect("a preset has the fields of a document");
     if document.batch_pointer.is_some() {
         // The preset knows only the members around its own batch.
         merged.options.remove(KEEP_MEMBERS);

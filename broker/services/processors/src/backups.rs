@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_engine::{BackupStep, HeldProcessors};
-use levada_model::{ProcessorName, TopicId};
+use levada_model::{CollectTree, ProcessorName, TopicId};
 use levada_threads::spawn_task;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -86,7 +86,7 @@ impl Processors {
             let nodes = definition.locations.values().map(|location| location.node).collect::<Option<_>>()?;
             Some((definition.name, nodes))
         });
-        Some(held.collect())
+        Some(held.collect_tree())
     }
 
     /// Returns whether this node has kept all that the backup needs.

@@ -7,7 +7,7 @@ use levada_sql::plan::{Declaration, FunctionDeclaration};
 use levada_sql::syntax::{has_call, have_same_body};
 use serde::{Deserialize, Serialize};
 
-use crate::parts::{from_text, to_text};
+use crate::parts::to_text;
 
 /// What a stored text defines.
 #[derive(Debug)]
@@ -98,10 +98,10 @@ impl CatalogEntry {
 
     /// Each kind needs a member that the others lack.
     pub fn parse(text: &str) -> Self {
-        from_text(text)
+        serde_json::from_str(text)
             .map(Self::Declaration)
-            .or_else(|| from_text(text).map(Self::View))
-            .or_else(|| from_text(text).map(Self::Function))
+            .or_else(|_| serde_json::from_str(text).map(Self::View))
+            .or_else(|_| serde_json::from_str(text).map(Self::Function))
             .unwrap_or(Self::Unreadable)
     }
 

@@ -12,7 +12,7 @@ use levada_metadata::{
     StateImage, StateLayout,
 };
 use levada_model::{
-    LeaderEpoch, ModuleDigest, NodeId, PartitionIndex, ProcessorName, TopicId, TopicName, TransactionalId,
+    CollectTree, LeaderEpoch, ModuleDigest, NodeId, PartitionIndex, ProcessorName, TopicId, TopicName, TransactionalId,
 };
 use levada_partition::PartitionKey;
 use uuid::Uuid;
@@ -240,7 +240,7 @@ impl Definition {
 
     /// The tasks that have transactions.
     pub(crate) fn transactional_tasks(&self) -> BTreeSet<TaskId> {
-        if self.is_transactional() { self.locations.keys().copied().collect() } else { BTreeSet::new() }
+        if self.is_transactional() { self.locations.keys().copied().collect_tree() } else { BTreeSet::new() }
     }
 
     /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut
@@ -269,13 +269,13 @@ fn locate_forward_tasks(metadata: &Image, sources: &[TopicName]) -> BTreeMap<Tas
     let locations = topics.flat_map(|topic| {
         topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), TaskLocation::at_leader(row)))
     });
-    locations.collect()
+    locations.collect_tree()
 }
 
 /// It follows the first partition of the view's topic, because a view need not have a source.
 fn locate_view_task(metadata: &Image, sink: &TopicName) -> BTreeMap<TaskId, TaskLocation> {
     let first = metadata.topics.get(sink).and_then(|topic| topic.partitions.first());
-    first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect()
+    first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect_tree()
 }
 
 /// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its
@@ -296,5 +296,5 @@ fn locate_window_tasks(
         (task, row.unwrap_or(&log.partitions[index]))
     });
     let inputs = rows.clone().take(layout.task_count as usize).map(|(_, row)| row.clone()).collect();
-    (rows.map(|(task, row)| (task, TaskLocation::at_leader(row))).collect(), inputs)
+    (rows.map(|(task, row)| (task, TaskLocation::at_leader(row))).collect_tree(), inputs)
 }

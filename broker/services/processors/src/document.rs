@@ -12,6 +12,7 @@ use levada_metadata::{
     Guarantee, ProcessorSpec, ProcessorStep, SinkFormat, SourceKey, SourceSpec, SourceTime, StartPosition,
 };
 use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
+use levada_model::ordered;
 
 use crate::fields::{Errors, key_pointers};
 use operator::operator;
@@ -66,8 +67,7 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
 
 /// Whether the document states no `commit_interval_ms`. The spec then has the default.
 pub(crate) fn lacks_commit_interval(spec: &ProcessorSpec) -> bool {
-    serde_json::from_str::<ProcessorDocument>(&spec.document)
-        .is_ok_and(|document| document.commit_interval_ms.is_none())
+    spec.document.parse::<ProcessorDocument>().is_ok_and(|document| document.commit_interval_ms.is_none())
 }
 
 /// Converts the field `steps` alone.
@@ -126,7 +126,7 @@ fn sources(document: &ProcessorDocument, errors: &mut Errors) -> Vec<SourceSpec>
         sources.extend(topic.zip(start).map(|(topic, start)| SourceSpec { topic, start, name, group_by, timestamp }));
     }
     if let Some(join) = &document.join {
-        sources.sort_by_key(|source| source.topic.as_str() != join.left.topic);
+        ordered::sort_by_key(&mut sources, |source| source.topic.as_str() != join.left.topic);
     }
     sources
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use levada_engine::{EngineHandle, ModuleUser, PartitionHandle};
 use levada_extension::{Aggregator, CallBatch, ModuleWork, Moment};
 use levada_metadata::ProcessorSpec;
-use levada_model::{ModuleDigest, ModuleRef, Offset, Timestamp, TopicName};
+use levada_model::{CollectTree, ModuleDigest, ModuleRef, Offset, Timestamp, TopicName};
 use levada_streams::{PendingRows, supports_merge};
 use levada_threads::{boxed, run_blocking};
 use parking_lot::Mutex;
@@ -350,7 +350,7 @@ impl MemoryRun {
             let counted = self.tally.lock().counts.findings.total() - total_before;
             if counted > 0 {
                 // Few runs need this future, and all would have its size.
-                Box::pin(self.note_flaws(&batch, judged.flawed_offsets().collect(), counted)).await;
+                Box::pin(self.note_flaws(&batch, judged.flawed_offsets().collect_tree(), counted)).await;
             }
         }
         let Some(operator) = &self.operator else {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use levada_api::ProcessorDocument;
 use levada_metadata::{Image, Migrations, ProcessorSpec};
-use levada_model::{Offset, TopicName};
+use levada_model::{CollectTree, Offset, TopicName};
 use levada_sql::plan::lost_columns;
 
 use crate::catalog::{CatalogEntry, stored_declaration};
@@ -34,13 +34,13 @@ pub(crate) fn migrations_for<'a>(
 
 /// In the order of their offsets.
 pub(crate) fn incompatible_ranges(spec: &ProcessorSpec, migrations: &Migrations) -> Vec<IncompatibleRange> {
-    let document = serde_json::from_str::<ProcessorDocument>(&spec.document).ok();
+    let document = spec.document.parse::<ProcessorDocument>().ok();
     let mut ranges = Vec::new();
     for (offsets, migration) in migrations.ranges() {
         let declaration = migration.declaration.as_ref().and_then(|text| CatalogEntry::parse(text).into_declaration());
         let lost = document.clone().zip(declaration).map(|(document, source)| lost_columns(document, &source));
         if lost.as_ref().is_none_or(|lost| !lost.is_empty()) {
-            let columns = lost.into_iter().flatten().map(|column| column.name.text).collect();
+            let columns = lost.into_iter().flatten().map(|column| column.name.text).collect_tree();
             ranges.push(IncompatibleRange { offsets, columns });
         }
     }

@@ -11,6 +11,7 @@ use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats, ModuleVersion};
 use levada_model::{
     ClusterError, Feature, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
+    ordered,
 };
 use levada_peers::PeerCall;
 use parking_lot::Mutex;
@@ -166,7 +167,7 @@ impl NodeReports {
                 *last = page;
             }
         }
-        lines.sort_by_key(|(_, entry)| entry.line.time);
+        ordered::sort_by_key(&mut lines, |(_, entry)| entry.line.time);
         for (node, TracedLine { line, topics }) in lines {
             log.lines.write(line.time, line.level, &format!("node {node}: {}", line.message), topics);
         }

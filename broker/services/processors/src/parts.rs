@@ -1,9 +1,10 @@
 //! The parts of a document that the metadata store as JSON text, and the error for a part that cannot run.
 
+use std::str::FromStr;
+
 use levada_extension::JsonPointerError;
 use levada_sql::SqlError;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use crate::error::ProcessorError;
@@ -52,11 +53,11 @@ pub(crate) fn to_text(part: &impl Serialize) -> String {
 }
 
 /// Reads the text of a part; none if a newer version has written a field that this one does not know.
-pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
-    serde_json::from_str(text).ok()
+pub(crate) fn from_text<T: FromStr>(text: &str) -> Option<T> {
+    text.parse().ok()
 }
 
 /// Reads the text of a part that is needed to run the document.
-pub(crate) fn read_part<T: DeserializeOwned>(text: &str) -> Result<T, InvalidDocument> {
+pub(crate) fn read_part<T: FromStr>(text: &str) -> Result<T, InvalidDocument> {
     from_text(text).ok_or_else(|| InvalidDocument::new("a newer version of the broker has stored it"))
 }

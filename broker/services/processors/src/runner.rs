@@ -17,7 +17,7 @@ use std::time::Duration;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::LogLevel;
 use levada_metadata::{ProcessorImage, find_cycle};
-use levada_model::{PartitionIndex, ProcessorName};
+use levada_model::{CollectTree, PartitionIndex, ProcessorName};
 use levada_partition::{PartitionKey, WaitingReader};
 use levada_threads::WatchedValue;
 use tokio::task::{JoinError, JoinSet};
@@ -170,7 +170,8 @@ impl Runner {
     async fn release_moved(&mut self, engine: &EngineHandle, next: &Definition) {
         let node = engine.node();
         let current = self.current.clone();
-        let moved: BTreeSet<_> = current.iter().flat_map(|current| current.moved_tasks(node, Some(next))).collect();
+        let moved: BTreeSet<_> =
+            current.iter().flat_map(|current| current.moved_tasks(node, Some(next))).collect_tree();
         self.unfenced.retain(|task| !moved.contains(task));
         self.unfenced.extend(next.moved_tasks(node, current.as_ref()));
         let Some(current) = current else { return };

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_metadata::{Image, QuerySpec};
-use levada_model::{ModuleName, ProcessorName, RecordPart, TopicName, Warning, WarningCode};
+use levada_model::{CollectTree, ModuleName, ProcessorName, RecordPart, TopicName, Warning, WarningCode};
 use levada_sql::plan::{
     Catalog, ColumnMeanings, Declaration, FunctionDeclaration, NamedSchema, Review, SchemaFacts, TopicFacts,
     lost_columns, review,
@@ -51,9 +51,9 @@ pub fn column_faults(image: &Image, query: &QuerySpec) -> Vec<Warning> {
         sources.iter().filter(|source| sources.iter().filter(|other| other.topic == source.topic).count() == 1)
     {
         let stages = query.stages.iter().filter_map(|stage| image.processors.get(stage));
-        let documents = stages.filter_map(|stage| serde_json::from_str(&stage.spec.document).ok());
+        let documents = stages.filter_map(|stage| stage.spec.document.parse().ok());
         let lost: Vec<_> = documents.flat_map(|document| lost_columns(document, source)).collect();
-        let names: BTreeSet<_> = lost.iter().map(|column| column.name.text.as_str()).collect();
+        let names: BTreeSet<_> = lost.iter().map(|column| column.name.text.as_str()).collect_tree();
         if !lost.is_empty() {
             let change = if source.is_mirrored() {
                 "a migration has removed or changed: correct the query if necessary"

@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, join_all, try_join_all};
 use levada_engine::EngineHandle;
 use levada_iceberg::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_metadata::{Image, TableCommit, TableRow};
-use levada_model::{Offset, Principal, Timestamp, TopicId, in_background};
+use levada_model::{CollectTree, Offset, Principal, Timestamp, TopicId, in_background};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
 use levada_threads::{CpuWork, boxed, random_id, run_for};
 use tokio::time::{Instant, sleep_until};
@@ -57,7 +57,7 @@ pub async fn reached(
 ) -> Result<BTreeMap<String, Result<Option<u64>, StoreError>>, StoreError> {
     let folder = Folder::new(store.clone(), topic);
     let mut unread: Vec<_> = row.commit.as_ref().map(|commit| folder.key(&metadata_path(commit))).into_iter().collect();
-    let mut reached: BTreeMap<_, _> = unread.iter().map(|key| (key.clone(), Ok(None))).collect();
+    let mut reached: BTreeMap<_, _> = unread.iter().map(|key| (key.clone(), Ok(None))).collect_tree();
     while !unread.is_empty() {
         let keys = unread.split_off(unread.len().saturating_sub(GETS_MAX));
         let all_named = join_all(keys.iter().map(|key| check_file(store, key))).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use levada_engine::{EngineHandle, Service};
 use levada_metadata::Topics;
-use levada_model::{TopicId, TopicName};
+use levada_model::{CollectTree, TopicId, TopicName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ impl Service for TableService {
         let image = self.engine.image();
         let mut before = std::mem::take(running);
         let mut followed = self.followed.lock();
-        let mut changed: BTreeSet<_> = before.keys().copied().collect();
+        let mut changed: BTreeSet<_> = before.keys().copied().collect_tree();
         // A table begins with a change of its topic, too.
         changed.extend(image.topics.changes(&followed).filter_map(|(_, _, topic)| Some(topic?.id)));
         for (name, topic) in changed.into_iter().filter_map(|id| image.topics.by_id(id)) {

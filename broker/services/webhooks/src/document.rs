@@ -12,7 +12,7 @@ use levada_model::limits::{
     WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_CONCURRENCY_MAX, WEBHOOK_TEXT_BYTES_MAX, WEBHOOK_TIMEOUT_MS_DEFAULT,
     WEBHOOK_TIMEOUT_MS_MAX,
 };
-use levada_model::{Feature, GroupName, Principal, Timestamp, TopicName};
+use levada_model::{CollectTree, Feature, GroupName, Principal, Timestamp, TopicName};
 use levada_processors::to_steps;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
@@ -137,10 +137,9 @@ pub(crate) fn describe(image: &Image, queue: &GroupName, webhook: &WebhookImage)
         reply_topic: webhook.replies.as_ref().map(|replies| replies.topic.to_string()),
         reply_with_record: webhook.replies.as_ref().is_some_and(|replies| replies.with_record),
         reply_statuses: webhook.replies.as_ref().map(|replies| replies.statuses.clone()).unwrap_or_default(),
-        warning: webhook
-            .replies
-            .as_ref()
-            .and_then(|replies| image.reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into())),
+        warning: webhook.replies.as_ref().and_then(|replies| {
+            image.reply_cycle_warning(&[&webhook.topic], [replies.topic.clone()].into_iter().collect_tree())
+        }),
         has_headers: !webhook.headers.is_empty(),
         header_names: webhook.headers.keys().cloned().collect(),
         secret: None,
@@ -239,7 +238,8 @@ fn headers(document: &PutWebhook, old: Option<&WebhookImage>) -> Result<BTreeMap
     if given.iter().map(|(name, SecretText(value))| name.len() + value.len()).sum::<usize>() > WEBHOOK_TEXT_BYTES_MAX {
         return Err(format!("all headers together have at most {WEBHOOK_TEXT_BYTES_MAX} bytes"));
     }
-    let headers = given.iter().map(|(name, SecretText(value))| (name.clone(), Secret::new(value.clone()))).collect();
+    let headers =
+        given.iter().map(|(name, SecretText(value))| (name.clone(), Secret::new(value.clone()))).collect_tree();
     to_header_map(&headers).map(|_| headers)
 }
 

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use levada_api::WebhookFailure;
 use levada_engine::{EngineHandle, Service};
 use levada_metadata::WebhookImage;
-use levada_model::GroupName;
+use levada_model::{CollectTree, GroupName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,7 @@ impl Service for WebhookService {
         let engine = &self.senders.engine;
         let image = engine.image();
         let own = image.webhooks.iter().filter(|(queue, _)| engine.queue_coordinator(queue) == Some(engine.node()));
-        let mut own: BTreeMap<_, _> = own.collect();
+        let mut own: BTreeMap<_, _> = own.collect_tree();
         // Only a panic ends a task that is still here.
         tasks.retain(|_, task| !task.handle.is_finished());
         for (queue, task) in tasks.iter() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use levada_model::CollectTree;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
@@ -53,7 +54,7 @@ impl Metadata {
             last_updated_ms: 0,
             last_column_id: RECORD_COLUMNS as i32,
             // The maintenance commands of engines must not delete files: a backup may need them.
-            properties: BTreeMap::from([("gc.enabled".to_owned(), "false".to_owned())]),
+            properties: [("gc.enabled".to_owned(), "false".to_owned())].into_iter().collect_tree(),
             schemas,
             snapshots: Vec::new(),
         }

@@ -298,7 +298,8 @@ impl Draft<'_> {
                 stats,
             });
         }
-        let mut summary = BTreeMap::from([("operation".to_owned(), operation.to_owned())]);
+        let mut summary = BTreeMap::new();
+        summary.insert("operation".to_owned(), operation.to_owned());
         for (status, names) in [
             (Status::Added, ["added-data-files", "added-records", "added-files-size"]),
             (Status::Deleted, ["deleted-data-files", "deleted-records", "removed-files-size"]),

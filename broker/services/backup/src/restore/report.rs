@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use levada_metadata::{BadObject, FinishedBackup, InletLogin, MirrorPassword, ObjectKind, TrialImage};
 use levada_model::{
     BackupId, ClusterId, GroupName, InletName, MirrorName, ModuleName, Offset, PartitionIndex, ProcessorName, StoreId,
-    Timestamp, TopicName,
+    Timestamp, TopicName, ordered,
 };
 use serde::Serialize;
 
@@ -137,7 +137,7 @@ impl RestoreReport {
             principals: image.access.subjects.len(),
             download_bytes: 0,
         };
-        report.paused_queues.sort_unstable();
+        ordered::sort(&mut report.paused_queues);
         for (name, topic) in image.topics.iter().filter(|(name, _)| !name.is_internal()) {
             let list = match image.has_tier(topic.id) {
                 true if topic.is_compacted() => &mut report.compacted_topics,
@@ -157,7 +157,7 @@ impl RestoreReport {
         writeln!(f, "\nSkipped, because these objects are bad:")?;
         self.bad_objects.iter().try_for_each(|bad| writeln!(f, "- {bad}"))?;
         let mut results: Vec<_> = self.bad_objects.iter().map(|bad| self.result_of(bad)).collect();
-        results.sort_unstable();
+        ordered::sort(&mut results);
         results.dedup();
         results.iter().try_for_each(|result| writeln!(f, "{result}"))
     }

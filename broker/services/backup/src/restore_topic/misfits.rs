@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::EngineHandle;
 use levada_metadata::{Image, Misfit, ProcessorSpec, StateLayout};
-use levada_model::{GroupName, ProcessorName, TopicName};
+use levada_model::{CollectTree, GroupName, ProcessorName, TopicName};
 
 use super::RestoreTopic;
 use super::source::Source;
@@ -37,7 +37,7 @@ pub(super) async fn find(
 
 /// The warnings of these processors, with one for each query.
 pub(super) fn warnings(image: &Image, misfits: &[(ProcessorName, Misfit)]) -> impl Iterator<Item = String> {
-    let names: BTreeSet<_> = misfits.iter().filter_map(|(name, _)| image.stages(name).pop()).collect();
+    let names: BTreeSet<_> = misfits.iter().filter_map(|(name, _)| image.stages(name).pop()).collect_tree();
     names.into_iter().filter_map(|name| Some(format!("{name} does not fit: {}", image.restore_warning(&name)?)))
 }
 
@@ -67,7 +67,7 @@ async fn is_as_in_backup(engine: &EngineHandle, name: &ProcessorName, source: &S
         .iter()
         .filter(|saved| saved.name == group)
         .flat_map(|saved| saved.offsets.iter().cloned());
-    let saved: BTreeMap<_, _> = saved.collect();
+    let saved: BTreeMap<_, _> = saved.collect_tree();
     backup.image.processors.get(name).is_some_and(|processor| processor.spec.has_sink(sink))
         && backup.image.reset_epoch(name) == engine.image().reset_epoch(name)
         && engine.positions(&group).await.is_ok_and(|now| now == saved)

@@ -58,7 +58,7 @@ impl ProcessorService {
             }
         };
         let command = Command::Rebuild { id: rebuild.id.clone(), change };
-        self.processors.propose_if(who, command, None, |_| true).await.map(drop)
+        self.processors.propose_if(who, command, None, &|_| true).await.map(drop)
     }
 
     /// The running or failed rebuild of a processor that `who` may see. Its message can quote the records of any of its

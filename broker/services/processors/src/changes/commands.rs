@@ -77,12 +77,12 @@ impl Processors {
                 let updates = update_commands(&known, &processor_updates(&this.engine, &known, &name, &spec).await);
                 let command =
                     this.put_command(&known, &who.without_login(), &name, &spec).await?.with_result_updates(updates);
-                let proposed = this.propose_if(&who, command, Some(&spec), |image| {
+                let fits = &|image: &Image| {
                     is_unchanged(&known, image, &name)
                         && check_processor_share(image, &who, &[&name], &[], this.limit(image)).is_ok()
                         && this.engine.are_modules_active(&checked)
-                });
-                if let Some(change) = proposed.await? {
+                };
+                if let Some(change) = this.propose_if(&who, command, Some(&spec), fits).await? {
                     break (Definition::find(&known, &name), change);
                 }
                 // Another version of a module may be active since the check.
@@ -108,19 +108,7 @@ impl Processors {
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.image(name)?;
-        let this = self.clone();
-        let who = who.clone();
-        let name = name.clone();
-        complete(async move {
-            let changes = this.lock_stages(&name).await;
-            let (known, stages) =
-                this.change_stages(&who, &name, &|_, name| Command::PauseProcessor { name, paused }).await?;
-            let definition = this.definition(&name)?;
-            let stages = this.notify_stages(&known, stages, !paused);
-            drop(changes);
-            all_followed(this, stages).await?.info(&definition).await
-        })
-        .await
+        self.change_and_follow(who, name, Box::new(move |name| Command::PauseProcessor { name, paused }), !paused).await
     }
 
     /// Gives a processor another owner. Returns when the tasks have followed.
@@ -130,16 +118,27 @@ impl Processors {
         name: &ProcessorName,
         owner: Principal,
     ) -> Result<ProcessorInfo, ProcessorError> {
+        let command = Box::new(move |name| Command::SetProcessorOwner { name, owner: owner.clone() });
+        self.change_and_follow(who, name, command, false).await
+    }
+
+    /// Applies a command to each stage, and describes the processor when the tasks have followed. For `retries`, see
+    /// [`notify_stages`](Self::notify_stages).
+    async fn change_and_follow(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &ProcessorName,
+        command: Box<dyn Fn(ProcessorName) -> Command + Send + Sync>,
+        retries: bool,
+    ) -> Result<ProcessorInfo, ProcessorError> {
         let this = self.clone();
         let who = who.clone();
         let name = name.clone();
         complete(async move {
             let changes = this.lock_stages(&name).await;
-            let (known, stages) = this
-                .change_stages(&who, &name, &|_, name| Command::SetProcessorOwner { name, owner: owner.clone() })
-                .await?;
+            let (known, stages) = this.change_stages(&who, &name, &|_, name| command(name)).await?;
             let definition = this.definition(&name)?;
-            let stages = this.notify_stages(&known, stages, false);
+            let stages = this.notify_stages(&known, stages, retries);
             drop(changes);
             all_followed(this, stages).await?.info(&definition).await
         })
@@ -246,7 +245,7 @@ impl Processors {
     ) -> Result<Option<Change>, ProcessorError> {
         // Older nodes know no list of commands.
         let command = if commands.len() == 1 { commands.remove(0) } else { Command::All(commands) };
-        self.propose_if(who, command, None, |image| stages.iter().all(|stage| is_unchanged(known, image, stage))).await
+        self.propose_if(who, command, None, &|image| stages.iter().all(|stage| is_unchanged(known, image, stage))).await
     }
 
     /// Notifies the runners of this node. With `retries`, a stage that is as in `known` starts again if it has failed.
@@ -277,7 +276,7 @@ impl Processors {
 
     /// Changes the metadata for no client. Returns when the internal topics match them.
     pub(crate) async fn propose(self: &Arc<Self>, command: Command) -> Result<(), ProcessorError> {
-        self.propose_if(&Principal::broker(), command, None, |_| true).await.map(drop)
+        self.propose_if(&Principal::broker(), command, None, &|_| true).await.map(drop)
     }
 
     /// The same for `who`, if the newest image meets a condition. `spec` is the document in the command.
@@ -286,7 +285,7 @@ impl Processors {
         who: &Principal,
         command: Command,
         spec: Option<&ProcessorSpec>,
-        condition: impl Fn(&Image) -> bool + Send + Sync,
+        condition: &(dyn Fn(&Image) -> bool + Sync),
     ) -> Result<Option<Change>, ProcessorError> {
         let guarded = &|image: &Image| check_rebuilds(image, &command).is_ok() && condition(image);
         let change = self.engine.propose_if(who, command.clone(), guarded).await.map_err(|error| match error {

@@ -7,7 +7,7 @@ use levada_api::ProcessorTask;
 use levada_engine::{EngineHandle, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::{Command, Flaw, Image, ProcessorSpec, QuerySpec, ResultUpdate, StartPosition};
-use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicName, Warning};
+use levada_model::{CollectTree, GroupName, Offset, PartitionIndex, ProcessorName, TopicName, Warning};
 use levada_sql::plan::Declaration;
 use levada_sql::syntax::have_same_body;
 use levada_threads::boxed;
@@ -152,7 +152,7 @@ pub(crate) fn update_commands(image: &Image, updates: &[(TopicName, ResultUpdate
 /// stored.
 pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName, ResultUpdate)]) -> Vec<Warning> {
     let Some(QuerySpec { writes: name, .. }) = &last.sql.query else { return Vec::new() };
-    let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect();
+    let mut flaws: BTreeSet<&Flaw> = image.flaws_of(&last.sink).collect_tree();
     let mut of_dependants = None;
     for (topic, update) in updates {
         match update {

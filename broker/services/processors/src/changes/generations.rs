@@ -92,7 +92,7 @@ impl Processors {
         if !(has_state && reset.dry_run) && self.activity(name).await? == Activity::Running {
             return Err(ProcessorError::Running);
         }
-        let starts = self.starts(&image.owner, &spec, Some(reset.start), |_, _| None).await?;
+        let starts = self.starts(&image.owner, &spec, Some(reset.start), &|_, _| None).await?;
         let outcome = self.preview(name, &spec, &starts).await?;
         if reset.dry_run {
             return Ok((outcome, None));
@@ -134,7 +134,7 @@ impl Processors {
         owner: &Principal,
         spec: &ProcessorSpec,
     ) -> Result<Vec<SourcePosition>, ProcessorError> {
-        Ok(positions_of(&self.starts(owner, spec, None, |_, _| None).await?))
+        Ok(positions_of(&self.starts(owner, spec, None, &|_, _| None).await?))
     }
 
     /// Where the sources begin, if a document begins or ends a generation.
@@ -150,12 +150,12 @@ impl Processors {
                 None => return self.check_new_version(name, spec).await.map(|()| None),
                 Some(field) if !state.is_empty => return Err(state_conflict(field, before.is_some())),
                 Some(_) => {
-                    self.starts(owner, spec, None, |topic, index| Some(state.layout.position(topic, index)?.into()))
+                    self.starts(owner, spec, None, &|topic, index| Some(state.layout.position(topic, index)?.into()))
                         .await
                 }
             },
             _ if !spec.has_state() => return Ok(None),
-            (None, None) => self.starts(owner, spec, None, |_, _| None).await,
+            (None, None) => self.starts(owner, spec, None, &|_, _| None).await,
             _ if self.activity(name).await? != Activity::Stopped => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
@@ -164,7 +164,7 @@ impl Processors {
             }
             (None, Some(before)) => {
                 let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
-                self.starts(owner, spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
+                self.starts(owner, spec, None, &|topic, index| Position::find(&committed, &before, topic, index)).await
             }
         };
         starts.map(Some)
@@ -221,7 +221,7 @@ impl Processors {
         owner: &Principal,
         spec: &ProcessorSpec,
         start: Option<StartPosition>,
-        kept: impl Fn(TopicId, PartitionIndex) -> Option<Position>,
+        kept: &(dyn Fn(TopicId, PartitionIndex) -> Option<Position> + Sync),
     ) -> Result<Vec<Start>, ProcessorError> {
         let mut starts = Vec::new();
         for source in spec.sources.iter().filter(|source| !StateLayout::is_rows(&source.topic)) {

@@ -9,6 +9,8 @@ use levada_model::ProcessorName;
 use levada_sql::plan::normalize_columns;
 use levada_sql::syntax::have_same_body;
 
+use crate::parts::to_text;
+
 /// The stages of a query, in order.
 pub(crate) type Stages = [(ProcessorName, Arc<ProcessorSpec>)];
 
@@ -55,7 +57,7 @@ fn documents(stages: &Stages) -> impl Iterator<Item = String> {
 }
 
 fn deciding_parts(text: String) -> String {
-    let Ok(mut document) = serde_json::from_str::<ProcessorDocument>(&text) else { return text };
+    let Ok(mut document) = text.parse::<ProcessorDocument>() else { return text };
     normalize_columns(&mut document);
     for source in &mut document.sources {
         source.start.clear();
@@ -71,5 +73,5 @@ fn deciding_parts(text: String) -> String {
         commit_interval_ms: None,
         ..document
     };
-    serde_json::to_string(&document).expect("plain data has a JSON form")
+    to_text(&document)
 }

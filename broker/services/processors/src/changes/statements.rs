@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, ResultUpdate, StateLayout};
-use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId, TopicName};
+use levada_model::{CollectTree, Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId, TopicName};
 use levada_threads::random_id;
 
 use super::check::check;
@@ -64,13 +64,13 @@ impl Processors {
             this.follow_image();
             let command = Command::All(this.statement_commands(&who, &known, &change).await?);
             let last = change.stages.last().map(|(_, spec)| &**spec);
-            let proposed = this.propose_if(&who, command, last, |image| {
+            let fits = &|image: &Image| {
                 change.fits(&known, image)
                     && change.schemas.as_ref().is_none_or(|schemas| schemas.holds(image))
                     && change.check_share(image, &who, this.limit(image)).is_ok()
                     && this.engine.are_modules_active(&checked)
-            });
-            let Some(applied) = proposed.await? else { return Ok(false) };
+            };
+            let Some(applied) = this.propose_if(&who, command, last, fits).await? else { return Ok(false) };
             let stages = this.notify_stages(&known, change.stages.iter().map(|(name, _)| name.clone()).collect(), true);
             drop(locks);
             let this = all_followed(this, stages).await?;
@@ -145,7 +145,7 @@ impl StatementChange {
     /// The names of the queries that it changes, in the order in which they are locked.
     fn queries<'a>(&'a self, known: &'a Image) -> BTreeSet<&'a ProcessorName> {
         let deleted = self.deleted.iter().filter_map(|name| known.query_of(name)).map(QuerySpec::name);
-        deleted.chain(self.stages.last().map(|(name, _)| name)).collect()
+        deleted.chain(self.stages.last().map(|(name, _)| name)).collect_tree()
     }
 
     fn check_share(&self, image: &Image, who: &Principal, limit: usize) -> Result<(), ShareUsed> {

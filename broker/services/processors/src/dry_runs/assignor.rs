@@ -7,7 +7,7 @@ use levada_extension::{
     AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, ModuleCallError, ModuleConfigError, ModuleVersion,
     TopicPartition, check_assignment,
 };
-use levada_model::{PartitionIndex, TopicId, TopicName, limits};
+use levada_model::{PartitionIndex, TopicId, TopicName, limits, ordered};
 use uuid::Uuid;
 
 use super::types::{DryRunMember, DryRunTopic};
@@ -75,7 +75,7 @@ impl AssignorRun {
             for (index, partitions) in self.indexes.iter().zip(assignment) {
                 let partitions = partitions.into_iter().map(|at| (self.names[&at.topic].clone(), at.partition));
                 shares[*index] = partitions.collect();
-                shares[*index].sort();
+                ordered::sort(&mut shares[*index]);
             }
             shares
         });

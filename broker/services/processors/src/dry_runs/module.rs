@@ -12,7 +12,7 @@ use levada_extension::{
     Aggregator, CallBatch, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
     ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, WithExceptions, check_partitions,
 };
-use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered};
 use levada_threads::run_blocking;
 use tokio::time::Instant;
 
@@ -229,7 +229,7 @@ impl ModuleRun {
                 }
             }
         }
-        faults.sort_by_key(|(index, _)| *index);
+        ordered::sort_by_key(faults, |(index, _)| *index);
         Ok(values)
     }
 

@@ -9,7 +9,7 @@ use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::limits::{
     DRY_RUN_BYTES_MAX, DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_RECORDS_MAX, DRY_RUN_STATE_BYTES_MAX,
 };
-use levada_model::{Principal, Timestamp, Warning};
+use levada_model::{Principal, Timestamp, Warning, ordered};
 use levada_threads::{CpuWork, run_for};
 
 use super::history::History;
@@ -199,7 +199,7 @@ async fn run_document(
     // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.
     let (mut failed, of_keys): (Vec<_>, Vec<_>) =
         report.result.failed.drain(..).partition(|failure| failure.key.is_none());
-    failed.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
+    ordered::sort_by(&mut failed, |a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
     report.result.failed = [failed, of_keys].concat();
     run.modules().for_each(|(module, version)| report.add_log(&module.name, &**version));
     report.result.stream_time = run.stream_time();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_api::{DryRunFailure, DryRunLateRecord};
 use levada_extension::{GroupWindow, LogLevel, ModuleVersion};
 use levada_metadata::ProcessorSpec;
-use levada_model::{ModuleName, Offset, Timestamp, limits};
+use levada_model::{CollectTree, ModuleName, Offset, Timestamp, limits};
 
 use super::history::History;
 use super::types::{DryRunLimit, DryRunRow, ProcessorDryRun};
@@ -110,7 +110,7 @@ impl Report {
         self.result.truncated |= rows.len() < self.ids.len();
         // Without state, an input fails with all its outputs if the sink refuses one of them.
         let mut failed_inputs = BTreeSet::new();
-        let refused_rows: BTreeSet<_> = refused.keys().copied().collect();
+        let refused_rows: BTreeSet<_> = refused.keys().copied().collect_tree();
         for (index, reason) in refused {
             let Some(row) = rows.get(index) else { break };
             let fails_input = !self.spec.has_state() && row.topic == self.spec.sink;

@@ -11,8 +11,8 @@ use levada_model::limits::{
     DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_STATE_BYTES_MAX,
 };
 use levada_model::{
-    InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, SchemaId, Timestamp,
-    TopicName,
+    CollectTree, InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record,
+    SchemaId, Timestamp, TopicName,
 };
 use levada_streams::StateEntry;
 
@@ -118,7 +118,7 @@ impl DryRunSide {
     /// The indexes of the records on which the module does not fail, in order. Its results are for these. `records` is
     /// the number of all.
     pub fn answered(&self, records: usize) -> impl Iterator<Item = usize> {
-        let failed = self.faults.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>();
+        let failed = self.faults.iter().map(|(index, _)| *index).collect_tree::<BTreeSet<_>>();
         (0..records).filter(move |index| !failed.contains(index))
     }
 }

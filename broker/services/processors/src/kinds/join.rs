@@ -105,7 +105,7 @@ impl Kind for Join<'_> {
     }
 
     fn grouping(&self) -> Result<Grouping, InvalidDocument> {
-        Ok(Grouping::Sides(read_part(self.text)?))
+        Ok(Grouping::Sides(Box::new(read_part(self.text)?)))
     }
 
     fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {

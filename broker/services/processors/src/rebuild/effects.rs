@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Topic};
 use levada_metadata::{Flaw, Image, ProcessorSpec, Rebuild, RebuiltResult, ResultUpdate};
-use levada_model::{Offset, Principal, ProcessorName, TopicName};
+use levada_model::{CollectTree, Offset, Principal, ProcessorName, TopicName};
 
 use crate::changes::dependents::{Damage, Dependents, ReaderEffects, SourceChange};
 use crate::error::ProcessorError;
@@ -110,7 +110,7 @@ impl ResultCheck<'_> {
         let mut updates = Vec::new();
         for (topic, change) in changes {
             let dependents =
-                Dependents::find(self.image, &after, topic, change, self.rebuild.processors().cloned().collect());
+                Dependents::find(self.image, &after, topic, change, self.rebuild.processors().cloned().collect_tree());
             dependents.add_repeats(self.engine, who, &mut readers).await?;
             updates.extend(dependents.updates());
             let affected = dependents.affected.into_iter();

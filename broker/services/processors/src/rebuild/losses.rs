@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_engine::{KnownReader, Topic};
 use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPosition, StateLayout};
-use levada_model::{Offset, PartitionIndex, Timestamp, TimestampType, TopicName};
+use levada_model::{CollectTree, Offset, PartitionIndex, Timestamp, TimestampType, TopicName};
 
 use super::effects::ResultCheck;
 use crate::changes::sources::{contents, describe_way_back, is_shortened};
@@ -43,7 +43,7 @@ impl<'a> ResultCheck<'a> {
         let mut unread = self.image.results.get(topic.name()).map(|old| old.ended_sources.clone()).unwrap_or_default();
         let old_stages = self.old_stages();
         let old_sources: BTreeSet<_> =
-            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).collect();
+            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).collect_tree();
         // An empty stream has nothing to lose, unless the results that are computed from it still have its rows.
         let is_leaf_stream = !self.result.is_table && !self.has_lasting_readers().await?;
         if is_leaf_stream && !contents(self.engine, self.image, std::slice::from_ref(topic.name())).await.has_records {
@@ -122,7 +122,7 @@ impl<'a> ResultCheck<'a> {
         // `CREATE OR REPLACE` has kept the rows that an earlier text computed from its sources.
         let earlier = self.image.results.get(&self.result.topic).into_iter().flat_map(|old| old.source_starts.keys());
         let mut dropped: BTreeSet<_> =
-            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).chain(earlier).collect();
+            old_stages.iter().flat_map(|spec| &spec.sources).map(|source| &source.topic).chain(earlier).collect_tree();
         dropped.retain(|name| !self.computes(name) && new_stages.iter().all(|new| new.source(name).is_none()));
 
         let mut losses = Vec::new();

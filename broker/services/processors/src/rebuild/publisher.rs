@@ -12,7 +12,7 @@ use std::sync::Arc;
 use levada_engine::{Committed, PartitionHandle, Topic};
 use levada_extension::{TopicPartition, partition_of_key};
 use levada_metadata::{PublishedRows, Rebuild, RebuildChange, RebuiltResult, RebuiltStage, RowChanges, SourcePosition};
-use levada_model::{Feature, GroupName, Offset, Record, Timestamp};
+use levada_model::{CollectTree, Feature, GroupName, Offset, Record, Timestamp};
 use levada_streams::FileError;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
@@ -224,7 +224,7 @@ impl<'a> Publisher<'a> {
         written: WrittenRows,
     ) -> Result<(), Halt> {
         let end = target.source().map_or(Offset(0), |source| source.high_watermark());
-        let mut cuts = BTreeSet::from([end]);
+        let mut cuts: BTreeSet<_> = [end].into_iter().collect_tree();
         for position in self.shadows.iter().filter_map(|shadow| shadow.position_in(target)) {
             cuts.extend([position.next].into_iter().chain(position.next_copy).map(|cut| cut.min(end)));
         }

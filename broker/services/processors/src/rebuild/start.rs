@@ -10,7 +10,9 @@ use levada_metadata::{
     RebuiltResult, RebuiltStage, ResetImage, ResultUpdate, SourcePosition, SourceStart, StateLayout, TopicImage,
 };
 use levada_model::limits::JSON_INTEGER_MAX;
-use levada_model::{Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName};
+use levada_model::{
+    CollectTree, Feature, GroupName, Offset, Operation, Principal, ProcessorName, Resource, TopicId, TopicName,
+};
 use levada_sql::plan::Declaration;
 use levada_threads::random_id;
 use tokio::time::timeout;
@@ -121,14 +123,14 @@ impl Processors {
         let change = RebuildChange::Begin { rebuild: rebuild.clone(), shadows };
         commands.push(Command::Rebuild { id: rebuild.id.clone(), change });
 
-        let proposed = self.propose_if(who, Command::All(commands), None, |image| {
+        let fits = &|image: &Image| {
             changes.iter().all(|change| change.fits(known, image))
                 && Arc::ptr_eq(&known.registry, &image.registry)
                 && users_of_results(known, &rebuild) == users_of_results(image, &rebuild)
                 && check_room(image, who, &rebuild, self.limit(image)).is_ok()
                 && self.engine.are_modules_active(&modules)
-        });
-        Ok(proposed.await?.map(|_| effects))
+        };
+        Ok(self.propose_if(who, Command::All(commands), None, fits).await?.map(|_| effects))
     }
 
     /// Waits until the replaced views among the sources have their new rows, where the shadows must begin. Returns
@@ -269,7 +271,7 @@ fn new_rebuild(who: &Principal, known: &Image, changes: &[StatementChange], conf
         percent: 0,
         message: None,
     };
-    let mut deleted: BTreeSet<_> = changes.iter().flat_map(|change| &change.deleted).cloned().collect();
+    let mut deleted: BTreeSet<_> = changes.iter().flat_map(|change| &change.deleted).cloned().collect_tree();
     for (index, (name, spec)) in changes.iter().flat_map(|change| &change.stages).enumerate() {
         let shadow = ProcessorName::new(&format!("{id}.{index}")).expect("it is a valid name");
         deleted.extend(known.stages(name));
@@ -449,5 +451,5 @@ fn shadow_layout(
 fn rewritten_views(image: &Image, updates: &[(TopicName, ResultUpdate)]) -> BTreeSet<TopicName> {
     let rewrites =
         updates.iter().filter(|(topic, update)| *update == ResultUpdate::Rewrite && !image.awaits_rewrite(topic));
-    rewrites.map(|(topic, _)| topic.clone()).collect()
+    rewrites.map(|(topic, _)| topic.clone()).collect_tree()
 }

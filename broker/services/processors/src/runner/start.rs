@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_engine::{ModuleUser, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::{Command, ModuleUse, ProcessorImage, StateImage, StateLayout};
-use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName};
+use levada_model::{CollectTree, GroupName, Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::random_id;
 use parking_lot::Mutex;
@@ -171,7 +171,7 @@ impl Runner {
         let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
         own.retain(|(store, _)| runs_here(processors, definition, TaskId::Operator(store.index)));
         let unchecked = if first_batches.is_some() { &own[..] } else { &[] };
-        self.control.unchecked.modify(|tasks| *tasks = unchecked.iter().map(|(store, _)| store.index).collect());
+        self.control.unchecked.modify(|tasks| *tasks = unchecked.iter().map(|(store, _)| store.index).collect_tree());
         for (store, mut input) in own {
             input.progress = store.progress.clone();
             let work =

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use levada_engine::EngineHandle;
 use levada_log::Storage;
+use levada_model::CollectTree;
 use levada_partition::PartitionKey;
 use levada_state_file::{PagedFile, file_error, remove_file};
 use levada_streams::FileError;
@@ -75,7 +76,7 @@ impl StateFiles {
     /// Removes the files that no task or standby of this node can need. A replica that is not in sync keeps its file,
     /// since each replica is out of sync after a restart.
     pub(crate) fn remove_unused(&self, engine: &EngineHandle) {
-        let mut names: BTreeSet<_> = self.storage.list(&self.folder).unwrap_or_default().into_iter().collect();
+        let mut names: BTreeSet<_> = self.storage.list(&self.folder).unwrap_or_default().into_iter().collect_tree();
         names.retain(|name| name.ends_with(EXTENSION));
         if names.is_empty() {
             return;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use levada_engine::{Forecast, Lag, Reading, ReadingOrigin};
 use levada_extension::TopicPartition;
 use levada_metadata::{Image, StartPosition};
-use levada_model::{GroupName, Offset, ProcessorName, Rate, TopicId};
+use levada_model::{CollectTree, GroupName, Offset, ProcessorName, Rate, TopicId};
 
 use crate::registry::processors::Processors;
 use crate::types::{ProcessorInfo, ProcessorState};
@@ -54,7 +54,7 @@ impl Processors {
         if !is_running {
             readings.iter_mut().for_each(|reading| reading.rate = Some(Rate::STOPPED));
         }
-        let committed: BTreeSet<_> = readings.iter().map(|reading| reading.at).collect();
+        let committed: BTreeSet<_> = readings.iter().map(|reading| reading.at).collect_tree();
         for source in image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources) {
             let Some(topic) = self.engine.topic(&source.topic) else { continue };
             // A partition that is added later is read from its start.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_metadata::{Image, ProcessorSpec};
-use levada_model::{GroupName, Principal, ProcessorName, TopicName, Warning};
+use levada_model::{CollectTree, GroupName, Principal, ProcessorName, TopicName, Warning};
 use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
 
@@ -219,5 +219,5 @@ fn leading_to<'a>(image: &'a Image, writers: impl Iterator<Item = &'a ProcessorN
 }
 
 fn sources_of(processors: &[Definition]) -> BTreeSet<&TopicName> {
-    processors.iter().flat_map(|definition| &definition.image.spec.sources).map(|source| &source.topic).collect()
+    processors.iter().flat_map(|definition| &definition.image.spec.sources).map(|source| &source.topic).collect_tree()
 }

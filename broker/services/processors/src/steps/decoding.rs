@@ -7,7 +7,7 @@ use levada_api::ProcessorRow;
 use levada_engine::{Decoder, EngineHandle, SchemaFault, Wanted, keep_stored};
 use levada_extension::{CallBatch, CallSection, MalformedRecord};
 use levada_metadata::{ProcessorSpec, SinkFormat};
-use levada_model::{ClusterError, Offset, Record, RecordPart, TopicName, limits};
+use levada_model::{ClusterError, Offset, Record, RecordPart, TopicName, limits, ordered};
 use levada_sql::syntax::{ColumnRole, parse_columns};
 use levada_sql::{RoutingColumn, Type};
 
@@ -231,5 +231,5 @@ fn reject(stored: &CallBatch, faults: Vec<(Offset, SchemaFault)>, judged: &mut B
         judged.inputs.extend(record.map(|record| InputRecord { offset, stored_at: record.timestamp, time: None }));
         judged.rejected.insert(offset, Rejection::new(fault));
     }
-    judged.inputs.sort_by_key(|input| input.offset);
+    ordered::sort_by_key(&mut judged.inputs, |input| input.offset);
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::RecordLocation;
 use levada_metadata::Occurrence;
-use levada_model::{Consequence, CountUnit, Offset, Timestamp, Warning, WarningCode, WarningKind, limits};
+use levada_model::{CollectTree, Consequence, CountUnit, Offset, Timestamp, Warning, WarningCode, WarningKind, limits};
 use serde::{Deserialize, Serialize};
 
 /// One of this many records is a large share.
@@ -275,7 +275,7 @@ impl Findings {
         if std::mem::replace(&mut self.version, version) == version {
             return;
         }
-        let mut earlier: BTreeMap<_, _> = self.earlier_counts().collect();
+        let mut earlier: BTreeMap<_, _> = self.earlier_counts().collect_tree();
         let mut last = self.last_earlier;
         for (cause, finding, count) in self.present() {
             if let Some(code) = summary_code(finding.code(cause)) {

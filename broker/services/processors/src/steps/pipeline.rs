@@ -25,7 +25,7 @@ use super::keys::Keying;
 use super::outcome::{BatchOutcome, Rejection, StepError};
 use super::rules::RulesError;
 use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
-use branch::{Branch, ModuleStep, Stage, StepSetup, note_times};
+use branch::{Branch, ModuleStep, Stage, StepSetup, note_times, sort_by_offset};
 pub(crate) use build::steps_at;
 
 /// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
@@ -369,7 +369,7 @@ impl Pipeline {
                 all.append(&mut given);
             }
             all.append(&mut outputs);
-            all.sort_by_key(|output| output.offset);
+            sort_by_offset(&mut all);
             outputs = all;
         }
         for index in 1..outputs.len() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_api::{SelectStep, SinkRow};
 use levada_engine::{Decoder, Encoding, EngineHandle, Input as JsonInput, Origins};
 use levada_metadata::{FieldSource, ProcessorSpec, ProcessorStep};
-use levada_model::{Record, RecordPart, RequiredSchemas, TopicName, Warning, WarningCode};
+use levada_model::{CollectTree, Record, RecordPart, RequiredSchemas, TopicName, Warning, WarningCode};
 use levada_sql::keeps_places;
 use serde::{Deserialize, Serialize};
 
@@ -61,7 +61,7 @@ impl WrittenFormats {
                 }
             }
         }
-        Self { version, topics: BTreeMap::from([(topic.clone(), counts)]) }
+        Self { version, topics: [(topic.clone(), counts)].into_iter().collect_tree() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -15,7 +15,7 @@ use futures_util::FutureExt as _;
 use levada_engine::{Committed, PartitionHandle, ProduceRecord, Topic};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::{Command, Image, ResultImage, ResultUpdate};
-use levada_model::{Backoff, Offset, PartitionIndex, Principal, Timestamp, limits};
+use levada_model::{Backoff, CollectTree, Offset, PartitionIndex, Principal, Timestamp, limits};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::{TaskUsage, is_simulated};
 use tokio::sync::Notify;
@@ -259,7 +259,7 @@ impl ViewTask {
     /// Each record takes an offset, and so does the transaction's marker in each of their partitions.
     fn expect_in_sink(&mut self, records: &[ProduceRecord]) {
         let partitions = records.iter().filter_map(|new| new.partition);
-        let marked: BTreeSet<_> = partitions.clone().collect();
+        let marked: BTreeSet<_> = partitions.clone().collect_tree();
         for partition in partitions.chain(marked) {
             if let Some(offsets) = self.sink_offsets.as_mut().and_then(|all| all.get_mut(partition.0 as usize)) {
                 offsets.end = offsets.end.advance(1);

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use levada_model::CollectTree;
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
 use levada_sql::{Route, RouteValue, RoutingTerm};
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ pub struct FlawedValues {
 impl FlawedValues {
     /// Before the first record.
     pub(crate) fn new(columns: impl Iterator<Item = String>) -> Self {
-        Self { hash_id: RouteValue::hash_id(), columns: columns.map(|name| (name, BTreeSet::new())).collect() }
+        Self { hash_id: RouteValue::hash_id(), columns: columns.map(|name| (name, BTreeSet::new())).collect_tree() }
     }
 
     pub(crate) fn knows(&self, column: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_extension::ModuleCallError;
-use levada_model::PartitionIndex;
+use levada_model::{CollectTree, PartitionIndex};
 
 use crate::dry_runs::types::{DryRunOutput, DryRunRecord, DryRunSide};
 
@@ -23,13 +23,13 @@ fn by_input<'a>(records: &[DryRunRecord], side: &'a DryRunSide) -> Result<Vec<St
         DryRunOutput::Assignment(shares) => shares.iter().map(|share| format!("{share:?}")).collect(),
         DryRunOutput::Partitions(partitions) => partitions.iter().map(PartitionIndex::to_string).collect(),
         DryRunOutput::Values(values) => {
-            let values: BTreeMap<_, _> = values.iter().map(|(key, value)| (key, value)).collect();
+            let values: BTreeMap<_, _> = values.iter().map(|(key, value)| (key, value)).collect_tree();
             let indexes = side.answered(records.len());
             indexes.map(|index| format!("{:?}", values.get(&records[index].record.key))).collect()
         }
     };
     let mut by_input: BTreeMap<usize, String> =
-        side.faults.iter().map(|(index, fault)| (*index, format!("fails: {fault}"))).collect();
+        side.faults.iter().map(|(index, fault)| (*index, format!("fails: {fault}"))).collect_tree();
     by_input.extend(side.answered(results.len() + side.faults.len()).zip(results));
     Ok(by_input.into_values().collect())
 }

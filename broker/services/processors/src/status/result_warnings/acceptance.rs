@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use levada_engine::EngineHandle;
 use levada_extension::TopicPartition;
 use levada_metadata::{AcceptedOfProcessor, AcceptedWarnings, Image, Occurrence};
-use levada_model::{PartitionIndex, ProcessorName, TopicName, Warning, WarningCode};
+use levada_model::{CollectTree, PartitionIndex, ProcessorName, TopicName, Warning, WarningCode};
 use sha2::{Digest, Sha256};
 
 use super::{Freshness, WrittenResult, leading_to, sources_of};
@@ -88,7 +88,7 @@ impl<'a> Acceptances<'a> {
         let accepted = topics.into_iter().filter_map(|through| {
             let accepted = image.accepted_warnings(through)?;
             let others = writers_around(image, topic, through);
-            Some((accepted, all.iter().map(|writer| &writer.name).filter(|name| !others.contains(name)).collect()))
+            Some((accepted, all.iter().map(|writer| &writer.name).filter(|name| !others.contains(name)).collect_tree()))
         });
         Self { engine, image, all: accepted.collect() }
     }

@@ -70,7 +70,7 @@ impl Branch {
         let (mut judged, mut outputs) = self.run_stages(versions, batch)?;
         if !judged.outputs.is_empty() {
             outputs.append(&mut judged.outputs);
-            outputs.sort_by_key(|output| output.offset);
+            sort_by_offset(&mut outputs);
         }
         Ok((judged, outputs))
     }
@@ -273,6 +273,11 @@ pub(super) fn note_times(judged: &mut BatchOutcome, times: impl Iterator<Item = 
             judged.inputs[index].time = judged.inputs[index].time.or(time);
         }
     }
+}
+
+/// The outputs of one input keep their order.
+pub(super) fn sort_by_offset(outputs: &mut [Output]) {
+    outputs.sort_by_key(|output| output.offset);
 }
 
 fn outputs_of(batch: &CallBatch) -> Result<Vec<Output>, MalformedRecord> {

@@ -10,7 +10,7 @@ use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
     FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
-use levada_model::{Needs, TopicName};
+use levada_model::{CollectTree, Needs, TopicName};
 use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
@@ -224,7 +224,7 @@ impl Builder {
                     .iter()
                     .map(|stage| if let Stage::Module(step) = stage { step.outputs.len() } else { 0 });
                 let indexes = (0..=u8::MAX).skip(earlier.sum());
-                let outputs = step.outputs().iter().map(|(name, _)| name.clone()).zip(indexes).collect();
+                let outputs = step.outputs().iter().map(|(name, _)| name.clone()).zip(indexes).collect_tree();
                 self.stages.push(Stage::Module(ModuleStep { index, extension, rules, outputs }));
                 self.columns = self.columns.opened();
             }

@@ -9,7 +9,7 @@ use levada_extension::{CallSection, ModuleConfigError};
 use levada_model::limits::{
     MODULE_CALL_BYTES_MAX, MODULE_RULES_BYTES_MAX, MODULE_RULES_READ_BYTES_MAX, READ_BYTES_DEFAULT,
 };
-use levada_model::{LeaderEpoch, ModuleRef, Offset, Principal, TopicName};
+use levada_model::{CollectTree, LeaderEpoch, ModuleRef, Offset, Principal, TopicName};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_for};
 use serde_json::Value;
@@ -254,7 +254,7 @@ impl Rules {
             return Err(reason.clone());
         }
         let mut all: BTreeMap<&str, &RawValue> =
-            changes.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))).collect();
+            changes.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))).collect_tree();
         for read in &self.partitions {
             for (key, value) in &read.values {
                 let text = str::from_utf8(key).map_err(|_| describe_rule(key, "its key is not UTF-8"))?;

@@ -2,13 +2,14 @@
 //! Not here: the results that pass steps (`result_output`), and the records of a stateful module (`emitted_output`).
 
 use std::collections::{BTreeSet, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine::{Origins, ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, ModuleCallError, TopicPartition};
 use levada_metadata::{Guarantee, StateLayout};
-use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limits, span_text};
+use levada_model::{CollectTree, Header, PartitionIndex, Record, Timestamp, dead_letter, limits, ordered, span_text};
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::RESULTS_BYTES_MAX;
@@ -250,7 +251,7 @@ impl Task {
         if self.plan.spec.guarantee != Guarantee::ExactlyOnce || rows.len() + late.len() == 0 {
             return Ok(());
         }
-        let mut partitions = BTreeSet::from([change_log]);
+        let mut partitions: BTreeSet<_> = [change_log].into_iter().collect_tree();
         for same in rows.chunk_by(PartialEq::eq) {
             partitions.insert(TopicPartition { topic: self.plan.sink.id(), partition: same[0] });
         }
@@ -322,32 +323,45 @@ pub(crate) async fn store_all<T>(
     topic: &Arc<Topic>,
     items: &[T],
     size_bytes: impl Fn(&T) -> usize,
-    build: impl Fn(&[usize]) -> Vec<ProduceRecord>,
+    build: impl Fn(&[usize]) -> Vec<ProduceRecord> + Sync,
 ) -> Result<Vec<(usize, Rejection)>, Halt> {
     let mut rejected = Vec::new();
     let mut next = 0;
     while next < items.len() {
         let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(&size_bytes));
-        // The next part is the last one.
-        let mut parts: Vec<Vec<usize>> = vec![(next..end).collect()];
+        rejected.extend(store_portion(task, processors, topic, next..end, &build).await?);
         next = end;
-        while let Some(mut part) = parts.pop() {
-            match task.produce(processors, topic, build(&part), Origins::Unknown).await? {
-                Stored::All => (),
-                Stored::Refused(refused) => {
-                    let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect();
-                    rejected.extend(refused.into_iter().map(|(at, reason)| (part[at], Rejection::new(reason))));
-                    part.retain(|index| !indexes.contains(index));
-                    if !part.is_empty() {
-                        parts.push(part);
-                    }
+    }
+    Ok(rejected)
+}
+
+/// The same for the items of one append. A part on which the validator fails is halved.
+async fn store_portion(
+    task: &mut Task,
+    processors: &Processors,
+    topic: &Arc<Topic>,
+    portion: Range<usize>,
+    build: &(dyn Fn(&[usize]) -> Vec<ProduceRecord> + Sync),
+) -> Result<Vec<(usize, Rejection)>, Halt> {
+    let mut rejected = Vec::new();
+    // The next part is the last one.
+    let mut parts: Vec<Vec<usize>> = vec![portion.collect()];
+    while let Some(mut part) = parts.pop() {
+        match task.produce(processors, topic, build(&part), Origins::Unknown).await? {
+            Stored::All => (),
+            Stored::Refused(refused) => {
+                let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect_tree();
+                rejected.extend(refused.into_iter().map(|(at, reason)| (part[at], Rejection::new(reason))));
+                part.retain(|index| !indexes.contains(index));
+                if !part.is_empty() {
+                    parts.push(part);
                 }
-                Stored::Failed(rejection) if part.len() == 1 => rejected.push((part[0], rejection)),
-                Stored::Failed(_) => parts.extend([part.split_off(part.len() / 2), part]),
             }
+            Stored::Failed(rejection) if part.len() == 1 => rejected.push((part[0], rejection)),
+            Stored::Failed(_) => parts.extend([part.split_off(part.len() / 2), part]),
         }
     }
-    rejected.sort_by_key(|(index, _)| *index);
+    ordered::sort_by_key(&mut rejected, |(index, _)| *index);
     Ok(rejected)
 }
 

@@ -3,7 +3,7 @@
 
 use levada_engine::refresh_marks;
 use levada_metadata::{Image, StateLayout};
-use levada_model::{Feature, ProcessorName, TopicName};
+use levada_model::{Feature, ProcessorName, TopicName, ordered};
 
 use super::RegroupTask;
 use crate::document::SourceUse;
@@ -33,7 +33,7 @@ impl RegroupTask {
                 history.doubt_until(source.topic.name(), until);
             }
         }
-        origins.sort_unstable();
+        ordered::sort(&mut origins);
         origins.dedup();
         // This task cannot tell what the earlier stages had read before a compaction.
         for topic in origins.into_iter().filter_map(|name| definition.topic(&processors.engine, name)) {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use levada_model::{Feature, PartitionIndex, Record, Timestamp};
+use levada_model::{CollectTree, Feature, PartitionIndex, Record, Timestamp};
 use levada_streams::{HOLD, HOLD_STEP, HoldStart, Release, Unread};
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ impl RegroupTask {
             source.progress.lock().behind_ms = behind.filter(|(source, _)| *source == index).map(|(_, ms)| ms);
         }
         let now = processors.engine.now();
-        let records = tasks.iter().map(|index| (*index, vec![(now, release_record(time))])).collect();
+        let records = tasks.iter().map(|index| (*index, vec![(now, release_record(time))])).collect_tree();
         append(&self.groups, task, processors, records).await?;
         self.clock.note_release(time, &tasks);
         Ok(())
@@ -102,7 +102,7 @@ impl RegroupTask {
         let Some(present) = clock.follow(task, processors).await? else { return Ok(()) };
         self.time_records_at = Instant::now() + TIME_RECORD_INTERVAL;
         let all = (0..self.layout.task_count).map(|index| (PartitionIndex(index), vec![(present, Record::default())]));
-        append(&self.groups, task, processors, all.collect()).await
+        append(&self.groups, task, processors, all.collect_tree()).await
     }
 
     /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the
@@ -118,7 +118,7 @@ impl RegroupTask {
             task.refresh_sources().await?;
             if task.sources.iter().all(Source::is_at_end) {
                 let silent = (0..self.layout.task_count).map(PartitionIndex).filter(|index| self.is_silent(*index));
-                let records = silent.map(|index| (index, vec![(now, Record::default())])).collect();
+                let records = silent.map(|index| (index, vec![(now, Record::default())])).collect_tree();
                 self.written.clear();
                 append(&self.groups, task, processors, records).await?;
             }

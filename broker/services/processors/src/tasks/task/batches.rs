@@ -16,7 +16,7 @@ use levada_access::{Owner, QuotaExceeded};
 use levada_engine::{EngineHandle, FetchError, Origins, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{Feature, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, limits};
+use levada_model::{CollectTree, Feature, Offset, Principal, Record, RecordPart, Timestamp, WarningCode, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
@@ -370,13 +370,13 @@ impl Task {
 }
 
 /// The records of a read with these offsets. One pass finds them all, because a read can have thousands.
-fn find_records<T>(input: &Input, wanted: &BTreeMap<Offset, T>) -> BTreeMap<Offset, (Timestamp, Record)> {
+fn find_records(input: &Input, wanted: &BTreeMap<Offset, Rejection>) -> BTreeMap<Offset, (Timestamp, Record)> {
     let Some((last, _)) = wanted.last_key_value() else { return BTreeMap::new() };
     let records = input.records().take_while(|record| record.offset <= *last);
     records
         .filter(|record| wanted.contains_key(&record.offset))
         .filter_map(|record| Some((record.offset, (record.timestamp, record.to_record().ok()?))))
-        .collect()
+        .collect_tree()
 }
 
 async fn read_record(
@@ -388,5 +388,6 @@ async fn read_record(
     let Some(partition) = topic.state().partition(*index).cloned() else { return Ok(None) };
     let fetched = engine.read(&topic, &partition, *offset, 1, 1).await?;
     let input = Input::new(who, name, fetched, None, engine.moment(None)).await;
-    Ok(find_records(&input, &BTreeMap::from([(*offset, ())])).remove(offset))
+    let record = input.records().find(|record| record.offset == *offset);
+    Ok(record.and_then(|record| Some((record.timestamp, record.to_record().ok()?))))
 }
