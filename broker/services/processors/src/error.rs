@@ -117,6 +117,11 @@ impl ProcessorError {
         Self::Busy { reason: reason.to_string(), possible: false }
     }
 
+    /// One wrong field of a document, with its JSON pointer.
+    pub(crate) fn field(pointer: impl Into<String>, detail: impl ToString) -> Self {
+        Self::Document(vec![(pointer.into(), detail.to_string())])
+    }
+
     /// The same error of a change that may be stored.
     pub(crate) fn possible(self) -> Self {
         match self {

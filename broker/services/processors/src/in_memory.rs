@@ -125,8 +125,8 @@ impl MemoryRun {
                 && let Some((module, version)) = module.as_ref().zip(aggregator.version())
                 && lacks_remove(engine, user.who(), spec, version).await?
             {
-                let at = "/aggregate/sql/module/module".to_owned();
-                return Err(ProcessorError::Document(vec![(at, format!("{NEEDS_REMOVE} {module}"))]));
+                let at = "/aggregate/sql/module/module";
+                return Err(ProcessorError::field(at, format!("{NEEDS_REMOVE} {module}")));
             }
             let mut state = State::new(operator_plan, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
             if has_mixed_source(&engine.image(), spec) {

@@ -47,7 +47,7 @@ pub(crate) struct OperatorPlan {
     /// Only an aggregate has windows.
     pub(crate) window_options: WindowOptions,
     pub(crate) options: OperatorOptions,
-    /// The pipeline for the [results](Self::results): the steps after a join, and the sink's row.
+    /// The pipeline for the [results](ResultForm::records): the steps after a join, and the sink's row.
     pub(crate) after: Arc<Pipeline>,
     /// The user for whom the operator's module runs.
     pub(crate) user: ModuleUser,
@@ -199,12 +199,6 @@ impl OperatorPlan {
             }
         });
         records.collect()
-    }
-
-    /// The rows or pairs of an outcome, as the records for [`after`](Self::after). The offset of each is its index. The
-    /// batch may have no section.
-    pub(crate) fn results(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
-        self.form.records(outcome, calls)
     }
 
     /// Counts what the operator did not use of the first outputs: skipped and late records, and those without a number.

@@ -95,7 +95,6 @@ impl ProcessorService {
     /// Numbers for the metrics page.
     pub fn stats(&self) -> ProcessorStats {
         let counters = &self.processors.counters;
-        let (processor_state_bytes, processor_state_bytes_max) = self.processors.state_memory();
         ProcessorStats {
             processors: self.engine.image().processors.len() as u64,
             processors_failed: self.processors.failed_count(),
@@ -106,8 +105,8 @@ impl ProcessorService {
             processor_late: counters.late.get(),
             processor_unsorted: counters.unsorted.get(),
             processor_commits: *counters.commits.lock(),
-            processor_state_bytes,
-            processor_state_bytes_max,
+            processor_state_bytes: self.processors.memory.used_bytes(),
+            processor_state_bytes_max: self.processors.memory.limit_bytes,
             processor_state_file_bytes: self.processors.files.disk_bytes(),
         }
     }

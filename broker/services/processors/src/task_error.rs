@@ -1,5 +1,6 @@
 //! Why a task of a processor does not continue, and which errors of the engine's other parts lead to what.
 
+use levada_access::QuotaExceeded;
 use levada_engine::{DeadLetterError, FetchError, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use levada_model::ClusterError;
 use levada_partition::PartitionError;
@@ -150,6 +151,13 @@ impl From<DeadLetterError> for Halt {
             DeadLetterError::Transaction(error) => error.into(),
             DeadLetterError::Store(error) => Self::from(&error),
         }
+    }
+}
+
+/// Without the wait, which differs each time: each new reason is a line of the log.
+impl From<QuotaExceeded> for Halt {
+    fn from(QuotaExceeded { quota, limit, .. }: QuotaExceeded) -> Self {
+        Self::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_api::{PutWebhook, SecretText, Webhook, WebhookFailure};
 use levada_engine::QueueError;
-use levada_metadata::{Command, Image, WebhookImage};
+use levada_metadata::{Command, Image, WebhookImage, WebhookReplies};
 use levada_model::limits::WEBHOOKS_MAX;
 use levada_model::{Feature, GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
 use levada_processors::{ProcessorError, RecordSteps};
@@ -46,24 +46,23 @@ impl WebhookService {
             let (webhook, url) =
                 to_image(&document, old.map(|old| &**old), (who.without_login(), topic), engine.now())?;
             for (field, feature) in features_of(&webhook) {
-                let known = image.nodes.require(feature);
-                known.map_err(|older| WebhookError::Document(vec![(field.to_owned(), older.to_string())]))?;
+                image.nodes.require(feature).map_err(|older| WebhookError::field(field, older))?;
             }
             check_permissions(queue, &webhook, &|operation, resource| {
                 engine.access().authorize(who, operation, resource)
             })?;
-            check_owner(engine, queue, &webhook)
-                .map_err(|reason| WebhookError::Document(vec![(String::new(), reason)]))?;
+            check_owner(engine, queue, &webhook).map_err(|reason| WebhookError::field("", reason))?;
             let responses = Responses::of(&webhook);
             check_url(&self.senders.allowed.list(responses), responses, &url)
                 .map_err(WebhookError::AddressNotAllowed)?;
-            if let Some(replies) = webhook.replies.as_ref().filter(|replies| image.topics.get(&replies.topic).is_none())
-            {
-                let reason = format!("there is no topic {}; create it first", replies.topic);
-                return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), reason)]));
-            }
-            if let Some(Err(refusal)) = webhook.replies.as_ref().map(|replies| image.check_unmirrored(&replies.topic)) {
-                return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), refusal.to_string())]));
+            if let Some(WebhookReplies { topic, .. }) = &webhook.replies {
+                if !image.topics.contains_key(topic) {
+                    return Err(WebhookError::field(
+                        "/reply_topic",
+                        format!("there is no topic {topic}; create it first"),
+                    ));
+                }
+                image.check_unmirrored(topic).map_err(|refusal| WebhookError::field("/reply_topic", refusal))?;
             }
             check_count(&image, who, queue)?;
             let modules = RecordSteps::check(engine, who, &webhook.topic, &webhook.steps, &webhook.steps_text).await?;

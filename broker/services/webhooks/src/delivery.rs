@@ -132,11 +132,8 @@ impl PartMemory {
             return Ok(Self::new(of_reads.map(Arc::new), self.of_webhooks.budget()));
         }
         // Smaller records may fit.
-        Err(Failure {
-            reason: "the memory for reads is full".to_owned(),
-            kind: FailureKind::Deferred,
-            retry_after: None,
-        })
+        let reason = "the memory for reads is full".to_owned();
+        Err(Failure { reason, kind: FailureKind::Deferred, retry_after: None })
     }
 }
 

@@ -75,10 +75,7 @@ pub(crate) fn to_image(
     ];
     let mut wrong: Vec<_> = errors.into_iter().filter_map(|(at, error)| Some((at.to_owned(), error?))).collect();
     wrong.extend(steps.as_ref().err().into_iter().flatten().cloned());
-    if !wrong.is_empty() {
-        return Err(WebhookError::Document(wrong));
-    }
-    let (Ok(url), Ok(headers), Ok(steps), Ok(replies)) = (url, headers, steps, replies) else {
+    let ([], Ok(url), Ok(headers), Ok(steps), Ok(replies)) = (&wrong[..], url, headers, steps, replies) else {
         return Err(WebhookError::Document(wrong));
     };
     let old_secret = match old {

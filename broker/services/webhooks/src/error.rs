@@ -30,11 +30,18 @@ pub enum WebhookError {
     Steps(#[from] ProcessorError),
 }
 
+impl WebhookError {
+    /// One wrong field of the document, with its JSON pointer.
+    pub(crate) fn field(pointer: &str, reason: impl ToString) -> Self {
+        Self::Document(vec![(pointer.to_owned(), reason.to_string())])
+    }
+}
+
 impl From<CommandError> for WebhookError {
     fn from(error: CommandError) -> Self {
         match error {
             // A module was deleted after the check.
-            CommandError::Refused(refusal) => Self::Document(vec![("/steps".to_owned(), refusal.to_string())]),
+            CommandError::Refused(refusal) => Self::field("/steps", refusal),
             CommandError::Cluster(error) => ProcessorError::Cluster(error).into(),
             CommandError::Fenced(error) => ProcessorError::Fenced(error).into(),
             CommandError::Closing => ProcessorError::Closing.into(),

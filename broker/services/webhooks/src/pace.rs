@@ -76,12 +76,14 @@ struct LanePace {
     retry_at: Option<Instant>,
 }
 
-impl Pace {
-    pub(crate) fn new() -> Self {
+impl Default for Pace {
+    fn default() -> Self {
         let lane = LanePace { failures_in_a_row: 0, running: 0, backoff: BACKOFF, backoff_end: None, retry_at: None };
         Self { lanes: [lane; 2], tolerance: TOLERANCE_MIN, doubts_records: false }
     }
+}
 
+impl Pace {
     /// Ends all waits.
     pub(crate) fn reset(&mut self) {
         for lane in &mut self.lanes {
@@ -197,7 +199,7 @@ mod tests {
 
     #[test]
     fn retry_after_lasts_at_most_an_hour_and_outlasts_the_success_of_another_request() {
-        let mut pace = Pace::new();
+        let mut pace = Pace::default();
         let now = Instant::now();
         assert!(pace.begin(Lane::New, now));
         pace.retry_after(Lane::New, Duration::MAX, now);

@@ -156,13 +156,9 @@ impl Sender<'_> {
         let module_user = module_user.of_use(ModuleUse::Webhook(GroupName::clone(queue)));
         let replies = match webhook.replies.clone() {
             Some(settings) => {
-                let decoder = RecordSteps::new(engine.clone(), module_user.clone(), webhook.topic.clone(), Vec::new());
-                Some(ReplyWriter {
-                    engine: engine.clone(),
-                    webhook: webhook.clone(),
-                    settings,
-                    decoder: decoder.await?,
-                })
+                let decoder =
+                    RecordSteps::new(engine.clone(), module_user.clone(), webhook.topic.clone(), Vec::new()).await?;
+                Some(ReplyWriter { engine: engine.clone(), webhook: webhook.clone(), settings, decoder })
             }
             None => None,
         };

@@ -37,6 +37,7 @@ pub(crate) struct SharedStatus {
     pub(crate) changed: Notify,
 }
 
+#[derive(Default)]
 pub(crate) struct Status {
     pub(crate) pace: Pace,
     pub(crate) requests: u64,
@@ -68,17 +69,7 @@ pub(crate) enum Shortage {
 
 impl SharedStatus {
     pub(crate) fn new(engine: EngineHandle) -> Self {
-        let status = Status {
-            pace: Pace::new(),
-            requests: 0,
-            failures: 0,
-            failed_in_a_row: 0,
-            stops_in_a_row: 0,
-            shortages: [None; 2],
-            last_error: None,
-            logged_at: None,
-        };
-        Self { engine, status: Mutex::new(status), changed: Notify::new() }
+        Self { engine, status: Mutex::default(), changed: Notify::new() }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Status> {
@@ -141,7 +132,7 @@ impl OwnWorker for SharedStatus {
 impl Status {
     /// For a new version of the webhook, which may have removed the cause of the failures.
     pub(crate) fn restart(&mut self) {
-        self.pace = Pace::new();
+        self.pace = Pace::default();
         self.failed_in_a_row = 0;
         self.shortages = [None; 2];
     }

@@ -46,9 +46,7 @@ impl ProcessorService {
         self.engine.access().check_login(who)?;
         self.engine.catch_up().await?;
         authorize_put(&self.engine, who, (name, self.processors.image(name).ok().as_deref()), &spec)?;
-        if self.engine.is_closing() {
-            return Err(ProcessorError::Closing);
-        }
+        self.check_open()?;
         let (info, is_new) = self.processors.put(who, name, spec).await?;
         Ok((self.for_reader(who, info, Freshness::Latest).await, is_new))
     }
@@ -78,9 +76,7 @@ impl ProcessorService {
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
         known.nodes.require(Feature::Sql)?;
-        if self.engine.is_closing() {
-            return Err(ProcessorError::Closing);
-        }
+        self.check_open()?;
         self.processors.apply_statement(who, known, change).await
     }
 
@@ -145,9 +141,7 @@ impl ProcessorService {
     ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
         let engine = &self.engine;
         engine.access().check_login(who)?;
-        if engine.is_closing() {
-            return Err(ProcessorError::Closing);
-        }
+        self.check_open()?;
         let page = self.processors.list(after, limit, |name| {
             is_wanted(name) && engine.check_access(who, Operation::Describe, Resource::Processor(name)).is_ok()
         });
@@ -211,7 +205,7 @@ impl ProcessorService {
         self.engine.catch_up().await?;
         self.processors.image(name)?;
         let owner = find_owner(&self.engine.image(), owner);
-        let owner = owner.map_err(|detail| ProcessorError::Document(vec![("/owner".to_owned(), detail)]))?;
+        let owner = owner.map_err(|detail| ProcessorError::field("/owner", detail))?;
         Ok(self.for_reader(who, self.processors.set_owner(who, name, owner).await?, Freshness::Latest).await)
     }
 
@@ -285,10 +279,8 @@ impl ProcessorService {
     ) -> Result<ProcessorDryRun, ProcessorError> {
         self.engine.access().check_login(who)?;
         self.authorize_inputs(who, &spec)?;
-        if self.engine.is_closing() {
-            return Err(ProcessorError::Closing);
-        }
-        self.processors.check(who, &spec).await?;
+        self.check_open()?;
+        check(&self.engine, who, &spec, &[]).await?;
         let mut changed_rules = RulesByTopic::new();
         let compared = match compare_with {
             None => None,
@@ -304,7 +296,7 @@ impl ProcessorService {
         };
         if let Some(other) = &compared {
             self.authorize_inputs(who, other)?;
-            self.processors.check(who, other).await.map_err(|mut error| {
+            check(&self.engine, who, other, &[]).await.map_err(|mut error| {
                 if let ProcessorError::Document(fields) = &mut error {
                     fields.iter_mut().for_each(|(pointer, _)| pointer.insert_str(0, "/compare_with"));
                 }
@@ -312,16 +304,9 @@ impl ProcessorService {
             })?;
         }
         let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
-        let run = dry_run_processor(
-            &self.engine,
-            &self.slices(who),
-            who,
-            &spec,
-            Span { from, max_records, until },
-            compared.as_ref(),
-            changed_rules,
-        )
-        .await?;
+        let span = Span { from, max_records, until };
+        let run =
+            dry_run_processor(&self.engine, &self.slices(who), &spec, span, compared.as_ref(), changed_rules).await?;
         let warnings: Vec<_> =
             self.updates_warning(&spec).into_iter().chain(run.warning.map(Warning::advice)).collect();
         Ok(ProcessorDryRun { warning: Warning::join(&warnings), ..run })
@@ -345,20 +330,20 @@ impl ProcessorService {
             _ => {
                 let detail =
                     "a script stands for the module of aggregate or stateful: name that module, without a version";
-                return Err(ProcessorError::Document(vec![("/script".to_owned(), detail.to_owned())]));
+                return Err(ProcessorError::field("/script", detail));
             }
         };
         let engine = self.engine.with_draft(who, name, text).await.map_err(|error| match error {
             ModuleError::Denied(denied) => ProcessorError::Denied(denied),
             ModuleError::Busy(reason) => ProcessorError::busy(reason),
-            error => ProcessorError::Document(vec![("/script".to_owned(), error.to_string())]),
+            error => ProcessorError::field("/script", error),
         })?;
         // The author of a script has no sink and no outputs yet.
         let new_topics: Vec<_> = spec.named_outputs().map(|(_, topic)| topic).chain([&spec.sink]).cloned().collect();
         check(&engine, who, &spec, &new_topics).await?;
         let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
         let span = Span { from, max_records, until };
-        dry_run_processor(&engine, &self.slices(who), who, &spec, span, None, RulesByTopic::new()).await
+        dry_run_processor(&engine, &self.slices(who), &spec, span, None, RulesByTopic::new()).await
     }
 
     /// The records and modules that made the committed value of a window. A running aggregate has no `window_start`.
@@ -372,6 +357,10 @@ impl ProcessorService {
     ) -> Result<Explanation, ProcessorError> {
         self.authorize_state(who, name).await?;
         explain_window(&self.engine, &self.processors, &self.dry_runs, who, name, key, window_start).await
+    }
+
+    fn check_open(&self) -> Result<(), ProcessorError> {
+        if self.engine.is_closing() { Err(ProcessorError::Closing) } else { Ok(()) }
     }
 
     fn authorize_inputs(&self, who: &Principal, spec: &ProcessorSpec) -> Result<(), Denied> {
@@ -428,9 +417,7 @@ impl ProcessorService {
         name: &ProcessorName,
     ) -> Result<(), ProcessorError> {
         self.engine.access().authorize(who, operation, Resource::Processor(name))?;
-        if self.engine.is_closing() {
-            return Err(ProcessorError::Closing);
-        }
+        self.check_open()?;
         let is_change = matches!(operation, Operation::Alter | Operation::Delete);
         if is_change || self.processors.image(name).is_err() {
             self.engine.catch_up().await?;

@@ -13,12 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{CommandError, FenceError, GroupError};
-use levada_extension::ModuleDigest;
 use levada_membership::Change;
 use levada_metadata::{Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
-use levada_model::{
-    Backoff, Feature, GroupName, ModuleRef, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits,
-};
+use levada_model::{Backoff, Feature, GroupName, Principal, ProcessorName, ShareUse, ShareUsed, check_share, limits};
 use levada_threads::run_to_completion;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{sleep, timeout};
@@ -41,15 +38,6 @@ const FOLLOW_WAIT_MAX: Duration = Duration::from_secs(30);
 const DELETE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 impl Processors {
-    /// Checks a document. See [`check`].
-    pub(crate) async fn check(
-        &self,
-        who: &Principal,
-        spec: &ProcessorSpec,
-    ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
-        check(&self.engine, who, spec, &[]).await
-    }
-
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
     /// document, and whether the processor is new. The same document again restarts a processor that stopped because of
     /// a record.
@@ -60,7 +48,7 @@ impl Processors {
         spec: ProcessorSpec,
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
         refuse_stage(&self.engine.image(), name)?;
-        let mut checked = self.check(who, &spec).await?;
+        let mut checked = check(&self.engine, who, &spec, &[]).await?;
         let this = self.clone();
         let who = who.clone();
         let name = name.clone();
@@ -86,7 +74,7 @@ impl Processors {
                     break (Definition::find(&known, &name), change);
                 }
                 // Another version of a module may be active since the check.
-                checked = this.check(&who, &spec).await?;
+                checked = check(&this.engine, &who, &spec, &[]).await?;
             };
             let definition = Definition::get(&image, &name)?;
             let is_new = before.is_none();
@@ -452,9 +440,7 @@ fn refusal_error(refusal: Refusal, limit: usize) -> ProcessorError {
         Refusal::NoProcessor(name) => ProcessorError::NotFound(name),
         Refusal::TooManyProcessors => ProcessorError::TooMany { limit },
         // The module was deleted after the check.
-        refusal @ Refusal::MissingStepModule(_) => {
-            ProcessorError::Document(vec![("/steps".to_owned(), refusal.to_string())])
-        }
+        refusal @ Refusal::MissingStepModule(_) => ProcessorError::field("/steps", refusal),
         Refusal::StateConflict { field } => state_conflict(field, true),
         refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),
         Refusal::Mirrored(table) => ProcessorError::Mirrored(table),

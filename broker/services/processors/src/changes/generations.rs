@@ -259,7 +259,7 @@ pub(crate) fn new_layout(
     let topics = source_topics(spec);
     let Some(largest) = topics.iter().filter_map(|topic| Some(image.topics.get(topic)?.active_count())).max() else {
         let reason = format!("there is no topic {}", topics[0]);
-        return Err(ProcessorError::Document(vec![("/sources/0/topic".to_owned(), reason)]));
+        return Err(ProcessorError::field("/sources/0/topic", reason));
     };
     let task_count =
         if properties_of(spec).is_some_and(|properties| properties.routing == Routing::OneTask) { 1 } else { largest };

@@ -39,7 +39,7 @@ pub(crate) fn authorize_put(
     check_all(spec, &|operation, resource| engine.access().authorize(who, operation, resource))?;
     let owner = old.map_or_else(|| who.without_login(), |old| engine.owner(&old.owner));
     if let Err(reason) = present_owner(engine, &owner) {
-        return Err(ProcessorError::Document(vec![(String::new(), reason)]));
+        return Err(ProcessorError::field("", reason));
     }
     Ok(check_all(spec, &|operation, resource| engine.access().authorize(&owner, operation, resource))?)
 }

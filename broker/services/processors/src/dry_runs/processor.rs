@@ -41,12 +41,12 @@ pub(crate) struct Span {
 pub(crate) async fn dry_run_processor(
     engine: &EngineHandle,
     slices: &Slices,
-    who: &Principal,
     spec: &ProcessorSpec,
     Span { from, max_records, until }: Span,
     compared: Option<&ProcessorSpec>,
     changed_rules: RulesByTopic,
 ) -> Result<ProcessorDryRun, ProcessorError> {
+    let who = slices.who();
     let specs: Vec<_> = [spec].into_iter().chain(compared).collect();
     let user = &engine.dry_run_user(who);
     if specs.iter().any(|spec| spec.modules().next().is_some()) {
@@ -77,7 +77,7 @@ pub(crate) async fn dry_run_processor(
                 "a comparison has at most {DRY_RUN_EVENTS_MAX} records and timers for each definition; use an earlier until, or \
                  fewer records"
             );
-            return Err(ProcessorError::Document(vec![("/compare_with".to_owned(), reason)]));
+            return Err(ProcessorError::field("/compare_with", reason));
         }
         // Runs that ended at different records would have differences that the documents do not have.
         (max_records, truncated) =
@@ -87,7 +87,7 @@ pub(crate) async fn dry_run_processor(
 
 fn check_until(until: Option<Timestamp>, reports: &[&Report]) -> Result<(), ProcessorError> {
     if until.is_some() && !reports.iter().any(|report| report.has_stream_time) {
-        return Err(ProcessorError::Document(vec![("/until".to_owned(), UNTIL_WITHOUT_EFFECT.to_owned())]));
+        return Err(ProcessorError::field("/until", UNTIL_WITHOUT_EFFECT));
     }
     Ok(())
 }
@@ -248,6 +248,6 @@ fn fetch_error(error: FetchError) -> ProcessorError {
         FetchError::Closing => ProcessorError::Closing,
         FetchError::Storage(error) => ProcessorError::Storage(error),
         error @ (FetchError::Overloaded | FetchError::Store(_)) => ProcessorError::busy(error),
-        error => ProcessorError::Document(vec![("/from".to_owned(), error.to_string())]),
+        error => ProcessorError::field("/from", error),
     }
 }

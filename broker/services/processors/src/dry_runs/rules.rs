@@ -65,7 +65,7 @@ impl Documents {
         }
         if let Some(name) = changes.keys().next() {
             let detail = format!("no module of the definition has the rules_topic {name}");
-            return Err(ProcessorError::Document(vec![("/rules".to_owned(), detail)]));
+            return Err(ProcessorError::field("/rules", detail));
         }
         let pointer = if has_changes { "/rules" } else { "" };
         let tried = changed.put_into(tried).await.map_err(|error| error_at(pointer, error))?;
@@ -140,6 +140,6 @@ impl RunRules<'_> {
 fn error_at(pointer: &str, error: RulesError) -> ProcessorError {
     match error {
         RulesError::Busy(reason) => ProcessorError::busy(reason),
-        error @ RulesError::Unusable { .. } => ProcessorError::Document(vec![(pointer.to_owned(), error.to_string())]),
+        error @ RulesError::Unusable { .. } => ProcessorError::field(pointer, error),
     }
 }

@@ -11,8 +11,9 @@ use crate::kinds::plan::ResultForm;
 use crate::steps::keys::{OLD_ROW, key_of};
 
 impl ResultForm {
-    /// The offset of each record is the index of its row or pair. The batch may have no section.
-    pub(super) fn records(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
+    /// The records for the steps after the operator. The offset of each is the index of its row or pair. The batch may
+    /// have no section.
+    pub(crate) fn records(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
         let mut writer = SectionWriter::default();
         match self {
             Self::Window { has_plain_key } => {

@@ -71,7 +71,7 @@ enum Pass {
 }
 
 /// How far a partition is published. It is stored as JSON in the metadata of a position of the rebuild's group.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Progress {
     /// The real offset after the old rows.
     old_end: Offset,
@@ -204,15 +204,7 @@ impl<'a> Publisher<'a> {
         let old_end = partition.high_watermark();
         let lacks_records =
             !check.result.may_lose_rows && check.has_foreign_records(topic, partition, Scope::RowsAt(old_end)).await?;
-        Ok(Progress {
-            old_end,
-            lacks_records,
-            next: Offset(0),
-            cuts: Vec::new(),
-            row_start: None,
-            has_moved_keys: false,
-            changes: RowChanges::default(),
-        })
+        Ok(Progress { old_end, lacks_records, ..Progress::default() })
     }
 
     /// A table gets its differences up to the first cut. All later records are copied, because a shadow still needs

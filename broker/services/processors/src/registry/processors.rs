@@ -118,11 +118,6 @@ impl Processors {
         states.filter(|state| matches!(state, ProcessorState::Failed { .. })).count() as u64
     }
 
-    /// The memory of all windows, and its limit, in bytes.
-    pub(crate) fn state_memory(&self) -> (u64, u64) {
-        (self.memory.used_bytes(), self.memory.limit_bytes)
-    }
-
     /// Ends all tasks, wherever they are, and waits for them. Work that is not committed is done again after the next
     /// start.
     pub(crate) async fn stop(&self) {

@@ -139,19 +139,15 @@ impl Processors {
         }
         let stores = self.stores(&definition).await?;
         let stores: Vec<_> = call.tasks.iter().map(|task| &*stores.all[task.0 as usize]).collect();
-        match &call.purpose {
+        let (version, config) = match &call.purpose {
             Purpose::Query(query) => {
                 operator_plan.aggregator.keep_only_for_queries();
-                self.search(&stores, &operator_plan, query).await
+                return self.search(&stores, &operator_plan, query).await;
             }
-            Purpose::Takeover(version) => {
-                self.test_version(&stores, &operator_plan, version, None).await.map(|()| FoundWindows::default())
-            }
-            Purpose::TakeoverWithConfig(version, config) => self
-                .test_version(&stores, &operator_plan, version, Some(config))
-                .await
-                .map(|()| FoundWindows::default()),
-        }
+            Purpose::Takeover(version) => (version, None),
+            Purpose::TakeoverWithConfig(version, config) => (version, Some(config.as_str())),
+        };
+        self.test_version(&stores, &operator_plan, version, config).await.map(|()| FoundWindows::default())
     }
 
     /// This node's lines of the log, with those of the processor's modules.

@@ -59,7 +59,7 @@ impl Keying {
             let cause = "skipped, because the time is before 1970 or too late";
             let detail = output.timestamp.0;
             judged.skip(RecordFlawKind::TimeRange, output.offset, || {
-                RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), format!("it is {detail}"))
+                RecordFlaw::skipped(cause, format!("it is {detail}"))
             });
             return false;
         }
@@ -92,9 +92,7 @@ impl Keying {
         };
         let Some(group) = group else {
             let cause = "skipped, because a row of a table needs a key";
-            judged.skip(RecordFlawKind::NoGroup, output.offset, || {
-                RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), "it has none")
-            });
+            judged.skip(RecordFlawKind::NoGroup, output.offset, || RecordFlaw::skipped(cause, "it has none"));
             return false;
         };
         (output.role, output.group) = (role, group);
@@ -144,7 +142,7 @@ impl Changes {
                 let rule = WarningRule::AllRead(0);
                 judged.note(RecordFlawKind::LeftNullGroup, offset, || RecordFlaw {
                     rule,
-                    ..RecordFlaw::new(WarningCode::Advice, LEFT_NULL_GROUP.to_owned(), "")
+                    ..RecordFlaw::new(WarningCode::Advice, LEFT_NULL_GROUP, "")
                 });
             }
             let stays = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.0 == new.0);
@@ -182,7 +180,7 @@ pub(crate) fn key_of<'a>(group: &'a str, buffer: &'a mut Vec<u8>) -> Option<&'a 
 
 fn skip_null_group(offset: Offset, judged: &mut BatchOutcome) {
     judged.skip(RecordFlawKind::NoGroup, offset, || {
-        RecordFlaw::new(WarningCode::NullGroup, NULL_GROUP.to_owned(), "use COALESCE or LIVE to keep such rows")
+        RecordFlaw::new(WarningCode::NullGroup, NULL_GROUP, "use COALESCE or LIVE to keep such rows")
     });
 }
 

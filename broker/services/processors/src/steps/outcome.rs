@@ -128,7 +128,7 @@ pub(crate) enum RowRole {
 pub(crate) type Locate<'a> = &'a dyn Fn(&Output) -> RecordLocation;
 
 /// Why a record, a batch or a window failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Rejection {
     /// The module that failed, if it was one.
     pub(crate) module: Option<ModuleRef>,
@@ -228,8 +228,13 @@ impl BatchOutcome {
 }
 
 impl RecordFlaw {
-    pub(crate) fn new(code: WarningCode, cause: String, detail: impl Into<String>) -> Self {
-        Self { code, cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
+    pub(crate) fn new(code: WarningCode, cause: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { code, cause: cause.into(), rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
+    }
+
+    /// For a record that is skipped.
+    pub(crate) fn skipped(cause: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self::new(WarningCode::Skipped, cause, detail)
     }
 }
 
@@ -259,15 +264,7 @@ impl Output {
 impl Rejection {
     /// After one attempt, with no step or module as the cause.
     pub(crate) fn new(reason: impl ToString) -> Self {
-        Self {
-            module: None,
-            step: None,
-            attempts: 1,
-            reason: reason.to_string(),
-            is_too_large: false,
-            is_exception: false,
-            stopped_by: None,
-        }
+        Self { attempts: 1, reason: reason.to_string(), ..Self::default() }
     }
 }
 

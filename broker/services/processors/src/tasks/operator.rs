@@ -239,11 +239,7 @@ impl OperatorTask {
                     .deliver(&processors.engine)
                     .await;
             });
-            tokio::select! {
-                biased;
-                () = task.plan.stopped() => {}
-                _ = timeout(FIRST_BATCHES_WAIT_MAX, all_checked) => {}
-            }
+            _ = task.plan.until_stopped(timeout(FIRST_BATCHES_WAIT_MAX, all_checked)).await;
         }
         turn
     }

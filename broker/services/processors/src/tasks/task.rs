@@ -22,7 +22,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_access::QuotaExceeded;
 use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::Occurrence;
@@ -304,11 +303,7 @@ impl Task {
         self.expected_commit = None;
         let holds = processors.holds.clone();
         drop(processors);
-        tokio::select! {
-            biased;
-            () = self.plan.stopped() => {}
-            () = holds.wait_until_holding(false) => {}
-        }
+        self.plan.until_stopped(holds.wait_until_holding(false)).await;
         Ok(())
     }
 
@@ -495,10 +490,7 @@ impl Task {
         if !self.plan.has_modules() {
             return Ok(());
         }
-        // Without the wait, which differs each time: each new reason is a line of the log.
-        self.plan.user.check_quota().map_err(|QuotaExceeded { quota, limit, .. }| {
-            Halt::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
-        })
+        Ok(self.plan.user.check_quota()?)
     }
 
     /// Waits for records, for the next commit, or until it is stopped.

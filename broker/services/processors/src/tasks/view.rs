@@ -137,7 +137,7 @@ impl ViewTask {
             drop(deferred);
             // A simulation must repeat, so its work takes no time.
             let work = if is_simulated() { Duration::ZERO } else { usage.time().saturating_sub(time_before) };
-            deferred = Some(until_stopped(&plan, self.wait(&mut *versions, &ends, work)).await?);
+            deferred = Some(plan.until_stopped(self.wait(&mut *versions, &ends, work)).await.ok_or(Halt::Finished)?);
         }
     }
 
@@ -145,7 +145,7 @@ impl ViewTask {
     async fn open(&mut self) -> Result<Box<dyn ViewVersions>, Halt> {
         let Self { plan, processors, .. } = self;
         let queries = processors.view_queries.wait_for(|queries| queries.as_ref().and_then(Weak::upgrade));
-        let queries = until_stopped(plan, queries).await?;
+        let queries = plan.until_stopped(queries).await.ok_or(Halt::Finished)?;
         std::mem::take(&mut self.session).abort(processors).await;
         self.session = CommitSession::open(processors, &plan.definition, TaskId::View).await?;
         let committed = processors.engine.positions(&plan.group).await?;
@@ -166,7 +166,7 @@ impl ViewTask {
     ) -> Result<Option<String>, Halt> {
         let written_rows = if rewrite.is_some() { WrittenRows::All } else { WrittenRows::Changed };
         let ViewVersion { as_of, changes, is_whole, mut warnings, flawed_values, reads_clock, read } =
-            match until_stopped(&self.plan, versions.next()).await? {
+            match self.plan.until_stopped(versions.next()).await.ok_or(Halt::Finished)? {
                 Ok(version) => version,
                 Err(ViewError::Unavailable(reason)) => return Err(Halt::Restart(reason)),
                 Err(ViewError::Failed(reason)) => return Ok(Some(reason)),
@@ -176,7 +176,7 @@ impl ViewTask {
             let owner = self.plan.owner(&self.processors);
             let differences =
                 writer.differences(&self.processors.engine, &owner, &self.plan.sink, changes, written_rows);
-            let (differences, compared) = until_stopped(&self.plan, differences).await??;
+            let (differences, compared) = self.plan.until_stopped(differences).await.ok_or(Halt::Finished)??;
             self.sink_offsets = Some(compared);
             differences
         } else {
@@ -422,14 +422,6 @@ impl ViewTask {
 
     fn own_partition(&self) -> PartitionKey {
         (self.plan.sink.id(), PartitionIndex(0))
-    }
-}
-
-async fn until_stopped<T>(plan: &Plan, work: impl Future<Output = T>) -> Result<T, Halt> {
-    tokio::select! {
-        biased;
-        () = plan.stopped() => Err(Halt::Finished),
-        result = work => Ok(result),
     }
 }
 

@@ -160,7 +160,7 @@ impl State {
                 // A record can be skipped, but a backlog cannot.
                 if with_backlog.is_some() {
                     let reason = format!("closed windows cannot give their rows: {error}");
-                    return Err(ProcessorError::Document(vec![("/aggregate".to_owned(), reason)]).into());
+                    return Err(ProcessorError::field("/aggregate", reason).into());
                 }
                 if !self.operator_plan.subtracts() {
                     return Ok(Outcome { used: 1, ..Outcome::default() });

@@ -46,7 +46,7 @@ impl State {
         (batch, causes): &mut Results,
     ) -> Result<(), RunError> {
         let last = self.merged.last;
-        let mut sections = self.operator_plan.results(outcome, calls).sections;
+        let mut sections = self.operator_plan.form.records(outcome, calls).sections;
         let first_cause = causes.len() as u64;
         for row in &outcome.rows {
             let subject =

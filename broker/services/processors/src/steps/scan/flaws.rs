@@ -34,11 +34,7 @@ impl Scan {
         let pointer = self.pointers.get(at);
         judged.skip(RecordFlawKind::NoTime, record.offset, || {
             let detail = error.map_or_else(|| describe_field(pointer, record.value), |error| error.to_string());
-            RecordFlaw::new(
-                WarningCode::Skipped,
-                format!("skipped, because timestamp finds no time at {pointer}"),
-                detail,
-            )
+            RecordFlaw::skipped(format!("skipped, because timestamp finds no time at {pointer}"), detail)
         });
     }
 
@@ -69,7 +65,7 @@ impl Scan {
             let cause = format!(
                 "dropped by the filter of step {step}, which has passed none, and finds no value of the tested type at {pointer}"
             );
-            RecordFlaw { rule: WarningRule::NonePassed(step), ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value)) }
+            missing_field(record, pointer, cause, WarningRule::NonePassed(step))
         });
     }
 
@@ -78,10 +74,7 @@ impl Scan {
         judged.note(RecordFlawKind::Untested(step), record.offset, || {
             let pointer = self.pointers.get(at);
             let cause = format!("passed by the filter of step {step}, which finds a value at {pointer} in none");
-            RecordFlaw {
-                rule: WarningRule::AllRead(step),
-                ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
-            }
+            missing_field(record, pointer, cause, WarningRule::AllRead(step))
         });
     }
 }
@@ -105,17 +98,13 @@ impl KeyFields {
             let cause = format!("skipped, because {reader} finds no key at {pointers} of the {part}");
             if is_tombstone {
                 let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;
-                return RecordFlaw::new(
-                    WarningCode::Skipped,
-                    format!("{cause} of a tombstone: {remedy}"),
-                    "it has no value",
-                );
+                return RecordFlaw::skipped(format!("{cause} of a tombstone: {remedy}"), "it has no value");
             }
             let mut all = self.pointers.iter();
             let missing = all
                 .find(|pointer| document.and_then(|document| pointer.find(document)).is_none_or(|json| json == "null"));
             let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
-            RecordFlaw::new(WarningCode::Skipped, cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
+            RecordFlaw::skipped(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
         });
     }
 }
@@ -129,10 +118,7 @@ pub(super) fn note_unmapped(
 ) {
     judged.note(RecordFlawKind::Unmapped(step, field), record.offset, || {
         let cause = format!("changed by the map of step {step}, which finds a value at {pointer} in none");
-        RecordFlaw {
-            rule: WarningRule::AllPassed(step),
-            ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value))
-        }
+        missing_field(record, pointer, cause, WarningRule::AllPassed(step))
     });
 }
 
@@ -140,19 +126,19 @@ pub(super) fn note_unmapped(
 pub(super) fn skip_group(record: &CallRecord<'_>, has_key: bool, judged: &mut BatchOutcome) {
     judged.skip(RecordFlawKind::NoGroup, record.offset, || {
         let cause = r#"skipped, because the group is the record's key, which must be text: produce with a key, or add "group_by""#;
-        RecordFlaw::new(WarningCode::Skipped, cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
+        RecordFlaw::skipped(cause, if has_key { "its key is not UTF-8" } else { "it has no key" })
     });
 }
 
 /// Skips a record whose time no window can have.
 pub(super) fn skip_range(record: &CallRecord<'_>, time: Timestamp, judged: &mut BatchOutcome) {
     judged.skip(RecordFlawKind::TimeRange, record.offset, || {
-        RecordFlaw::new(
-            WarningCode::Skipped,
-            "skipped, because the time is before 1970 or too large".to_owned(),
-            format!("it is {time} ms"),
-        )
+        RecordFlaw::skipped("skipped, because the time is before 1970 or too large", format!("it is {time} ms"))
     });
+}
+
+fn missing_field(record: &CallRecord<'_>, pointer: &JsonPointer, cause: String, rule: WarningRule) -> RecordFlaw {
+    RecordFlaw { rule, ..RecordFlaw::new(WarningCode::FieldMissing, cause, describe_field(pointer, record.value)) }
 }
 
 /// What a document has at a pointer. If it has nothing, the fields that it has on the way there.

@@ -71,7 +71,7 @@ impl OperatorTask {
             operator_plan.limit_to_present(&mut records, calls.moment.time, has_page_times);
             let outcome = state.operator.process(calls, &records)?;
             let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
-            let results = output.needs_steps().then(|| operator_plan.results(&output.outcome, calls));
+            let results = output.needs_steps().then(|| operator_plan.form.records(&output.outcome, calls));
             let used = &outputs[..output.outcome.used];
             let last = (calls.topic.clone(), calls.partition, position);
             let locate = &|output: &Output| source_location(output, calls);

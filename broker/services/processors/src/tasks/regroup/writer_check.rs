@@ -58,11 +58,8 @@ impl RegroupTask {
         }
         let positions: Vec<_> = self.sources(task).iter().map(|source| source.position.next).collect();
         let Some((source, offsets)) = self.clock.note_positions(&positions) else { return Ok(false) };
-        tokio::select! {
-            biased;
-            () = task.plan.stopped() => Ok(true),
-            read = self.survey(task, processors, source, offsets) => read.map(|()| true),
-        }
+        task.plan.until_stopped(self.survey(task, processors, source, offsets)).await.transpose()?;
+        Ok(true)
     }
 
     /// Asks whether the writers are done. If they are, notes the ends of the sources.

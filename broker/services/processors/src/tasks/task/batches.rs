@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_access::{Owner, QuotaExceeded};
+use levada_access::Owner;
 use levada_engine::{EngineHandle, FetchError, Origins, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
@@ -226,12 +226,7 @@ impl Task {
     /// for them.
     pub(super) fn check_allowance(&self, processors: &Processors) -> Result<(), Halt> {
         processors.engine.room_for_state(&self.plan.definition.name)?;
-        // Without the wait, which differs each time: each new reason is a line of the log.
-        processors.engine.check_write_quota(&self.owner(processors)?).map_err(
-            |QuotaExceeded { quota, limit, .. }| {
-                Halt::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
-            },
-        )
+        Ok(processors.engine.check_write_quota(&self.owner(processors)?)?)
     }
 
     /// The owner for whom records are written. Without one, the runner stops the tasks in a moment.

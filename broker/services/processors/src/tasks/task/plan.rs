@@ -71,6 +71,15 @@ impl Plan {
         self.stop.wait_for(|stops| stops.then_some(())).await;
     }
 
+    /// Waits for work, which is dropped as soon as the tasks must stop.
+    pub(crate) async fn until_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.stopped() => None,
+            result = work => Some(result),
+        }
+    }
+
     /// The principal for which records are written.
     pub(crate) fn owner(&self, processors: &Processors) -> Principal {
         processors.engine.owner(&self.definition.image.owner)

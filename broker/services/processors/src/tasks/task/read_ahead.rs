@@ -64,11 +64,7 @@ impl Task {
         let Some(mut ahead) = source.ahead.take().filter(|ahead| fits && ahead.from == source.position.next) else {
             return Ok(None);
         };
-        let joined = tokio::select! {
-            biased;
-            () = self.plan.stopped() => None,
-            joined = ahead.job.join_next() => joined,
-        };
+        let joined = self.plan.until_stopped(ahead.job.join_next()).await.flatten();
         source.follow_epoch()?;
         match joined {
             Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),

@@ -36,11 +36,7 @@ impl Task {
             }
             work.check_rules(processors).await
         };
-        let checked = tokio::select! {
-            biased;
-            () = self.plan.stopped() => return Ok(()),
-            checked = checked => checked,
-        };
+        let Some(checked) = self.plan.until_stopped(checked).await else { return Ok(()) };
         match &checked {
             Ok(()) => self.report_rules(None),
             // A batch that needs the rules reports this wait.
