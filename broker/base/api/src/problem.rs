@@ -157,6 +157,14 @@ impl Problem {
         self
     }
 
+    /// Reads the JSON of a problem. Its reader is large, so other crates share this copy.
+    ///
+    /// # Errors
+    /// If the JSON is no problem.
+    pub fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(json)
+    }
+
     /// Sets `retryable` to false, although the code is retryable.
     #[must_use]
     pub fn not_retryable(mut self) -> Self {

@@ -145,7 +145,7 @@ async fn create_topic(command: &BenchProduce, client: &Client) -> anyhow::Result
     };
     let config = BTreeMap::from([("durability".to_owned(), durability.into())]);
     match client.create_topic(&command.topic, command.partitions, config).await {
-        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicExists) => {
+        Err(error) if error.has_code(ErrorCode::TopicExists) => {
             let topic = client.topic(&command.topic).await?;
             let found = &topic.effective_config["durability"];
             let partitions = topic.partition_count;

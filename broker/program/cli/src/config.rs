@@ -310,13 +310,15 @@ impl ServeConfig {
             Some(path) => read(path).map_err(|error| Usage(format!("{}: {error:#}", path.display())))?,
             None => Table::new(),
         };
-        settings.extend(Table::try_from(flags).map_err(|error| flags.too_large().unwrap_or(Usage(error.to_string())))?);
+        settings.extend(flags.to_table()?);
         if let Some(memory_bytes) = settings.get("memory-bytes").and_then(toml::Value::as_integer) {
             let defaults = NodeOptions::with_memory(usize::try_from(memory_bytes)?);
             defaults.check_memory().map_err(|error| Usage(error.to_string()))?;
             settings = Table::try_from(Self::from(defaults))?.into_iter().chain(settings).collect();
         }
-        let mut config: Self = settings.try_into().map_err(|error| Usage(error.to_string()))?;
+        // The detour through text uses the reader of the file. A second reader of so many fields would be large.
+        let mut config: Self =
+            toml::from_str(&settings.to_string()).map_err(|error| Usage(error.message().to_owned()))?;
         config.auto_create_topics = Some(config.options().creates_topics());
         Ok(config)
     }

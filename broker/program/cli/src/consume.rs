@@ -372,11 +372,11 @@ impl RecordPrinter {
         let is_text = self.printer.format() == Format::Text;
         match &self.style {
             RecordStyle::Warning if is_text => self.printer.line(warning_line(record))?,
-            RecordStyle::Warning => self.printer.item(&serde_json::to_string(&DeadLetterLine::warning(record)?)?)?,
+            RecordStyle::Warning => self.printer.serialized_item(&DeadLetterLine::warning(record)?)?,
             RecordStyle::DeadLetter if is_text => {
                 describe_record(record).lines().try_for_each(|line| self.printer.line(line))?
             }
-            RecordStyle::DeadLetter => self.printer.item(&serde_json::to_string(&DeadLetterLine::new(record)?)?)?,
+            RecordStyle::DeadLetter => self.printer.serialized_item(&DeadLetterLine::new(record)?)?,
             RecordStyle::Audit if is_text => {
                 self.printer.line(entry_line(record.value.as_deref().unwrap_or_default()))?
             }

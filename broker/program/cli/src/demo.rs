@@ -148,7 +148,7 @@ async fn start(client: &Client, lines: &[&str]) -> anyhow::Result<FeedPosition> 
             store(client, &lines[..FIRST_RECORDS], 0).await?;
             return Ok(FeedPosition { repetition: 0, line: FIRST_RECORDS });
         }
-        Err(error) if error.problem().is_some_and(|p| p.code == ErrorCode::TopicExists) => {}
+        Err(error) if error.has_code(ErrorCode::TopicExists) => {}
         Err(error) => return Err(error).context("creating the topic of the demo"),
     }
     let newest = client.fetch_topic(TOPIC, "tail:1", None, 0).await?;

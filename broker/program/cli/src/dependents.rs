@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use levada_api::{Processor, ProcessorDocument, SqlLine, SqlRequest, Topic};
 use levada_client::{Client, ClientError};
-use levada_model::QueueConfig;
+use levada_model::{CollectTree, QueueConfig};
 use levada_sql::syntax::{Name, parse_statements};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -124,7 +124,8 @@ pub(crate) async fn of_declarations(client: &Client, names: &[&str]) -> Vec<Stri
 async fn processors(client: &Client, topic: &str) -> Result<Vec<String>, ClientError> {
     let processors = client.processors().await?;
     // Several stages of one query can use the topic.
-    let sentences: BTreeSet<_> = processors.iter().filter_map(|processor| processor_use(processor, topic)).collect();
+    let sentences: BTreeSet<_> =
+        processors.iter().filter_map(|processor| processor_use(processor, topic)).collect_tree();
     Ok(sentences.into_iter().collect())
 }
 

@@ -125,7 +125,7 @@ async fn list(client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode>
     for topic in client.topics().await?.into_iter().filter(|topic| !topic.internal) {
         match read_topic(client, topic).await {
             // The principal may see the topic, but not read it.
-            Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::Denied) => (),
+            Err(error) if error.has_code(ErrorCode::Denied) => (),
             found => topics.extend(found?),
         }
     }

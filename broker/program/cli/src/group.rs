@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use levada_api::{GroupPartition, GroupSummary};
 use levada_client::Client;
-use levada_model::GroupName;
+use levada_model::{CollectTree, GroupName};
 use serde_json::json;
 
 use crate::confirmation::{Confirmation, Question};
@@ -80,7 +80,7 @@ async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option
     if !group.members.is_empty() {
         return Ok(None);
     }
-    let topics: BTreeSet<_> = group.offsets.iter().map(|offset| &offset.topic).collect();
+    let topics: BTreeSet<_> = group.offsets.iter().map(|offset| &offset.topic).collect_tree();
     let details = topics.iter().map(|topic| format!("the group has committed offsets in topic {topic}")).collect();
     let text = format!("Delete group {name} and its committed offsets? Its consumers lose their progress.");
     Ok(Some(Question::new(text, details)))

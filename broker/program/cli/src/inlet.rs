@@ -75,9 +75,7 @@ pub(crate) async fn run(command: InletCommand, client: &Client, mut printer: Pri
     match command {
         InletCommand::Set(set) => {
             let before = match client.inlet(&set.name).await {
-                Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::InletNotFound) => {
-                    PutInlet::default()
-                }
+                Err(error) if error.has_code(ErrorCode::InletNotFound) => PutInlet::default(),
                 found => found?.document,
             };
             let inlet = client.put_inlet(&set.name, &set.request(before)?).await?;
@@ -141,7 +139,7 @@ impl Set {
 async fn show(name: &str, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let inlet = client.inlet(name).await?;
     let last = match client.inlet_deliveries(name).await {
-        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::Denied) => None,
+        Err(error) if error.has_code(ErrorCode::Denied) => None,
         found => Some(found?),
     };
     let deliveries = match &last {

@@ -30,7 +30,7 @@ pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
 
 /// Parses a JSON document. The error names a well-known mistake.
 pub(crate) fn parse_json<T: DeserializeOwned>(text: &str) -> anyhow::Result<T> {
-    serde_json::from_str(text).map_err(|error| match explain_json(text.as_bytes(), &error) {
+    serde_json::from_slice(text.as_bytes()).map_err(|error| match explain_json(text.as_bytes(), &error) {
         Some(mistake) => anyhow!("{error}: {mistake}"),
         None => error.into(),
     })

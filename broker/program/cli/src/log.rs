@@ -13,6 +13,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use levada_log::{JOURNAL_FILE, JournalContents, SegmentFile, SegmentScan, segment_files};
+use levada_model::ordered;
 
 use crate::output::{Printer, note};
 
@@ -102,7 +103,7 @@ fn find_segments(dir: &Path, found: &mut Vec<SegmentFile>) -> io::Result<()> {
             dirs.push(entry.path());
         }
     }
-    dirs.sort();
+    ordered::sort(&mut dirs);
     dirs.iter().try_for_each(|dir| find_segments(dir, found))
 }
 

@@ -136,7 +136,7 @@ impl Set {
     async fn run(&self, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
         let name = &self.target.name;
         let before = match client.mirror(name).await {
-            Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::MirrorNotFound) => None,
+            Err(error) if error.has_code(ErrorCode::MirrorNotFound) => None,
             found => Some(found?.document),
         };
         let document = self.document(before)?;

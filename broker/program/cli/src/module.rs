@@ -390,7 +390,7 @@ async fn logs(command: Logs, client: &Client, printer: &mut Printer) -> anyhow::
         for line in lines.iter().flatten() {
             match printer.format() {
                 Format::Text => printer.line(log_line(line))?,
-                Format::Json | Format::Ndjson => printer.item(&serde_json::to_string(line)?)?,
+                Format::Json | Format::Ndjson => printer.serialized_item(line)?,
             }
         }
         if !command.follow {

@@ -94,13 +94,12 @@ impl Printer {
 
     /// Prints the only result of a command: `value` as JSON, or `text`.
     pub(crate) fn result(&mut self, value: &impl Serialize, text: impl Display) -> io::Result<()> {
-        match self.format {
-            Format::Text => self.write(&text.to_string(), safe_lines)?,
-            Format::Json => self.write(&serde_json::to_string_pretty(value)?, safe_json)?,
-            Format::Ndjson => self.write(&serde_json::to_string(value)?, safe_json)?,
-        }
-        self.out.write_all(b"\n")?;
-        self.out.flush()
+        let output = match self.format {
+            Format::Text => text.to_string(),
+            Format::Json => serde_json::to_string_pretty(value)?,
+            Format::Ndjson => serde_json::to_string(value)?,
+        };
+        self.write_result(&output)
     }
 
     /// Prints a list: `text`, or each item as JSON.
@@ -109,10 +108,15 @@ impl Printer {
             self.write(&format!("{text}\n"), safe_lines)?;
         } else {
             for item in items {
-                self.item(&serde_json::to_string(item)?)?;
+                self.serialized_item(item)?;
             }
         }
         self.end_items()
+    }
+
+    /// Like [`item`](Self::item), for a value that is not JSON yet.
+    pub(crate) fn serialized_item(&mut self, value: &impl Serialize) -> io::Result<()> {
+        self.item(&serde_json::to_string(value)?)
     }
 
     /// Prints one of many results, given as JSON in one line: an element of a JSON array, or a line.
@@ -149,6 +153,12 @@ impl Printer {
         self.out.flush()
     }
 
+    fn write_result(&mut self, output: &str) -> io::Result<()> {
+        self.write(output, if self.format == Format::Text { safe_lines } else { safe_json })?;
+        self.out.write_all(b"\n")?;
+        self.out.flush()
+    }
+
     fn write(&mut self, text: &str, for_terminal: fn(&str) -> String) -> io::Result<()> {
         if self.is_terminal {
             self.out.write_all(for_terminal(text).as_bytes())
@@ -172,18 +182,27 @@ pub(crate) fn is_interactive() -> bool {
 
 /// Aligned columns with a row of headings. Each cell is one line.
 pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let mut cells = Vec::new();
+    for row in rows {
+        cells.extend(row);
+    }
+    align_cells(&headings, &cells)
+}
+
+/// The part of [`table`] that all its callers share. `cells` has one row after the other.
+fn align_cells(headings: &[&str], cells: &[String]) -> String {
     /// A longer cell does not widen its column further. A format cannot fill more than 65,535 characters.
     const COLUMN_CHARS_MAX: usize = 1_000;
-    let rows = rows.into_iter().map(|row| row.map(|cell| one_line(cell.as_bytes())));
-    let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
-    let mut widths = [0; N];
-    for row in &rows {
+    let mut all: Vec<_> = headings.iter().map(|&heading| heading.to_owned()).collect();
+    all.extend(cells.iter().map(|cell| one_line(cell.as_bytes())));
+    let mut widths = vec![0; headings.len()];
+    for row in all.chunks(headings.len()) {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.chars().count().clamp(*width, COLUMN_CHARS_MAX);
         }
     }
-    let lines = rows.iter().map(|row| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+    let lines = all.chunks(headings.len()).map(|row| {
+        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     });
     lines.collect::<Vec<_>>().join("\n")

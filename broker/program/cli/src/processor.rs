@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use levada_api::{Processor, ProcessorDocument, ProcessorDryRun, ProcessorStep, ProcessorTask, ResetProcessor};
 use levada_client::Client;
+use levada_model::CollectTree;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -235,7 +236,7 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
 /// The topics that must exist before a document can run, each with the settings that it needs. The broker creates the
 /// topics for dead letters.
 pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeMap<&String, BTreeMap<String, Value>> {
-    let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect();
+    let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect_tree();
     topics.insert(&document.sink.topic);
     topics.extend(document.late.iter().map(|late| &late.topic));
     topics.extend(document.stateful.iter().flat_map(|part| part.outputs.values()).map(|output| &output.topic));
@@ -245,7 +246,7 @@ pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeMap<&String, BTree
         }
     }
     let compacted = BTreeMap::from([("cleanup.policy".to_owned(), json!("compact"))]);
-    let mut settings: BTreeMap<_, _> = topics.into_iter().map(|topic| (topic, BTreeMap::new())).collect();
+    let mut settings: BTreeMap<_, _> = topics.into_iter().map(|topic| (topic, BTreeMap::new())).collect_tree();
     settings.extend(rules_topics_of(document).into_iter().map(|topic| (topic, compacted.clone())));
     settings
 }
@@ -262,13 +263,13 @@ pub(crate) fn rules_topics_of(document: &ProcessorDocument) -> BTreeSet<&String>
         ProcessorStep::Transform(step) => step.rules_topic.as_ref(),
         _ => None,
     });
-    of_steps.chain(document.stateful.iter().flat_map(|part| &part.rules_topic)).collect()
+    of_steps.chain(document.stateful.iter().flat_map(|part| &part.rules_topic)).collect_tree()
 }
 
 async fn create_missing_topics(client: &Client, text: &str) -> anyhow::Result<()> {
     // The broker says best what is wrong with a document.
     let Ok(document) = text.parse() else { return Ok(()) };
-    let existing: BTreeSet<_> = client.topics().await?.into_iter().map(|topic| topic.name).collect();
+    let existing: BTreeSet<_> = client.topics().await?.into_iter().map(|topic| topic.name).collect_tree();
     let mut missing = topics_of(&document);
     missing.retain(|topic, _| !existing.contains(*topic));
     for (topic, settings) in missing {

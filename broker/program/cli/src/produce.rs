@@ -199,7 +199,7 @@ pub(crate) async fn run(
 /// Whether the broker says that the topic does not exist. Any other error is left to the first write.
 async fn is_missing(client: &Client, topic: &str) -> bool {
     let described = client.topic(topic).await;
-    described.is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound))
+    described.is_err_and(|error| error.has_code(ErrorCode::TopicNotFound))
 }
 
 /// The number of a line, and an error that all further records would have too.
@@ -249,7 +249,7 @@ fn reason_of(error: &ClientError) -> String {
         Some([only]) => only.detail.clone(),
         _ => error.to_string(),
     };
-    if error.problem().is_some_and(|problem| problem.code == ErrorCode::KeyRequired) {
+    if error.has_code(ErrorCode::KeyRequired) {
         format!("{reason}; take the key from a column or a field, as with --key-pointer /id")
     } else {
         reason

@@ -10,7 +10,7 @@ use anyhow::bail;
 use clap::{ArgGroup, Args, Subcommand};
 use levada_api::{ErrorCode, GroupStart, PutQueue, Queue};
 use levada_client::Client;
-use levada_model::{Principal, QueueConfig};
+use levada_model::{CollectTree, Principal, QueueConfig};
 use serde_json::{Value, json};
 
 use crate::confirmation::{Confirmation, Question};
@@ -151,13 +151,10 @@ async fn create(
             return Ok(printer.result(&queue, format!("queue {name} exists, and is unchanged"))?);
         }
         Ok(_) => bail!("queue {name} already exists; `levada queue alter` changes its settings"),
-        Err(error)
-            if error
-                .problem()
-                .is_some_and(|problem| matches!(problem.code, ErrorCode::QueueNotFound | ErrorCode::Denied)) => {}
+        Err(error) if error.has_code(ErrorCode::QueueNotFound) || error.has_code(ErrorCode::Denied) => {}
         Err(error) => return Err(error.into()),
     }
-    let put = PutQueue { topic, config: config.into_iter().collect(), start: from };
+    let put = PutQueue { topic, config: config.into_iter().collect_tree(), start: from };
     let (queue, _) = client.put_queue(&name, &put).await?;
     Ok(printer.result(&queue, format!("created queue {name} for topic {}", put.topic))?)
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_model::KafkaSetting;
+use levada_model::{CollectTree, KafkaSetting};
 use serde_json::Value;
 
 use crate::output::{one_line, plain};
@@ -50,7 +50,7 @@ pub(crate) fn check_spelling(name: &str, value: &str) -> Result<(), String> {
 
 /// One line for each setting whose value differs.
 pub(crate) fn changes(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>) -> Vec<String> {
-    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect_tree();
     let changed = names.into_iter().filter(|name| before.get(*name) != after.get(*name));
     changed.map(|name| format!("{name}: {} -> {}", value_text(before.get(name)), value_text(after.get(name)))).collect()
 }

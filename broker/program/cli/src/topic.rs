@@ -150,10 +150,7 @@ pub(crate) async fn run(command: TopicCommand, client: &Client, mut printer: Pri
         TopicCommand::Create(Create { name, partitions, replication_factor, mut config, if_not_exists }) => {
             config.extend(replication_factor.map(|factor| ("replication.factor".to_owned(), factor.into())));
             match client.create_topic(&name, partitions, config.into_iter().collect()).await {
-                Err(error)
-                    if if_not_exists
-                        && error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicExists) =>
-                {
+                Err(error) if if_not_exists && error.has_code(ErrorCode::TopicExists) => {
                     printer.result(&client.topic(&name).await?, format!("topic {name} exists, and is unchanged"))?;
                 }
                 created => {

@@ -10,7 +10,7 @@ use levada_access::JoinSecrets;
 use levada_http::OptionError;
 use levada_input_formats::decode_document;
 use levada_model::limits::{KEY_RELOAD_INTERVAL_MS, PEM_FILE_BYTES_MAX};
-use levada_model::{Clock, SystemClock, Vital};
+use levada_model::{Clock, SystemClock, Vital, ordered};
 use levada_threads::run_blocking;
 use levada_tls::{AUTHORITY_FILE, Acceptor, CertificateSource, NodeTls, TlsError};
 use prometheus_client::metrics::gauge::Gauge;
@@ -173,7 +173,7 @@ fn own_names(options: &NodeOptions) -> Vec<String> {
     names.extend(listening.map(|address| address.ip().to_string()));
     names.extend(["localhost", "127.0.0.1", "::1", machine.trim()].map(str::to_owned));
     names.retain(|name| !name.is_empty() && name.is_ascii());
-    names.sort();
+    ordered::sort(&mut names);
     names.dedup();
     names
 }

@@ -5,11 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use levada_api::registry::ConfluentError;
 use levada_api::{Effect, ErrorCode, Problem};
+use levada_boxed::boxed;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Identity, Method, RequestBuilder, Response, Url};
+use reqwest::{Certificate, Identity, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
@@ -55,6 +57,13 @@ pub struct ClientOptions<'a> {
     pub identity: Option<&'a [u8]>,
     /// The address to connect to, if the host of the URL is a name.
     pub address: Option<SocketAddr>,
+}
+
+/// A successful response with its whole body.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
 }
 
 impl Client {
@@ -148,6 +157,7 @@ impl Client {
 
     /// Sends a request. A response without success (2xx) is an error. A request that a quota has rejected without an
     /// effect is sent again after its `Retry-After`.
+    #[boxed]
     pub(crate) async fn send(&self, mut request: RequestBuilder) -> Result<Response, ClientError> {
         let deadline = Instant::now() + QUOTA_WAIT_MAX;
         let mut backoff = Backoff::default();
@@ -174,17 +184,33 @@ impl Client {
         }
     }
 
-    /// Sends a request and reads the JSON of its response.
-    pub(crate) async fn send_for_json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ClientError> {
-        let response = self.send(request).await?;
-        self.read_json(response).await
+    /// Sends a request and reads its whole response.
+    #[boxed]
+    pub(crate) async fn send_for_reply(&self, request: RequestBuilder) -> Result<Reply, ClientError> {
+        let mut response = self.send(request).await?;
+        let status = response.status();
+        let headers = std::mem::take(response.headers_mut());
+        let body = response.bytes().await.map_err(|error| self.failure(error))?;
+        Ok(Reply { status, headers, body })
     }
 
-    /// Reads the JSON of a response.
-    pub(crate) async fn read_json<T: DeserializeOwned>(&self, response: Response) -> Result<T, ClientError> {
-        let status = response.status().as_u16();
-        let body = response.bytes().await.map_err(|error| self.failure(error))?;
-        serde_json::from_slice(&body).map_err(|error| self.unexpected(status, error.to_string()))
+    /// Sends a request and reads the JSON of its response.
+    pub(crate) async fn send_for_json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ClientError> {
+        self.parse(&self.send_for_reply(request).await?)
+    }
+
+    /// The same for a request that creates or replaces something. Also returns whether the request has created it.
+    pub(crate) async fn send_put<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<(T, bool), ClientError> {
+        let reply = self.send_for_reply(request).await?;
+        Ok((self.parse(&reply)?, reply.status == StatusCode::CREATED))
+    }
+
+    /// Parses the JSON of a response.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, reply: &Reply) -> Result<T, ClientError> {
+        serde_json::from_slice(&reply.body).map_err(|error| self.unexpected(reply.status.as_u16(), error.to_string()))
     }
 
     /// Reads all pages of a list. `split` returns the items of a page and the cursor of the next page.
@@ -253,7 +279,7 @@ impl Client {
             Ok(body) => body,
             Err(error) => return self.failure(error),
         };
-        match (serde_json::from_slice::<Problem>(&body), serde_json::from_slice(&body)) {
+        match (Problem::from_json(&body), serde_json::from_slice(&body)) {
             (Ok(problem), _) if is_problem => ClientError::Refused { problem: Box::new(problem), retry_after },
             (_, Ok(ConfluentError { error_code, message })) => {
                 ClientError::Registry { status: status.as_u16(), code: error_code, message, retry_after }

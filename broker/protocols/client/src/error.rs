@@ -124,6 +124,12 @@ impl ClientError {
         }
     }
 
+    /// Whether the server returned a problem with this code.
+    #[must_use]
+    pub fn has_code(&self, code: ErrorCode) -> bool {
+        self.problem().is_some_and(|problem| problem.code == code)
+    }
+
     /// Whether the same request may succeed later: after a connection failed or was lost, or after a problem that is
     /// `retryable`. A storage quota is the exception: it lasts until an operator or the retention makes room, so a
     /// retry would only hide it.

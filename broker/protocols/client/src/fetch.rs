@@ -103,8 +103,7 @@ impl Client {
     /// Reads the stored batches of one partition, beginning with the batch that has the offset.
     pub async fn fetch_batches(&self, topic: &str, partition: u32, query: &FetchQuery) -> Result<Bytes, ClientError> {
         let request = query.add_to(self.partition_request(topic, partition)?).header(ACCEPT, media::RECORD_BATCH);
-        let response = self.send(request).await?;
-        response.bytes().await.map_err(|error| self.failure(error))
+        Ok(self.send_for_reply(request).await?.body)
     }
 
     /// Reads one partition as a stream of records.
@@ -119,7 +118,7 @@ impl Client {
     ) -> Result<impl Stream<Item = Result<Record, ClientError>> + Unpin + use<>, ClientError> {
         let request = query.add_to(self.partition_request(topic, partition)?).header(ACCEPT, media::NDJSON);
         let response = self.send(request).await?;
-        Ok(Lines::new(response).into_values(self.clone()))
+        Ok(Lines::new(response).into_values(self.clone(), |line| serde_json::from_slice(line)))
     }
 
     /// Reads all partitions of a topic; `from` is `earliest`, `latest`, `time:MS`, `tail:N` or a cursor.
@@ -154,8 +153,8 @@ impl Client {
     /// # Errors
     /// As [`record`](Self::record).
     pub async fn record_value(&self, topic: &str, partition: u32, offset: u64) -> Result<Bytes, ClientError> {
-        let response = self.send(self.record_request(topic, partition, offset)?.query(&[("raw", "")])).await?;
-        response.bytes().await.map_err(|error| self.failure(error))
+        let request = self.record_request(topic, partition, offset)?.query(&[("raw", "")]);
+        Ok(self.send_for_reply(request).await?.body)
     }
 
     /// Reads the last committed record with this key. The server first waits for the processors that write the topic,
@@ -179,10 +178,10 @@ impl Client {
         wait_ms: u64,
     ) -> Result<(Record, Option<String>), ClientError> {
         let query = [("key_base64", BASE64.encode(key)), ("wait_ms", wait_ms.to_string())];
-        let response = self.send(self.request(Method::GET, &["v1", "topics", topic, "lookup"])?.query(&query)).await?;
-        let omissions =
-            response.headers().get("levada-omissions").and_then(|header| header.to_str().ok()).map(str::to_owned);
-        Ok((self.read_json(response).await?, omissions))
+        let request = self.request(Method::GET, &["v1", "topics", topic, "lookup"])?.query(&query);
+        let reply = self.send_for_reply(request).await?;
+        let omissions = reply.headers.get("levada-omissions").and_then(|header| header.to_str().ok());
+        Ok((self.parse(&reply)?, omissions.map(str::to_owned)))
     }
 
     /// The first offset of each partition with a timestamp of at least `time` (milliseconds since 1970).

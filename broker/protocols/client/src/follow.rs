@@ -3,11 +3,10 @@
 
 use std::collections::VecDeque;
 
-use levada_api::media;
+use levada_api::{Problem, media};
 use levada_boxed::boxed;
 use reqwest::Response;
 use reqwest::header::{ACCEPT, HeaderName};
-use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::retry::Backoff;
@@ -127,11 +126,11 @@ impl Follow {
         };
         let converted = match event.name.as_str() {
             // Records are events without a name.
-            "message" => Some(FollowEvent::Record(self.parse(&event.name, &data)?)),
+            "message" => Some(FollowEvent::Record(self.check(&event.name, serde_json::from_str(&data))?)),
             "heartbeat" => Some(FollowEvent::Heartbeat),
             "gap" => Some(FollowEvent::Gap(data)),
             "problem" => {
-                let problem = self.parse(&event.name, &data)?;
+                let problem = Box::new(self.check(&event.name, Problem::from_json(data.as_bytes()))?);
                 return Err(ClientError::Refused { problem, retry_after: None });
             }
             _ => None,
@@ -141,8 +140,8 @@ impl Follow {
         Ok(converted)
     }
 
-    fn parse<T: DeserializeOwned>(&self, event: &str, data: &str) -> Result<T, ClientError> {
-        serde_json::from_str(data).map_err(|error| self.client.unexpected(200, format!("event {event}: {error}")))
+    fn check<T>(&self, event: &str, parsed: serde_json::Result<T>) -> Result<T, ClientError> {
+        parsed.map_err(|error| self.client.unexpected(200, format!("event {event}: {error}")))
     }
 
     fn set_cursor(&mut self, id: String) {

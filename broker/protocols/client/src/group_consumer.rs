@@ -165,5 +165,5 @@ impl GroupConsumer {
 }
 
 fn is_unknown_member(error: &ClientError) -> bool {
-    error.problem().is_some_and(|problem| problem.code == ErrorCode::UnknownMember)
+    error.has_code(ErrorCode::UnknownMember)
 }

@@ -10,6 +10,7 @@ use levada_api::{
     OffsetReset, ReadGroup, RejectRecords, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult,
 };
 use levada_boxed::boxed;
+use levada_model::CollectTree;
 use levada_model::limits::CURSOR_CHARS_MAX;
 use reqwest::{Method, RequestBuilder};
 use serde::de::Error as _;
@@ -237,10 +238,8 @@ impl Client {
     /// A group's committed offsets by topic and partition. Empty if the group does not exist.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<(String, u32), u64>, ClientError> {
         match self.group_offsets(group).await {
-            Ok(offsets) => Ok(offsets.into_iter().map(|o| ((o.topic, o.partition), o.committed)).collect()),
-            Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::GroupNotFound) => {
-                Ok(BTreeMap::new())
-            }
+            Ok(offsets) => Ok(offsets.into_iter().map(|o| ((o.topic, o.partition), o.committed)).collect_tree()),
+            Err(error) if error.has_code(ErrorCode::GroupNotFound) => Ok(BTreeMap::new()),
             Err(error) => Err(error),
         }
     }

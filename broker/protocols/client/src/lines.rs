@@ -4,7 +4,6 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use reqwest::{Error, Response};
-use serde::de::DeserializeOwned;
 
 use crate::{Client, ClientError};
 
@@ -41,7 +40,11 @@ impl Lines {
 
     /// The values of the lines. A line that is no `T` is an error, and the next line follows. A lost connection is the
     /// last error.
-    pub(crate) fn into_values<T: DeserializeOwned>(self, client: Client) -> BoxStream<'static, Result<T, ClientError>> {
+    pub(crate) fn into_values<T: 'static>(
+        self,
+        client: Client,
+        parse: fn(&[u8]) -> serde_json::Result<T>,
+    ) -> BoxStream<'static, Result<T, ClientError>> {
         let lines = stream::unfold(Some(self), async |lines| {
             let mut lines = lines?;
             match lines.next().await {
@@ -52,7 +55,7 @@ impl Lines {
         lines
             .map(move |line| {
                 let line = line.map_err(|error| client.failure(error))?;
-                serde_json::from_slice(&line).map_err(|error| client.unexpected(200, format!("in a line: {error}")))
+                parse(&line).map_err(|error| client.unexpected(200, format!("in a line: {error}")))
             })
             .boxed()
     }

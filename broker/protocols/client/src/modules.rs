@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use levada_api::media::{JAVASCRIPT, WASM};
 use levada_api::{AlterModule, DryRunModule, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleStats, PutModule};
+use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Method, StatusCode};
 
 use crate::{Client, ClientError};
 
@@ -34,9 +34,7 @@ impl Client {
     ) -> Result<(PutModule, bool), ClientError> {
         let request = self.patient(Method::PUT, &["v1", MODULES, name])?;
         let request = request.query(&[("activate", activate)]).header(CONTENT_TYPE, media).body(body);
-        let response = self.send(request).await?;
-        let is_new = response.status() == StatusCode::CREATED;
-        Ok((self.read_json(response).await?, is_new))
+        self.send_put(request).await
     }
 
     /// All modules in the order of their names.
@@ -95,8 +93,8 @@ impl Client {
     /// The bytes of a version as they were uploaded.
     pub async fn module_wasm(&self, name: &str, version: u32) -> Result<Bytes, ClientError> {
         let version = version.to_string();
-        let response = self.send(self.request(Method::GET, &["v1", MODULES, name, "versions", &version, "wasm"])?);
-        response.await?.bytes().await.map_err(|error| self.failure(error))
+        let request = self.request(Method::GET, &["v1", MODULES, name, "versions", &version, "wasm"])?;
+        Ok(self.send_for_reply(request).await?.body)
     }
 
     /// The lines of a version's log from number `from` on. Without a version it is the active one's.

@@ -6,8 +6,8 @@ use levada_api::{
     Processor, ProcessorDryRun, ProcessorList, ProcessorLog, ProcessorReset, ResetProcessor, SetProcessorOwner,
     StatePage, WindowExplanation,
 };
+use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Method, StatusCode};
 use serde::Serialize;
 
 use crate::{Client, ClientError};
@@ -46,9 +46,7 @@ impl Client {
     /// See [`ClientError`]; `invalid-field` with each wrong field of the definition.
     pub async fn put_processor(&self, name: &str, definition: String) -> Result<(Processor, bool), ClientError> {
         let request = self.request(Method::PUT, &["v1", PROCESSORS, name])?;
-        let response = self.send(request.header(CONTENT_TYPE, JSON).body(definition)).await?;
-        let is_new = response.status() == StatusCode::CREATED;
-        Ok((self.read_json(response).await?, is_new))
+        self.send_put(request.header(CONTENT_TYPE, JSON).body(definition)).await
     }
 
     /// All processors in the order of their names.

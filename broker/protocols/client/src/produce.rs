@@ -116,10 +116,10 @@ impl Client {
 
     /// Sends a request that stores `count` records.
     async fn send_records(&self, request: RequestBuilder, count: usize) -> Result<ProduceAnswer, ClientError> {
-        let produced = match self.send(request).await {
-            Ok(response) => {
-                let is_replayed = response.headers().contains_key(IDEMPOTENT_REPLAYED);
-                let produced: ProduceAnswer = self.read_json(response).await?;
+        let produced = match self.send_for_reply(request).await {
+            Ok(reply) => {
+                let is_replayed = reply.headers.contains_key(IDEMPOTENT_REPLAYED);
+                let produced: ProduceAnswer = self.parse(&reply)?;
                 ProduceAnswer { duplicate: produced.duplicate || is_replayed, ..produced }
             }
             Err(ClientError::Refused { problem, .. }) if !problem.members.records.is_empty() => {
@@ -222,7 +222,7 @@ impl Client {
         let lines = records.map(|record| record.to_line());
         let request = self.records_request(topic, acks)?.query(&*self.encoding).header(CONTENT_TYPE, media::NDJSON);
         let response = self.send(request.body(Body::wrap_stream(lines))).await?;
-        Ok(Lines::new(response).into_values(self.clone()))
+        Ok(Lines::new(response).into_values(self.clone(), |line| serde_json::from_slice(line)))
     }
 
     fn records_request(&self, topic: &str, acks: AcksWord) -> Result<RequestBuilder, ClientError> {

@@ -218,7 +218,7 @@ impl BatchSender {
                 }
                 Err(error) => Arc::new(error),
             };
-            let is_too_large = error.problem().is_some_and(|problem| problem.code == ErrorCode::BodyTooLarge);
+            let is_too_large = error.has_code(ErrorCode::BodyTooLarge);
             if is_too_large && batch.len() > 1 {
                 let second = batch.split_off(batch.len() / 2);
                 requests.push_front(second);

@@ -7,7 +7,7 @@ use levada_api::{
     Webhook,
 };
 use levada_boxed::boxed;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -78,9 +78,7 @@ impl Client {
     /// See [`ClientError`]; `queue-conflict` if it has another topic or order, and `inconsistent-protocol` if a
     /// consumer group has the name.
     pub async fn put_queue(&self, queue: &str, put: &PutQueue) -> Result<(Queue, bool), ClientError> {
-        let response = self.send(self.request(Method::PUT, &["v1", QUEUES, queue])?.json(put)).await?;
-        let is_new = response.status() == StatusCode::CREATED;
-        Ok((self.read_json(response).await?, is_new))
+        self.send_put(self.request(Method::PUT, &["v1", QUEUES, queue])?.json(put)).await
     }
 
     /// All queues in the order of their names, without their partitions.

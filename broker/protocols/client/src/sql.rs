@@ -25,7 +25,7 @@ impl Client {
     /// See [`ClientError`]. The problem of an error in the text has its `line`, `column` and `length`.
     pub async fn sql(&self, request: &SqlRequest) -> Result<SqlResponse, ClientError> {
         let request = self.request(Method::POST, &["v1", "sql"])?.header(ACCEPT, media::NDJSON).json(request);
-        let lines = Lines::new(self.send(request).await?).into_values(self.clone()).fuse().boxed();
+        let lines = Lines::new(self.send(request).await?).into_values(self.clone(), SqlLine::from_json).fuse().boxed();
         Ok(SqlResponse { client: self.clone(), lines, is_in_result: false })
     }
 

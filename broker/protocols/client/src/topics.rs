@@ -46,9 +46,9 @@ impl Client {
 
     /// One topic with its ETag, for [`alter_topic`](Self::alter_topic).
     pub async fn topic_with_etag(&self, name: &str) -> Result<(Topic, String), ClientError> {
-        let response = self.send(self.request(Method::GET, &["v1", "topics", name])?).await?;
-        let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
-        Ok((self.read_json(response).await?, etag))
+        let reply = self.send_for_reply(self.request(Method::GET, &["v1", "topics", name])?).await?;
+        let etag = reply.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
+        Ok((self.parse(&reply)?, etag))
     }
 
     /// Changes a topic. With an ETag it fails if the topic has changed since that ETag.
@@ -80,9 +80,9 @@ impl Client {
     pub async fn compact_topic(&self, name: &str, accept_loss: bool) -> Result<(CompactedTopic, bool), ClientError> {
         let request = self.request(Method::POST, &["v1", "topics", name, "compact"])?;
         let request = if accept_loss { request.query(&[("accept_loss", "true")]) } else { request };
-        let response = self.send(request).await?;
-        let is_done = response.status() != StatusCode::ACCEPTED;
-        Ok((self.read_json(response).await?, is_done))
+        let reply = self.send_for_reply(request).await?;
+        let is_done = reply.status != StatusCode::ACCEPTED;
+        Ok((self.parse(&reply)?, is_done))
     }
 
     /// Sends dead letters of a topic back. The request is safe to repeat, and is retried for at most `retry_for`.

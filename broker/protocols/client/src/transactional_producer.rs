@@ -214,5 +214,5 @@ fn all_placed(produced: ProduceAnswer) -> Result<Vec<Placed>, ClientError> {
 }
 
 fn is_transaction_ended(error: &ClientError) -> bool {
-    error.problem().is_some_and(|problem| problem.code == levada_api::ErrorCode::TransactionEnded)
+    error.has_code(levada_api::ErrorCode::TransactionEnded)
 }

@@ -144,9 +144,9 @@ impl Client {
     async fn send_execute(&self, body: Vec<u8>, idempotency_key: Option<&str>) -> Result<ExecuteResult, ClientError> {
         let request = self.request(Method::POST, &["v1", "transactions", "execute"])?;
         let request = with_key(request.header(CONTENT_TYPE, media::JSON).body(body), idempotency_key);
-        let response = self.send(request).await?;
-        let duplicate = response.headers().contains_key(IDEMPOTENT_REPLAYED);
-        let executed: ExecutedTransaction = self.read_json(response).await?;
+        let reply = self.send_for_reply(request).await?;
+        let duplicate = reply.headers.contains_key(IDEMPOTENT_REPLAYED);
+        let executed: ExecutedTransaction = self.parse(&reply)?;
         Ok(ExecuteResult { records: executed.records, duplicate })
     }
 

@@ -3,7 +3,7 @@
 
 mod router;
 
-pub(crate) use router::{ApiRouter, Operation, operation};
+pub(crate) use router::{ApiRouter, ErasedHandler, Operation, operation};
 
 use std::sync::LazyLock;
 

@@ -23,7 +23,7 @@ pub(crate) mod transactions;
 use levada_api::{Effect, ErrorCode, Problem, echo};
 use levada_engine::FenceError;
 use levada_extension::{ModuleCallError, StopCause};
-use levada_model::{Denied, GroupName, NameError};
+use levada_model::{Denied, GroupName, NameError, TopicName};
 
 /// 401 if the client has to log in again, else 403.
 pub(crate) fn denied(error: &Denied) -> Problem {
@@ -32,6 +32,17 @@ pub(crate) fn denied(error: &Denied) -> Problem {
 
 pub(crate) fn topic_name(error: &NameError) -> Problem {
     Problem::new(ErrorCode::InvalidTopicName, error.to_string())
+}
+
+/// Reads the name of a topic that is at `pointer` in a body.
+pub(crate) fn topic_at(name: &str, pointer: &str) -> Result<TopicName, Problem> {
+    TopicName::new(name).map_err(|error| topic_name(&error).at(pointer, error.to_string()))
+}
+
+/// Adds the problem's whole detail as the error of the field at `pointer`.
+pub(crate) fn blame_field(problem: Problem, pointer: &str) -> Problem {
+    let detail = problem.detail.clone();
+    problem.at(pointer, detail)
 }
 
 pub(crate) fn group_name(error: &NameError) -> Problem {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use levada_api::{ErrorCode, Problem, RejectedWrites};
-use levada_model::{Timestamp, TopicId, TopicName};
+use levada_model::{Timestamp, TopicId, TopicName, ordered};
 use parking_lot::Mutex;
 
 /// Most pairs of a topic and a cause that a node remembers.
@@ -96,7 +96,7 @@ impl Rejections {
 
 /// The causes of several nodes, with one entry for each code, newest first.
 pub(crate) fn merge(mut all: Vec<RejectedWrites>) -> Vec<RejectedWrites> {
-    all.sort_by_key(|cause| Reverse(cause.last_at));
+    ordered::sort_by_key(&mut all, |cause| Reverse(cause.last_at));
     let mut merged: Vec<RejectedWrites> = Vec::new();
     for cause in all {
         match merged.iter_mut().find(|newer| newer.code == cause.code) {

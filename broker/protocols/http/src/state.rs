@@ -281,25 +281,36 @@ impl FromRequestParts<AppState> for OpenEngine {
     }
 }
 
-/// Extracts the processors; 503 `starting` while the engine opens.
-pub(crate) struct OpenProcessors(pub(crate) Arc<ProcessorService>);
+/// Extracts what [`OpenEngine`] and [`Caller`] do, in that order.
+pub(crate) struct EngineCall(pub(crate) Engine, pub(crate) Principal);
 
-impl FromRequestParts<AppState> for OpenProcessors {
+impl FromRequestParts<AppState> for EngineCall {
     type Rejection = ProblemResponse;
 
-    async fn from_request_parts(_: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
-        Ok(Self(Arc::clone(&state.backend()?.processors)))
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        Ok(Self(state.engine()?.clone(), caller(parts)?))
     }
 }
 
-/// Extracts the backend; 503 `starting` while the engine opens.
-pub(crate) struct OpenBackend(pub(crate) Backend);
+/// Like [`EngineCall`], with the processors.
+pub(crate) struct ProcessorCall(pub(crate) Arc<ProcessorService>, pub(crate) Principal);
 
-impl FromRequestParts<AppState> for OpenBackend {
+impl FromRequestParts<AppState> for ProcessorCall {
     type Rejection = ProblemResponse;
 
-    async fn from_request_parts(_: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
-        Ok(Self(state.backend()?.clone()))
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        Ok(Self(Arc::clone(&state.backend()?.processors), caller(parts)?))
+    }
+}
+
+/// Like [`EngineCall`], with the whole backend.
+pub(crate) struct BackendCall(pub(crate) Backend, pub(crate) Principal);
+
+impl FromRequestParts<AppState> for BackendCall {
+    type Rejection = ProblemResponse;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, ProblemResponse> {
+        Ok(Self(state.backend()?.clone(), caller(parts)?))
     }
 }
 
@@ -310,7 +321,11 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let who = parts.extensions.get().cloned().map(Self);
-        who.ok_or_else(|| Problem::new(ErrorCode::Unauthenticated, "authentication is required").into())
+        Ok(Self(caller(parts)?))
     }
+}
+
+fn caller(parts: &Parts) -> Result<Principal, Problem> {
+    let who = parts.extensions.get().cloned();
+    who.ok_or_else(|| Problem::new(ErrorCode::Unauthenticated, "authentication is required"))
 }

@@ -368,6 +368,14 @@ impl SqlChange {
 }
 
 impl SqlLine {
+    /// Reads the JSON of a line. Its reader is large, so other crates share this copy.
+    ///
+    /// # Errors
+    /// If the JSON is no such line.
+    pub fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(json)
+    }
+
     /// The type of the line.
     pub fn line_type(&self) -> SqlLineType {
         match self {

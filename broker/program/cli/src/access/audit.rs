@@ -47,11 +47,7 @@ pub(super) async fn run(command: AuditCommand, client: &Client, mut printer: Pri
     let AuditCommand { from, follow, max } = command;
     // The first entry creates the topic.
     let mut ticks = interval(POLL_INTERVAL);
-    while client
-        .topic(TOPIC)
-        .await
-        .is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound))
-    {
+    while client.topic(TOPIC).await.is_err_and(|error| error.has_code(ErrorCode::TopicNotFound)) {
         if !follow {
             printer.list::<()>(&[], "no entries yet")?;
             return Ok(ExitCode::SUCCESS);

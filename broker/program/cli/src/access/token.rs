@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use levada_api::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreateToken, CreatedToken, RotateToken, Token};
 use levada_client::Client;
-use levada_model::CredentialId;
+use levada_model::{CredentialId, ordered};
 use serde_json::json;
 
 use super::{explain, subject};
@@ -210,7 +210,9 @@ fn list(mut tokens: Vec<Token>, printer: &mut Printer) -> std::io::Result<()> {
     if tokens.is_empty() {
         return printer.list(&tokens, "no tokens");
     }
-    tokens.sort_by(|one, other| (&one.principal, one.created_at).cmp(&(&other.principal, other.created_at)));
+    ordered::sort_by(&mut tokens, |one, other| {
+        (&one.principal, one.created_at).cmp(&(&other.principal, other.created_at))
+    });
     let rows = tokens.iter().map(|token| {
         let expires = token.expires_at.map_or_else(|| "never".to_owned(), time_text);
         [token.id.clone(), token.principal.clone(), time_text(token.created_at), expires, token.description.clone()]

@@ -186,7 +186,7 @@ pub(super) async fn watch<T>(
                 last = now;
                 match printer.format() {
                     Format::Text => printer.line(measurement.interval_text())?,
-                    Format::Ndjson => printer.item(&serde_json::to_string(&measurement)?)?,
+                    Format::Ndjson => printer.serialized_item(&measurement)?,
                     // The only JSON document is the summary.
                     Format::Json => {}
                 }

@@ -7,6 +7,7 @@ use clap::Args;
 use levada_api::{BeginRebalance, PartitionMove, Rebalance, RebalancePlan, RebalanceProgress, RebalanceState};
 use levada_client::Client;
 use levada_model::limits::JSON_INTEGER_MAX;
+use levada_model::ordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::{POLL_INTERVAL, ROWS_MAX};
@@ -136,7 +137,7 @@ fn move_table(moves: &[PartitionMove], count: u64) -> String {
     }
     // The moves that copy most say most about the plan.
     let mut shown: Vec<_> = moves.iter().collect();
-    shown.sort_by_key(|reassignment| (!reassignment.running, u64::MAX - reassignment.bytes));
+    ordered::sort_by_key(&mut shown, |reassignment| (!reassignment.running, u64::MAX - reassignment.bytes));
     let rows = shown.into_iter().take(ROWS_MAX).map(|reassignment| {
         let copied = if reassignment.running { size(reassignment.bytes_copied) } else { "-".to_owned() };
         [

@@ -10,6 +10,7 @@ use levada_api::{
     AssignorConfig, AssignorWord, CommittedGroup, ErrorCode, GroupPartition, JoinGroup, MemberState, RefusedCommit,
 };
 use levada_client::{Backoff, Client, ClientError, GroupConsumer, GroupFetched, GroupQuery, GroupRecord};
+use levada_model::CollectTree;
 use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -221,7 +222,7 @@ impl Member {
                 for RefusedCommit { topic, partition, reason } in &refused {
                     note(format!("not committed: {topic} {partition} ({reason}); {consequence}"));
                 }
-                Ok(Committed::AllExcept(refused.into_iter().map(|r| (r.topic, r.partition)).collect()))
+                Ok(Committed::AllExcept(refused.into_iter().map(|r| (r.topic, r.partition)).collect_tree()))
             }
             Err(error) if has_lost_partitions(&error) => {
                 note(format!("not committed: {error}; {consequence}"));

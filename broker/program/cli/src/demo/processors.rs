@@ -109,11 +109,7 @@ async fn exists(client: &Client, name: &str) -> Result<bool, ClientError> {
 
 async fn create_topic(client: &Client, name: &str, config: BTreeMap<String, Value>) -> anyhow::Result<()> {
     match client.create_topic(name, 1, config).await {
-        Err(error) if has_code(&error, ErrorCode::TopicExists) => Ok(()),
+        Err(error) if error.has_code(ErrorCode::TopicExists) => Ok(()),
         other => other.map(drop).with_context(|| format!("creating topic {name}")),
     }
-}
-
-fn has_code(error: &ClientError, code: ErrorCode) -> bool {
-    error.problem().is_some_and(|problem| problem.code == code)
 }

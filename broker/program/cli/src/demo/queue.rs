@@ -28,7 +28,7 @@ pub(super) async fn run(client: &Client) {
     }
     loop {
         let Err(error) = work(client).await else { continue };
-        if error.problem().is_some_and(|problem| problem.code == ErrorCode::QueueNotFound) {
+        if error.has_code(ErrorCode::QueueNotFound) {
             return;
         }
         warn!(%error, "the worker of the demo waits after an error");

@@ -11,6 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use levada_api::{GroupStart, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 use levada_client::{Client, ClientError};
+use levada_model::CollectTree;
 use levada_model::dead_letter::redrive_group;
 use levada_model::limits::REDRIVES_DEFAULT;
 
@@ -83,7 +84,7 @@ pub(crate) struct RedriveCommand {
 pub(super) async fn committed_offsets(client: &Client, topic: &str) -> Result<BTreeMap<u32, u64>, ClientError> {
     let offsets = client.committed_offsets(&redrive_group(topic)).await?;
     let own = offsets.into_iter().filter(|((of, _), _)| of == topic);
-    Ok(own.map(|((_, partition), next)| (partition, next)).collect())
+    Ok(own.map(|((_, partition), next)| (partition, next)).collect_tree())
 }
 
 pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
@@ -195,7 +196,7 @@ fn print(report: &RedriveReport, printer: &mut Printer) -> anyhow::Result<()> {
     for result in &report.results {
         match printer.format() {
             Format::Text => printer.line(result_text(result))?,
-            Format::Json | Format::Ndjson => printer.item(&serde_json::to_string(result)?)?,
+            Format::Json | Format::Ndjson => printer.serialized_item(result)?,
         }
     }
     Ok(printer.flush()?)

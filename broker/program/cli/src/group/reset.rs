@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use levada_api::{ErrorCode, GroupOffset, OffsetPlace, SetGroupOffset};
 use levada_client::Client;
+use levada_model::CollectTree;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -123,7 +124,7 @@ pub(super) async fn run(reset: Reset, client: &Client, printer: &mut Printer) ->
 
 async fn is_missing(client: &Client, group: &str) -> bool {
     let described = client.group(group).await;
-    described.is_err_and(|error| error.problem().is_some_and(|problem| problem.code == ErrorCode::GroupNotFound))
+    described.is_err_and(|error| error.has_code(ErrorCode::GroupNotFound))
 }
 
 /// There is no question if the reset overwrites no committed offset.
@@ -155,7 +156,7 @@ async fn new_offsets(reset: &Reset, client: &Client, committed: &Committed) -> a
             _ => {
                 let all = client.topic(topic).await?.partitions;
                 let all = all.iter().map(|p| (p.partition, (p.log_start_offset, p.high_watermark)));
-                all.filter(|(number, _)| partition.is_none_or(|only| only == *number)).collect()
+                all.filter(|(number, _)| partition.is_none_or(|only| only == *number)).collect_tree()
             }
         };
         if bounds.is_empty() {

@@ -85,7 +85,7 @@ pub(super) fn run(segments: &[SegmentFile], records: bool, mut printer: Printer)
 fn dump_batch(path: &Path, position: u64, batch: &Batch, records: bool, printer: &mut Printer) -> anyhow::Result<()> {
     let line = batch_line(path, position, batch, records);
     if printer.format() != Format::Text {
-        return Ok(printer.item(&serde_json::to_string(&line)?)?);
+        return Ok(printer.serialized_item(&line)?);
     }
     let producer = match (line.producer_id, line.producer_epoch, line.base_sequence) {
         (Some(id), Some(epoch), Some(sequence)) => format!("  producer {id} epoch {epoch} sequence {sequence}"),
@@ -144,7 +144,7 @@ fn dump_other(
 ) -> anyhow::Result<()> {
     if printer.format() != Format::Text {
         let line = OtherLine { file, position, size_bytes, damage, zeros: damage.is_none() };
-        return Ok(printer.item(&serde_json::to_string(&line)?)?);
+        return Ok(printer.serialized_item(&line)?);
     }
     let what = damage.map_or_else(|| "zeros".to_owned(), |detail| format!("DAMAGED  {detail}"));
     Ok(printer.line(format!("position {position}  {size_bytes} bytes  {what}"))?)

@@ -7,6 +7,7 @@ use std::env;
 use std::path::Path;
 
 use levada_api::SecretText;
+use levada_model::CollectTree;
 
 use crate::failure::Usage;
 use crate::input::read_text;
@@ -34,7 +35,7 @@ pub(super) fn from_argument(argument: &str) -> Result<SecretText, Usage> {
 /// The only URL in a text, such as a file `.env` or the command `psql 'URL'` that a provider shows.
 pub(crate) fn find(text: &str) -> Result<SecretText, String> {
     let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.starts_with('#'));
-    let mut urls: BTreeSet<_> = lines.filter_map(in_line).collect();
+    let mut urls: BTreeSet<_> = lines.filter_map(in_line).collect_tree();
     match (urls.pop_first(), urls.len()) {
         (Some(url), 0) => Ok(SecretText(url.to_owned())),
         (Some(_), more) => Err(format!("it has {} URLs; expected one", more + 1)),

@@ -132,7 +132,7 @@ pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) 
                 let message = one_line(line.message.as_bytes());
                 printer.line(format!("{} {level} {message}", time_text(line.timestamp)))?;
             } else {
-                printer.item(&serde_json::to_string(line)?)?;
+                printer.serialized_item(line)?;
             }
         }
         if !command.follow {

@@ -44,9 +44,7 @@ pub(super) async fn of_values(client: &Client, topic: &str, choice: Option<Schem
 /// A topic that does not exist has none.
 async fn settings_of(client: &Client, topic: &str) -> Result<BTreeMap<String, Value>, ClientError> {
     match client.topic(topic).await {
-        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound) => {
-            Ok(BTreeMap::new())
-        }
+        Err(error) if error.has_code(ErrorCode::TopicNotFound) => Ok(BTreeMap::new()),
         topic => Ok(topic?.effective_config),
     }
 }

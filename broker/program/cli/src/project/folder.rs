@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
+use levada_model::ordered;
 use levada_sql::{Position, Span};
 
 use crate::input::read_text;
@@ -49,6 +50,6 @@ pub(super) fn sql_paths(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
             paths.push(entry.path());
         }
     }
-    paths.sort();
+    ordered::sort(&mut paths);
     Ok(paths)
 }

@@ -72,7 +72,7 @@ pub(super) fn members(manifest: &Manifest) -> anyhow::Result<Vec<ProjectMember>>
 
 pub(super) async fn export(client: &Client, folder: &mut NewFolder) -> anyhow::Result<()> {
     let grants = match client.grants(None).await {
-        Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::Denied) => {
+        Err(error) if error.has_code(ErrorCode::Denied) => {
             note("the export has no grants, because you may not list them");
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use levada_api::{ChangeAction, Mirror, MirrorColumn, MirrorTable, PlannedChange, PutMirror, SqlPlan, Topic};
 use levada_client::Client;
-use levada_model::{DefinitionKind, MirrorName};
+use levada_model::{CollectTree, DefinitionKind, MirrorName};
 use levada_postgres::DatabaseUrl;
 use serde_json::json;
 
@@ -58,7 +58,7 @@ pub(super) async fn check<'a>(
 /// The columns of the tables that the plan adds, by the names of the tables.
 pub(super) fn new_tables(mirrors: &[CheckedMirror<'_>]) -> BTreeMap<String, Vec<MirrorColumn>> {
     let tables = mirrors.iter().flat_map(|mirror| &mirror.new_tables);
-    tables.map(|table| (table.name.clone(), table.columns.clone())).collect()
+    tables.map(|table| (table.name.clone(), table.columns.clone())).collect_tree()
 }
 
 pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {

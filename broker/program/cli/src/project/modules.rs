@@ -69,9 +69,7 @@ pub(super) fn prune<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut Plan
         if !context.is_used(sql, name) && !has_group {
             plan.add_surplus(context.fate_of(sql, "modules", name), "module", name, async {
                 match context.client.delete_module(name).await {
-                    Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::ModuleNotFound) => {
-                        Ok(())
-                    }
+                    Err(error) if error.has_code(ErrorCode::ModuleNotFound) => Ok(()),
                     other => other,
                 }
             });

@@ -6,7 +6,7 @@ use levada_api::strict::pointer_token;
 use levada_api::{ChangeAction, PlannedChange, PutQueue, PutWebhook, Queue, SqlPlan, Webhook};
 use levada_client::Client;
 use levada_model::limits::{WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_TIMEOUT_MS_DEFAULT};
-use levada_model::{DefinitionKind, GroupName, QueueConfig, TopicName};
+use levada_model::{CollectTree, DefinitionKind, GroupName, QueueConfig, TopicName, ordered};
 use levada_webhooks::{WebhookError, check_document};
 use serde_json::{Value, json};
 
@@ -123,7 +123,7 @@ fn plan_webhook<'a>(
     let headers = put.headers.get_or_insert_default();
     let has_headers = !headers.is_empty();
     let mut names: Vec<_> = headers.keys().map(|name| name.to_lowercase()).collect();
-    names.sort_unstable();
+    ordered::sort(&mut names);
     let mut new = json!(PutWebhook {
         url,
         concurrency: put.concurrency.or(Some(WEBHOOK_CONCURRENCY_DEFAULT)),
@@ -135,7 +135,8 @@ fn plan_webhook<'a>(
     new["headers"] = json!(names);
     let stored = old.as_ref().map(|old| {
         let mut stored = json!(request_of(old));
-        stored["headers"] = json!(old.header_names.iter().map(|name| name.to_lowercase()).collect::<BTreeSet<_>>());
+        stored["headers"] =
+            json!(old.header_names.iter().map(|name| name.to_lowercase()).collect_tree::<BTreeSet<_>>());
         // A node of an older release only says whether it has any.
         if old.has_headers && old.header_names.is_empty() {
             stored["headers"] = if has_headers { json!(names) } else { Value::Null };

@@ -4,7 +4,7 @@ use anyhow::bail;
 use levada_api::strict::pointer_token;
 use levada_api::{ApplySql, Assumed, ChangeAction, FieldError, SqlFile, SqlLine, SqlPlan, SqlRequest, Topic};
 use levada_client::{Client, ClientError};
-use levada_model::DefinitionKind;
+use levada_model::{CollectTree, DefinitionKind};
 use levada_sql::Position;
 use levada_sql::syntax::{split_statements, terminated};
 use serde::Deserialize;
@@ -78,7 +78,7 @@ impl<'a> Statements<'a> {
         let rebuilt =
             sql.changes.iter().filter(|change| change.kind == "processor" && change.action == ChangeAction::Rebuild);
         self.request.assume.processors =
-            rebuilt.map(|change| (change.name.clone(), processors[&change.name].clone())).collect();
+            rebuilt.map(|change| (change.name.clone(), processors[&change.name].clone())).collect_tree();
         let own = sql.changes.iter().filter(|change| !["schema", "processor"].contains(&change.kind.as_str()));
         for change in own.clone() {
             self.request.accept_repeats |= !change.repeats.is_empty();

@@ -8,7 +8,7 @@ use levada_api::{
 };
 use levada_client::Client;
 use levada_metadata::MirrorImage;
-use levada_model::{CleanupPolicy, ConfigError, DefinitionKind, ProjectMember, TierConfig, TopicConfig};
+use levada_model::{CleanupPolicy, CollectTree, ConfigError, DefinitionKind, ProjectMember, TierConfig, TopicConfig};
 use serde_json::{Value, json};
 
 use super::losses;
@@ -40,7 +40,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
         let AssumedTopic { partitions, config } = parse(&entry)?;
         let config = with_implied(sql, entry.name, config);
         if context.mirrors_new_table(entry.name) {
-            let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect();
+            let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect_tree();
             let alter = AlterTopic { config, ..AlterTopic::default() };
             plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
                 client
@@ -86,7 +86,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
 pub(super) async fn export(client: &Client, topics: &[Topic], folder: &mut NewFolder) -> anyhow::Result<()> {
     let queries = client.processors().await?.into_iter().filter(|processor| processor.query.is_some());
     let documents = queries.filter_map(|stage| stage.document.get().parse::<ProcessorDocument>().ok());
-    let results: BTreeSet<_> = documents.map(|document| document.sink.topic).collect();
+    let results: BTreeSet<_> = documents.map(|document| document.sink.topic).collect_tree();
     for Topic { name, internal, partition_count, mut config, effective_config, mirror, .. } in topics.iter().cloned() {
         if internal || !folder.takes(DefinitionKind::TopicSettings, &name) {
             continue;
@@ -172,7 +172,7 @@ async fn compare(
         config.entry(name.clone()).or_insert_with(|| value.clone());
     }
     if old.mirror.is_some() {
-        config = MirrorImage::table_config().into_iter().chain(config).collect();
+        config = MirrorImage::table_config().into_iter().chain(config).collect_tree();
     }
     if let Some(inherited) = sql.stored_streams.get(&old.name)
         && let Some(retention) = old.config.get(RETENTION)
@@ -202,7 +202,7 @@ async fn compare(
     // Some defaults depend on the topic, so a setting that is not touched keeps the value that the broker reports.
     effective.retain(|name, _| old.config.get(name) != config.get(name));
     let before = json!(old.effective_config);
-    let after = json!(old.effective_config.clone().into_iter().chain(effective).collect::<Settings>());
+    let after = json!(old.effective_config.clone().into_iter().chain(effective).collect_tree::<Settings>());
     // The default of the broker may not be the built-in one.
     old_config.retention_ms = before[RETENTION].as_i64().filter(|ms| *ms >= 0);
     new_config.retention_ms = after[RETENTION].as_i64().filter(|ms| *ms >= 0);

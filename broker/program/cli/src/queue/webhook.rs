@@ -92,7 +92,7 @@ pub(super) async fn run(command: WebhookCommand, client: &Client, printer: &mut 
     match command {
         WebhookCommand::Set(set) => {
             let before = match client.webhook(&set.name).await {
-                Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::WebhookNotFound) => None,
+                Err(error) if error.has_code(ErrorCode::WebhookNotFound) => None,
                 found => Some(found?),
             };
             let webhook = client.put_webhook(&set.name, &set.request(before.as_ref())?).await?;

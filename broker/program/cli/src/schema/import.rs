@@ -12,7 +12,7 @@ use anyhow::{Context as _, anyhow};
 use clap::Args;
 use levada_api::registry::{RegistryConfig, SchemaBody, SubjectSchema};
 use levada_client::{Client, ClientError, SchemaQuery};
-use levada_model::RegistryMode;
+use levada_model::{CollectTree, RegistryMode};
 use serde::Serialize;
 
 use super::config::change_to;
@@ -71,7 +71,7 @@ type Mode<'a> = (Option<&'a str>, RegistryMode);
 
 pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer) -> anyhow::Result<ExitCode> {
     let old = command.source.read().await?;
-    let subjects = old.versions.iter().map(|version| &version.subject).collect::<BTreeSet<_>>().len();
+    let subjects = old.versions.iter().map(|version| &version.subject).collect_tree::<BTreeSet<_>>().len();
     let mut report = Report { subjects, ..Report::default() };
     let steps = plan(&old, client, &mut report).await?;
     let mut shutdown = Shutdown::listen()?;
@@ -118,7 +118,7 @@ async fn plan<'a>(old: &'a Contents, client: &Client, report: &mut Report) -> an
     if own.iter().any(|version| version.subject == PLACEHOLDER) {
         report.highest_id = 0;
     }
-    let own: BTreeMap<_, _> = own.iter().map(|version| ((&version.subject, version.version), version)).collect();
+    let own: BTreeMap<_, _> = own.iter().map(|version| ((&version.subject, version.version), version)).collect_tree();
     let mut steps = Vec::new();
     let mut deletions = Vec::new();
     for version in &old.versions {

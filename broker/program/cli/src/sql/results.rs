@@ -93,7 +93,7 @@ impl Results {
                     Some(style) => (Some(Grid::new(style, columns.columns)), None),
                     None if columns.live => {
                         // It tells the reader to drop its rows.
-                        self.printer.item(&serde_json::to_string(&SqlLine::Columns(columns.clone()))?)?;
+                        self.printer.serialized_item(&SqlLine::Columns(columns.clone()))?;
                         (None, None)
                     }
                     None => (None, None),
@@ -180,7 +180,7 @@ impl Results {
             (Some(grid), SqlLine::Delete { key }) => grid.add_deletion(key, &mut self.printer),
             (_, SqlLine::Row { row, .. }) if self.is_plan => print_stage(row, &mut self.printer),
             (_, SqlLine::Row { row, .. }) if !current.has_changes => self.printer.item(row.get()),
-            _ => self.printer.item(&serde_json::to_string(line)?),
+            _ => self.printer.serialized_item(line),
         }
     }
 

@@ -8,6 +8,7 @@ use clap::Args;
 use indicatif::HumanBytes;
 use levada_api::{BadObject, ObjectKind, StoreCheck};
 use levada_client::Client;
+use levada_model::CollectTree;
 
 use crate::output::{Printer, counted, table};
 
@@ -63,7 +64,7 @@ pub(super) fn remedy(objects: &[BadObject]) -> String {
         }
         _ => "`levada store verify --repair` uploads again what the disks still have",
     });
-    let distinct: BTreeSet<_> = remedies.collect();
+    let distinct: BTreeSet<_> = remedies.collect_tree();
     distinct.into_iter().collect::<Vec<_>>().join("\n")
 }
 

@@ -8,6 +8,7 @@ use std::hash::Hash;
 use std::{fmt, iter, mem};
 
 use levada_model::limits::METRIC_NAMES_MAX;
+use levada_model::ordered;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
@@ -61,7 +62,7 @@ impl BoundedMetric {
     /// A gauge. A series without label values always belongs to the rest.
     pub(super) fn gauge(labels: &'static [&'static str], rest: Rest, mut named: Vec<Series>) -> Self {
         // Equal values go by name, so that the same series stay from page to page.
-        named.sort_unstable_by(|(name, value), (other_name, other)| {
+        ordered::sort_by(&mut named, |(name, value), (other_name, other)| {
             let by_value = if rest == Rest::Min { value.cmp(other) } else { other.cmp(value) };
             name.is_empty().cmp(&other_name.is_empty()).then(by_value).then_with(|| name.cmp(other_name))
         });

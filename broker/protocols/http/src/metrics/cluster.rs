@@ -2,7 +2,7 @@
 
 use levada_api::PartitionCounts;
 use levada_engine::{ClusterDescription, PartitionReplicas};
-use levada_model::NodeId;
+use levada_model::{NodeId, ordered};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -45,7 +45,7 @@ impl PartitionHealth {
                 out_of_sync.push(partition);
             }
         }
-        out_of_sync.sort_by_key(|partition| {
+        ordered::sort_by_key(&mut out_of_sync, |partition| {
             (partition.leader.is_some(), !partition.is_below_minimum(), partition.topic.is_internal())
         });
         out_of_sync.truncate(NAMED_MAX);

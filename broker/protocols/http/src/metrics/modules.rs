@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use levada_engine::Engine;
 use levada_model::limits::METRIC_NAMES_MAX;
-use levada_model::{ModuleName, Operation, Principal, Resource};
+use levada_model::{ModuleName, Operation, Principal, Resource, ordered};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
@@ -39,7 +39,7 @@ impl ModuleMetrics {
             .iter()
             .flat_map(|(module, own)| (0_usize..).zip(own).map(move |(rank, counter)| (rank, module, counter)));
         let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_unstable();
+        ordered::sort(&mut ranked);
         let totals = ranked.into_iter().enumerate().map(|(place, (_, module, (name, count)))| {
             // The text format has no escape for most control characters.
             let has_series = place < METRIC_NAMES_MAX && !name.contains(char::is_control);

@@ -2,9 +2,12 @@
 //! descriptions.
 
 use axum::Router;
+use axum::extract::Request;
 use axum::handler::Handler;
-use axum::middleware;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::BoxFuture;
+use tower::layer::layer_fn;
 #[cfg(test)]
 use utoipa_axum::router::UtoipaMethodRouter;
 
@@ -19,11 +22,14 @@ macro_rules! operation {
     };
     ($module:ident::$handler:ident) => {
         pastey::paste! {{
+            let handler = $crate::openapi::ErasedHandler(|request, state| {
+                axum::handler::Handler::call($module::$handler, request, state)
+            });
             #[cfg(not(test))]
-            let operation = $crate::openapi::Operation::new($module::[<__ROUTE_ $handler:upper>], $module::$handler);
+            let operation = $crate::openapi::Operation::new($module::[<__ROUTE_ $handler:upper>], handler);
             #[cfg(test)]
-            let operation = $crate::openapi::Operation::described::<$module::[<__path_ $handler>], _>(
-                $module::$handler,
+            let operation = $crate::openapi::Operation::described::<$module::[<__path_ $handler>]>(
+                handler,
                 utoipa_axum::routes!($module::$handler),
             );
             operation
@@ -31,6 +37,10 @@ macro_rules! operation {
     };
 }
 pub(crate) use operation;
+
+/// Gives all handlers one type, because axum compiles its routing and its services again for each type of handler.
+#[derive(Clone, Copy)]
+pub(crate) struct ErasedHandler(pub(crate) fn(Request, AppState) -> BoxFuture<'static, Response>);
 
 /// A handler with the path and the method of its description.
 pub(crate) struct Operation {
@@ -48,8 +58,16 @@ pub(crate) struct ApiRouter {
     pub(crate) descriptions: Vec<UtoipaMethodRouter<AppState>>,
 }
 
+impl Handler<(), AppState> for ErasedHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, state: AppState) -> Self::Future {
+        self.0(request, state)
+    }
+}
+
 impl Operation {
-    pub(crate) fn new<T: 'static>((method, path): (MethodFilter, &str), handler: impl Handler<T, AppState>) -> Self {
+    pub(crate) fn new((method, path): (MethodFilter, &str), handler: ErasedHandler) -> Self {
         Self {
             path: path.to_owned(),
             methods: on(method, handler),
@@ -59,8 +77,8 @@ impl Operation {
     }
 
     #[cfg(test)]
-    pub(crate) fn described<P: utoipa::Path, T: 'static>(
-        handler: impl Handler<T, AppState>,
+    pub(crate) fn described<P: utoipa::Path>(
+        handler: ErasedHandler,
         description: UtoipaMethodRouter<AppState>,
     ) -> Self {
         let method = utoipa_axum::PathItemExt::to_method_filter(&P::methods()[0]);
@@ -91,7 +109,7 @@ impl ApiRouter {
 
     /// Makes the routes added so far reject clients that do not accept JSON.
     pub(crate) fn require_json(mut self) -> Self {
-        self.router = self.router.route_layer(middleware::from_fn(require_json));
+        self.router = self.router.route_layer(layer_fn(require_json));
         self
     }
 }

@@ -9,7 +9,7 @@ use crate::response::ProblemResponse;
 
 impl From<GroupError> for ProblemResponse {
     fn from(error: GroupError) -> Self {
-        Self(problem(error, |index| format!("/offsets/{index}")))
+        Self(problem(error, &|index| format!("/offsets/{index}")))
     }
 }
 
@@ -29,11 +29,11 @@ impl From<GroupSettingError> for ProblemResponse {
 pub(crate) fn member_problem(group: &GroupName, error: GroupError, pointer: impl Fn(usize) -> String) -> Problem {
     match error {
         GroupError::UnknownMember(member) => unknown_member(group, member.as_str()),
-        other => problem(other, pointer),
+        other => problem(other, &pointer),
     }
 }
 
-fn problem(error: GroupError, pointer: impl Fn(usize) -> String) -> Problem {
+fn problem(error: GroupError, pointer: &dyn Fn(usize) -> String) -> Problem {
     let detail = error.to_string();
     match error {
         GroupError::Denied(error) => denied(&error),

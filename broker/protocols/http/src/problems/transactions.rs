@@ -4,7 +4,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::{GroupError, ProduceError, TransactionError};
 use levada_model::GroupName;
 
-use super::{cluster, denied, effect, fenced, groups, invalid_field, produce, queues};
+use super::{blame_field, cluster, denied, effect, fenced, groups, invalid_field, produce, queues};
 use crate::response::ProblemResponse;
 
 /// The offsets of a request.
@@ -88,8 +88,7 @@ fn group(error: GroupError, offsets: Option<&RequestOffsets<'_>>) -> Problem {
     if !is_about_member {
         return problem;
     }
-    let detail = problem.detail.clone();
-    problem.at(format!("{pointer}/member_id"), detail)
+    blame_field(problem, &format!("{pointer}/member_id"))
 }
 
 fn too_large(detail: String, name: &str, limit: usize) -> Problem {

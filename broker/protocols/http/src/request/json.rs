@@ -1,5 +1,7 @@
 //! Bodies of JSON: the encodings in which they come, and why one is not JSON. Not here: their fields (`levada_api`).
 
+use std::any::Any;
+
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
 use http::HeaderMap;
@@ -25,9 +27,8 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T>
     type Rejection = ProblemResponse;
 
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
-        check_media_type(&request)?;
-        let (read, _held) = read_json(request, state, |body| strict::from_json(body)).await?;
-        Ok(Self(read))
+        let object = read_object(request, state, |body| Ok(Box::new(strict::from_json::<T>(body)?))).await?;
+        Ok(Self(*object.downcast().expect("the parser returns this type")))
     }
 }
 
@@ -74,6 +75,17 @@ fn check_media_type(request: &Request) -> Result<(), Problem> {
     if is_json(request.headers()) { Ok(()) } else { Err(unsupported_media_type(request.headers(), &[JSON])) }
 }
 
+/// Reads the body of a [`JsonBody`]. It is not generic, so that all routes share its machine code.
+async fn read_object(
+    request: Request,
+    state: &AppState,
+    parse: fn(&Bytes) -> Result<Box<dyn Any + Send>, Problem>,
+) -> Result<Box<dyn Any + Send>, Problem> {
+    check_media_type(&request)?;
+    let (object, _held) = read_json(request, state, parse).await?;
+    Ok(object)
+}
+
 /// Parses a whole body with `parse`, which gets it as UTF-8 without a byte order mark. Keep the shares of the memory
 /// as long as the result uses the bytes.
 ///
@@ -88,17 +100,21 @@ pub(crate) async fn read_json<T: Send + 'static>(
     let share = state.parsing().reserve_for(&body, b"{").await?;
     let who = held.budget().owner().clone();
     run_for(&who, CpuWork::Parse, body.len(), move || {
-        if body.starts_with(BYTE_ORDER_MARK.as_bytes()) || is_utf16(&body) {
-            let text = decode_document(&body);
-            let text = text.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;
-            body = Bytes::from(text.into_owned());
-            if !held.set(held.bytes().max(body.len())) {
-                return Err(memory_full());
-            }
-        }
+        convert_to_utf8(&mut body, &mut held)?;
         Ok((parse(&body).map_err(|problem| with_cause(problem, &body))?, (held, share)))
     })
     .await
+}
+
+/// Converts a body that is UTF-16, or has a byte order mark.
+fn convert_to_utf8(body: &mut Bytes, held: &mut HeldBytes) -> Result<(), Problem> {
+    if !body.starts_with(BYTE_ORDER_MARK.as_bytes()) && !is_utf16(body) {
+        return Ok(());
+    }
+    let text =
+        decode_document(body).map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;
+    *body = Bytes::from(text.into_owned());
+    if held.set(held.bytes().max(body.len())) { Ok(()) } else { Err(memory_full()) }
 }
 
 /// Adds the cause to the problem of a text that is not JSON, if it is a usual one.

@@ -1,14 +1,17 @@
 //! Media types of bodies and responses (RFC 9110 §8.3, §12.5.1).
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Request};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::routing::Route;
+use futures_util::future::{Either, ready};
 use http::request::Parts;
 use http::{HeaderMap, Method, header};
 use levada_api::media::{JSON, NDJSON, NDJSON_ALIASES};
 use levada_api::{ErrorCode, Problem};
+use tower::{Service, service_fn};
 
 use crate::response::ProblemResponse;
 
@@ -72,13 +75,17 @@ pub(crate) fn accepts(headers: &HeaderMap, offered: &[&'static str]) -> Result<&
 
 /// For routes whose responses are always JSON: rejects requests that do not accept it. The response to a deletion is
 /// empty, unless its handler takes [`AcceptsJson`].
-pub(crate) async fn require_json(request: Request, next: Next) -> Response {
-    if request.method() != Method::DELETE
-        && let Err(problem) = accepts(request.headers(), &[JSON])
-    {
-        return ProblemResponse(problem).into_response();
-    }
-    next.run(request).await
+pub(crate) fn require_json(
+    mut route: Route,
+) -> impl Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone {
+    service_fn(move |request: Request| {
+        if request.method() != Method::DELETE
+            && let Err(problem) = accepts(request.headers(), &[JSON])
+        {
+            return Either::Left(ready(Ok(ProblemResponse(problem).into_response())));
+        }
+        Either::Right(route.call(request))
+    })
 }
 
 /// For deletions that respond with JSON: rejects requests that do not accept it.

@@ -1,6 +1,7 @@
 //! Names and numbers in the path. The router has decoded the segments, once.
 
 use axum::extract::{FromRequestParts, RawPathParams};
+use futures_util::FutureExt;
 use http::request::Parts;
 use levada_access::Subject;
 use levada_api::{ErrorCode, Problem, echo};
@@ -16,15 +17,13 @@ use crate::problems::{group_name, module_name, processor_name, topic_name, unkno
 use crate::response::ProblemResponse;
 
 /// Reads the decoded segment `{name}` of the route.
-pub(crate) async fn segment<T>(
+pub(crate) fn segment<T>(
     parts: &mut Parts,
     name: &str,
     read: impl FnOnce(&str) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    let params = RawPathParams::from_request_parts(parts, &())
-        .await
-        .map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))?;
-    let found = params.iter().find(|(key, _)| *key == name);
+    let segments = decoded_segments(parts)?;
+    let found = segments.iter().find(|(key, _)| *key == name);
     read(found.expect("the route has the segment").1)
 }
 
@@ -34,8 +33,7 @@ impl<S: Sync> FromRequestParts<S> for TopicPath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "topic", |name| TopicName::new(name).map_err(|error| topic_name(&error))).await?;
-        Ok(Self(name))
+        Ok(Self(segment(parts, "topic", |name| TopicName::new(name).map_err(|error| topic_name(&error)))?))
     }
 }
 
@@ -46,10 +44,7 @@ impl<S: Sync> FromRequestParts<S> for PartitionPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
         let TopicPath(topic) = TopicPath::from_request_parts(parts, state).await?;
-        let partition = segment(parts, "partition", |text| {
-            digits(text).ok_or_else(|| invalid_number("partition", u32::MAX.into(), text))
-        });
-        Ok(Self(topic, PartitionIndex(partition.await?)))
+        Ok(Self(topic, PartitionIndex(number_segment(parts, "partition")?)))
     }
 }
 
@@ -62,7 +57,7 @@ impl<S: Sync> FromRequestParts<S> for InletPath {
         let name = segment(parts, "inlet", |name| {
             InletName::new(name).map_err(|error| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
         });
-        Ok(Self(name.await?))
+        Ok(Self(name?))
     }
 }
 
@@ -81,7 +76,7 @@ impl<S: Sync> FromRequestParts<S> for MirrorPath {
         let name = segment(parts, "mirror", |name| {
             MirrorName::new(name).map_err(|error| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
         });
-        Ok(Self(name.await?))
+        Ok(Self(name?))
     }
 }
 
@@ -91,9 +86,7 @@ impl<S: Sync> FromRequestParts<S> for NodePath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let id =
-            segment(parts, "node", |text| digits(text).ok_or_else(|| invalid_number("node", u32::MAX.into(), text)));
-        Ok(Self(NodeId(id.await?)))
+        Ok(Self(NodeId(number_segment(parts, "node")?)))
     }
 }
 
@@ -103,8 +96,7 @@ impl<S: Sync> FromRequestParts<S> for GroupPath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "group", |name| GroupName::new(name).map_err(|error| group_name(&error))).await?;
-        Ok(Self(name))
+        Ok(Self(segment(parts, "group", |name| GroupName::new(name).map_err(|error| group_name(&error)))?))
     }
 }
 
@@ -114,8 +106,7 @@ impl<S: Sync> FromRequestParts<S> for QueuePath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "queue", |name| GroupName::new(name).map_err(|error| group_name(&error))).await?;
-        Ok(Self(name))
+        Ok(Self(segment(parts, "queue", |name| GroupName::new(name).map_err(|error| group_name(&error)))?))
     }
 }
 
@@ -127,7 +118,7 @@ impl<S: Sync> FromRequestParts<S> for MemberPath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
         let GroupPath(group) = GroupPath::from_request_parts(parts, state).await?;
         // A text that cannot be an id is the id of no member.
-        let member = segment(parts, "member", |id| MemberId::new(id).map_err(|_| unknown_member(&group, id))).await?;
+        let member = segment(parts, "member", |id| MemberId::new(id).map_err(|_| unknown_member(&group, id)))?;
         Ok(Self(group, member))
     }
 }
@@ -138,8 +129,7 @@ impl<S: Sync> FromRequestParts<S> for ModulePath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "module", |name| ModuleName::new(name).map_err(|error| module_name(&error))).await?;
-        Ok(Self(name))
+        Ok(Self(segment(parts, "module", |name| ModuleName::new(name).map_err(|error| module_name(&error)))?))
     }
 }
 
@@ -150,10 +140,7 @@ impl<S: Sync> FromRequestParts<S> for VersionPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
         let ModulePath(module) = ModulePath::from_request_parts(parts, state).await?;
-        let version = segment(parts, "version", |text| {
-            digits(text).ok_or_else(|| invalid_number("version", u32::MAX.into(), text))
-        });
-        Ok(Self(module, version.await?))
+        Ok(Self(module, number_segment(parts, "version")?))
     }
 }
 
@@ -164,7 +151,7 @@ impl<S: Sync> FromRequestParts<S> for FilePath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "file", |name| Ok(name.to_owned())).await?))
+        Ok(Self(segment(parts, "file", |name| Ok(name.to_owned()))?))
     }
 }
 
@@ -174,9 +161,7 @@ impl<S: Sync> FromRequestParts<S> for ProcessorPath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "processor", |name| ProcessorName::new(name).map_err(|error| processor_name(&error)))
-            .await?;
-        Ok(Self(name))
+        Ok(Self(segment(parts, "processor", |name| ProcessorName::new(name).map_err(|error| processor_name(&error)))?))
     }
 }
 
@@ -190,7 +175,7 @@ impl<S: Sync> FromRequestParts<S> for SubjectPath {
         let name = segment(parts, "name", |name| {
             Subject::new(name).map_err(|error| Problem::new(ErrorCode::InvalidPrincipalName, error.to_string()))
         });
-        Ok(Self(name.await?))
+        Ok(Self(name?))
     }
 }
 
@@ -204,7 +189,7 @@ impl<S: Sync> FromRequestParts<S> for TokenPath {
         let id = segment(parts, "id", |id| {
             id.parse().map_err(|error: CredentialIdError| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
         });
-        Ok(Self(id.await?))
+        Ok(Self(id?))
     }
 }
 
@@ -217,7 +202,7 @@ impl<S: Sync> FromRequestParts<S> for OffsetPath {
         let offset = segment(parts, "offset", |text| {
             json_integer(text).ok_or_else(|| invalid_number("offset", JSON_INTEGER_MAX, text))
         });
-        Ok(Self(Offset(offset.await?)))
+        Ok(Self(Offset(offset?)))
     }
 }
 
@@ -227,7 +212,7 @@ impl<S: Sync> FromRequestParts<S> for TransactionPath {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "transaction", transaction_handle).await?))
+        Ok(Self(segment(parts, "transaction", transaction_handle)?))
     }
 }
 
@@ -237,6 +222,15 @@ pub(crate) fn transaction_handle(text: &str) -> Result<TransactionHandle, Proble
         let detail = format!("transaction {:?} does not exist", echo(text));
         Problem::new(ErrorCode::TransactionNotFound, detail)
     })
+}
+
+fn decoded_segments(parts: &mut Parts) -> Result<RawPathParams, Problem> {
+    let segments = RawPathParams::from_request_parts(parts, &()).now_or_never().expect("the router has decoded them");
+    segments.map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))
+}
+
+fn number_segment(parts: &mut Parts, name: &str) -> Result<u32, Problem> {
+    segment(parts, name, |text| digits(text).ok_or_else(|| invalid_number(name, u32::MAX.into(), text)))
 }
 
 fn invalid_number(name: &str, most: u64, text: &str) -> Problem {

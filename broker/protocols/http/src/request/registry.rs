@@ -127,7 +127,7 @@ impl<S: Sync> FromRequestParts<S> for SchemaSubjectPath {
     type Rejection = ConfluentProblem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ConfluentProblem> {
-        segment(parts, "subject", |name| Ok(subject(name))).await?.map(Self)
+        segment(parts, "subject", |name| Ok(subject(name)))?.map(Self)
     }
 }
 
@@ -136,7 +136,7 @@ impl<S: Sync> FromRequestParts<S> for SchemaVersionPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ConfluentProblem> {
         let SchemaSubjectPath(subject) = SchemaSubjectPath::from_request_parts(parts, state).await?;
-        let text = segment(parts, "version", |text| Ok(text.trim().to_owned())).await?;
+        let text = segment(parts, "version", |text| Ok(text.trim().to_owned()))?;
         if text == "-1" || text.eq_ignore_ascii_case("latest") {
             return Ok(Self(subject, None));
         }
@@ -152,7 +152,7 @@ impl<S: Sync> FromRequestParts<S> for SchemaIdPath {
     type Rejection = ConfluentProblem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ConfluentProblem> {
-        let id = segment(parts, "id", |text| Ok(digits(text).ok_or_else(|| no_schema(text)))).await?;
+        let id = segment(parts, "id", |text| Ok(digits(text).ok_or_else(|| no_schema(text))))?;
         Ok(Self(SchemaId(id?)))
     }
 }

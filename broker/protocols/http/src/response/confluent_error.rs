@@ -94,8 +94,7 @@ pub(crate) async fn as_confluent_error(response: Response, path: &str) -> Respon
     parts.headers.remove(header::CONTENT_LENGTH);
     parts.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));
     // The response to HEAD has no body.
-    let Ok(mut problem) = serde_json::from_slice::<Problem>(&to_bytes(body, usize::MAX).await.unwrap_or_default())
-    else {
+    let Ok(mut problem) = Problem::from_json(&to_bytes(body, usize::MAX).await.unwrap_or_default()) else {
         return Response::from_parts(parts, Body::empty());
     };
     if let Some(hint) = hint_for(problem.code, path) {

@@ -23,7 +23,7 @@ pub(crate) async fn as_iceberg_error(response: Response, method: &Method, path: 
     }
     let (mut parts, body) = response.into_parts();
     // The response to HEAD has no body.
-    let problem = serde_json::from_slice::<Problem>(&to_bytes(body, usize::MAX).await.unwrap_or_default());
+    let problem = Problem::from_json(&to_bytes(body, usize::MAX).await.unwrap_or_default());
     let code = parts.status.as_u16();
     let mut message = problem.map(|problem| problem.detail).unwrap_or_default();
     let exception = match code {

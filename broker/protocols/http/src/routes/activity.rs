@@ -27,7 +27,7 @@ use crate::openapi::{ApiRouter, operation};
 use crate::problems::denied;
 use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id};
 use crate::response::{ProblemResponse, RETRY_MS, streamed, write_problem_event};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
@@ -61,8 +61,7 @@ pub(super) fn routes() -> ApiRouter {
     ))]
 async fn read_samples(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {

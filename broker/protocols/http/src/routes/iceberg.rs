@@ -20,7 +20,7 @@ use crate::openapi::{ApiRouter, operation};
 use crate::problems::{cluster, denied, store};
 use crate::request::{Params, segment};
 use crate::response::{Json, ProblemResponse, raw_json};
-use crate::state::{Caller, OpenBackend};
+use crate::state::BackendCall;
 
 /// The only namespace.
 const NAMESPACE: &str = "topics";
@@ -150,11 +150,7 @@ async fn describe_namespace(method: Method, _: KnownNamespace) -> Response {
         (status = 200, description = "All tables, in one page", body = IcebergTableList),
         (status = 404, description = "`NoSuchNamespaceException`"),
     ))]
-async fn list_tables(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
-    _: KnownNamespace,
-) -> Json<IcebergTableList> {
+async fn list_tables(BackendCall(backend, who): BackendCall, _: KnownNamespace) -> Json<IcebergTableList> {
     let names = backend.tables.table_names(&who).into_iter();
     let identifiers = names.map(|name| IcebergIdentifier { namespace: vec![NAMESPACE], name: name.to_string() });
     Json(IcebergTableList { identifiers: identifiers.collect() })
@@ -173,8 +169,7 @@ async fn list_tables(
         (status = 404, description = "`NoSuchTableException`"),
     ))]
 async fn load_table(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     method: Method,
     _: KnownNamespace,
     TablePath(name): TablePath,
@@ -193,7 +188,7 @@ impl<S: Sync> FromRequestParts<S> for KnownNamespace {
     type Rejection = ProblemResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(segment(parts, "namespace", check_namespace).await?)
+        Ok(segment(parts, "namespace", check_namespace)?)
     }
 }
 
@@ -205,7 +200,7 @@ impl<S: Sync> FromRequestParts<S> for TablePath {
         let name = segment(parts, "table", |name| {
             TopicName::new(name).map_err(|error| Problem::new(ErrorCode::TopicNotFound, error.to_string()))
         });
-        Ok(Self(name.await?))
+        Ok(Self(name?))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
 use crate::request::{AcceptsJson, JsonBody, MirrorPath, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall, Caller};
 
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
@@ -26,8 +26,7 @@ pub(super) fn routes() -> ApiRouter {
 #[utoipa::path(get, path = "/v1/mirrors", operation_id = "list_mirrors", tag = "Mirrors",
     responses((status = 200, description = "The mirrors that the caller may describe", body = MirrorList)))]
 async fn list(
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     _: NoParams,
 ) -> Result<Json<MirrorList>, ProblemResponse> {
     Ok(Json(MirrorList { mirrors: mirrors.list(&who).await? }))
@@ -78,8 +77,7 @@ async fn put(
         (status = 404, description = "`mirror-not-found`"),
     ))]
 async fn describe(
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
     _: NoParams,
 ) -> Result<Json<Mirror>, ProblemResponse> {
@@ -97,8 +95,7 @@ async fn describe(
     ))]
 async fn delete(
     _: AcceptsJson,
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
     _: NoParams,
 ) -> Result<Json<DeletedMirror>, ProblemResponse> {
@@ -117,8 +114,7 @@ async fn delete(
         (status = 409, description = "`mirror-conflict`: the mirror is paused"),
     ))]
 async fn copy(
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
     _: NoParams,
 ) -> Result<Json<Mirror>, ProblemResponse> {
@@ -136,8 +132,7 @@ async fn copy(
         (status = 404, description = "`mirror-not-found`"),
     ))]
 async fn pause(
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
     _: NoParams,
 ) -> Result<Json<Mirror>, ProblemResponse> {
@@ -154,8 +149,7 @@ async fn pause(
         (status = 404, description = "`mirror-not-found`"),
     ))]
 async fn resume(
-    OpenBackend(Backend { mirrors, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
     _: NoParams,
 ) -> Result<Json<Mirror>, ProblemResponse> {

@@ -38,7 +38,7 @@ use crate::request::{
 use crate::response::ProblemResponse;
 use crate::routes::produce::options::{Endpoint, WriteOptions};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
@@ -140,8 +140,7 @@ enum Form {
     ))]
 async fn run_sql(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     mut params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
@@ -233,8 +232,7 @@ async fn run_sql(
     ))]
 async fn run_query(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     mut params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {

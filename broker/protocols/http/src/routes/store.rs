@@ -11,14 +11,14 @@ use levada_api::{
 use levada_backup::{BackupSummary, StoreDescription, VerifyOptions};
 use levada_engine::Engine;
 use levada_model::limits::LIST_LIMIT_MAX;
-use levada_model::{Principal, TableConfig, TierConfig, TopicName};
+use levada_model::{Principal, TableConfig, TierConfig};
 
 use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
-use crate::problems::topic_name;
+use crate::problems::topic_at;
 use crate::request::{AcceptsJson, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenBackend};
+use crate::state::BackendCall;
 
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
@@ -40,8 +40,7 @@ pub(super) fn routes() -> ApiRouter {
 #[utoipa::path(get, path = "/v1/store", operation_id = "describe_store", tag = "Object store",
     responses((status = 200, description = "The state of the object storage", body = Store)))]
 async fn describe(
-    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { engine, backup_service, .. }, who): BackendCall,
     _: NoParams,
 ) -> Result<Json<Store>, ProblemResponse> {
     Ok(described(&engine, backup_service.describe_store(&who).await?).await)
@@ -63,8 +62,7 @@ async fn describe(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn verify(
-    OpenBackend(Backend { backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { backup_service, .. }, who): BackendCall,
     mut params: Params,
 ) -> Result<Json<StoreCheck>, ProblemResponse> {
     let options = VerifyOptions { reads: params.flag("read")?, repairs: params.flag("repair")? };
@@ -93,8 +91,7 @@ async fn verify(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn back_up(
-    OpenBackend(Backend { backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { backup_service, .. }, who): BackendCall,
     mut params: Params,
 ) -> Result<(StatusCode, Json<Backup>), ProblemResponse> {
     let wait = params.integer("wait_ms")?.map(Duration::from_millis);
@@ -116,8 +113,7 @@ async fn back_up(
         (status = 503, description = "`store-unavailable` or a similar code"),
     ))]
 async fn list_backups(
-    OpenBackend(Backend { backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { backup_service, .. }, who): BackendCall,
     _: NoParams,
 ) -> Result<Json<BackupList>, ProblemResponse> {
     Ok(Json(BackupList { backups: backup_service.list_backups(&who).await?.iter().map(stored_backup).collect() }))
@@ -139,14 +135,13 @@ async fn list_backups(
         (status = 503, description = "`store-unavailable`, `store-damaged`, `disk-low`, `upgrade-pending`, `no-quorum` or a similar code"),
     ))]
 async fn restore_topic(
-    OpenBackend(Backend { backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { backup_service, .. }, who): BackendCall,
     _: NoParams,
     JsonBody(body): JsonBody<RestoreTopic>,
 ) -> Result<(StatusCode, Json<RestoredTopic>), ProblemResponse> {
     let request = levada_backup::RestoreTopic {
-        source: name_at(&body.topic, "/topic")?,
-        name: name_at(body.new_name.as_ref().unwrap_or(&body.topic), "/new_name")?,
+        source: topic_at(&body.topic, "/topic")?,
+        name: topic_at(body.new_name.as_ref().unwrap_or(&body.topic), "/new_name")?,
         backup: body.backup,
         skips_damaged: body.skip_damaged,
         keeps_expired: body.keep_expired,
@@ -166,8 +161,7 @@ async fn restore_topic(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn take_over(
-    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { engine, backup_service, .. }, who): BackendCall,
     _: NoParams,
 ) -> Result<Json<Store>, ProblemResponse> {
     Ok(described(&engine, backup_service.take_over(&who).await?).await)
@@ -185,8 +179,7 @@ async fn take_over(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn forget(
-    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { engine, backup_service, .. }, who): BackendCall,
     _: AcceptsJson,
     mut params: Params,
 ) -> Result<Json<Store>, ProblemResponse> {
@@ -239,10 +232,6 @@ async fn totals(engine: &Engine) -> StoreTotals {
             return totals;
         }
     }
-}
-
-fn name_at(text: &str, pointer: &str) -> Result<TopicName, Problem> {
-    TopicName::new(text).map_err(|error| topic_name(&error).at(pointer, error.to_string()))
 }
 
 fn stored_backup(backup: &BackupSummary) -> StoredBackup {

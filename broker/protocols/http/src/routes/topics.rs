@@ -27,11 +27,11 @@ use serde_json::Value;
 use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
 use crate::other_nodes::{ReadRejections, ask_others};
-use crate::problems::topic_name;
+use crate::problems::topic_at;
 use crate::rejections;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TopicPath, next_cursor};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenBackend, OpenEngine};
+use crate::state::{AppState, BackendCall, EngineCall, OpenEngine};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
@@ -62,12 +62,11 @@ pub(super) fn routes() -> ApiRouter {
             `invalid-partition-count`"),
     ))]
 async fn create(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     _: NoParams,
     JsonBody(new): JsonBody<CreateTopic>,
 ) -> Result<Response, ProblemResponse> {
-    let name = TopicName::new(&new.name).map_err(|error| topic_name(&error).at("/name", error.to_string()))?;
+    let name = topic_at(&new.name, "/name")?;
     let new = levada_engine::CreateTopic { name, partitions: new.partitions, config: new.config };
     let topic = backend.engine.create_topic(&who, new).await?;
     let location = [(header::LOCATION, format!("/v1/topics/{}", topic.name))];
@@ -78,11 +77,7 @@ async fn create(
 #[utoipa::path(get, path = "/v1/topics", operation_id = "list_topics", tag = "Topics",
     params(PageParams),
     responses((status = 200, description = "A page of topics", body = TopicList)))]
-async fn list(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
-    mut params: Params,
-) -> Result<Json<TopicList>, ProblemResponse> {
+async fn list(BackendCall(backend, who): BackendCall, mut params: Params) -> Result<Json<TopicList>, ProblemResponse> {
     let Page { limit, after } = Page::<TopicName>::read(&mut params)?;
     params.finish()?;
     let page = backend.engine.inspect_topics(&who, after.as_ref(), limit).await;
@@ -119,8 +114,7 @@ async fn list_settings(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<Topi
     ))]
 async fn describe(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     TopicPath(name): TopicPath,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
@@ -150,8 +144,7 @@ async fn describe(
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count`"),
     ))]
 async fn alter(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     TopicPath(name): TopicPath,
     _: NoParams,
     headers: HeaderMap,
@@ -197,8 +190,7 @@ fn with_reset(
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
     ))]
 async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(name): TopicPath,
     _: NoParams,
     headers: HeaderMap,
@@ -222,8 +214,7 @@ async fn delete(
         (status = 422, description = "`invalid-field`; `invalid-offset`: the partition does not exist, or the offset is beyond its end"),
     ))]
 async fn truncate(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(name): TopicPath,
     _: NoParams,
     headers: HeaderMap,

@@ -35,7 +35,7 @@ use crate::openapi::{ApiRouter, operation};
 use crate::request::{Params, user_agent};
 use crate::response::ProblemResponse;
 use crate::routes::produce::options::Endpoint;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 use session::Session;
 use socket::Socket;
 
@@ -70,8 +70,7 @@ pub(super) fn routes() -> ApiRouter {
     ))]
 async fn open_socket(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: Params,
     request: Request,
 ) -> Result<Response, ProblemResponse> {

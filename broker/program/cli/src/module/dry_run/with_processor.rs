@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, bail};
 use levada_api::{ProcessorDocument, ProcessorDryRun, ProcessorSource, ProcessorStep, WorldWord};
 use levada_client::{Client, ClientError, NewRecord, NewValue, Producer, ProducerOptions};
+use levada_model::CollectTree;
 use levada_model::limits::{DRY_RUN_BYTES_MAX, DRY_RUN_RECORDS_MAX, JSON_INTEGER_MAX, MESSAGE_BYTES_CEILING};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -94,7 +95,7 @@ fn prepare(document: &mut ProcessorDocument, command: &Test) -> anyhow::Result<S
     for used in &mut uses {
         *used.module = without_version(used.module).to_owned();
     }
-    let mut names: BTreeSet<_> = uses.iter().map(|used| used.module.clone()).collect();
+    let mut names: BTreeSet<_> = uses.iter().map(|used| used.module.clone()).collect_tree();
     if let Some((name, _)) = command.others.iter().find(|(name, _)| !names.remove(name)) {
         bail!("--module names {name} twice, or the definition does not use this module");
     }

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use levada_access::{AccessImage, Grant, Pattern, Preset, Quota, Quotas, Subject, SubjectImage};
 use levada_api::{ErrorCode, OperationWord, PatternWord, PresetWord, Problem, ResourceWord};
-use levada_model::{Operation, ResourceKind};
+use levada_model::{CollectTree, Operation, ResourceKind};
 
 use crate::problems::invalid_field;
 use crate::request::Params;
@@ -68,7 +68,7 @@ pub(super) fn grant_in(grant: &levada_api::Grant) -> Grant {
         resource: value_of(&RESOURCES, grant.resource),
         pattern: value_of(&PATTERNS, grant.pattern),
         name: grant.name.clone(),
-        operations: grant.operations.iter().map(|word| value_of(&OPERATIONS, *word)).collect(),
+        operations: grant.operations.iter().map(|word| value_of(&OPERATIONS, *word)).collect_tree(),
     }
 }
 

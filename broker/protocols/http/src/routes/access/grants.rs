@@ -14,7 +14,7 @@ use super::conversion::{grant_in, grant_out, preset, subject, subject_parameter,
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, cut_page};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// A grant without its operations. Grants are sorted by it, and the cursor of a page is the last one as JSON.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,8 +42,7 @@ impl TryFrom<String> for GrantKey {
     ),
     responses((status = 200, description = "A page of grants", body = GrantList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<GrantList>, ProblemResponse> {
     let only = subject_parameter(&mut params, "to")?;
@@ -72,8 +71,7 @@ pub(super) async fn list(
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn add(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<ChangeGrants>,
 ) -> Result<Json<ChangedGrants>, ProblemResponse> {
@@ -90,8 +88,7 @@ pub(super) async fn add(
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn revoke(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<ChangeGrants>,
 ) -> Result<Json<ChangedGrants>, ProblemResponse> {

@@ -9,15 +9,14 @@ use levada_api::{AlterPrincipal, ErrorCode, Principal, PrincipalList, Problem};
 use super::conversion::{group_names, groups, subjects_from};
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, SubjectPath, cut_page};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// List principals, sorted by name
 #[utoipa::path(get, path = "/v1/principals", operation_id = "list_principals", tag = "Access",
     params(("prefix" = Option<String>, Query, description = "Only principals whose names start with this prefix"), PageParams),
     responses((status = 200, description = "A page of principals", body = PrincipalList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<PrincipalList>, ProblemResponse> {
     let prefix = params.text("prefix").unwrap_or_default();
@@ -41,8 +40,7 @@ pub(super) async fn list(
         (status = 404, description = "`principal-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SubjectPath(name): SubjectPath,
     _: NoParams,
 ) -> Result<Json<Principal>, ProblemResponse> {
@@ -62,8 +60,7 @@ pub(super) async fn describe(
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn alter(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SubjectPath(name): SubjectPath,
     _: NoParams,
     JsonBody(request): JsonBody<AlterPrincipal>,
@@ -81,8 +78,7 @@ pub(super) async fn alter(
         (status = 404, description = "`principal-not-found`"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SubjectPath(name): SubjectPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

@@ -10,15 +10,14 @@ use super::conversion::{quotas, subjects_from};
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, SubjectPath, cut_page};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// List the quotas of principals and groups, sorted by name
 #[utoipa::path(get, path = "/v1/quotas", operation_id = "list_quotas", tag = "Access",
     params(PageParams),
     responses((status = 200, description = "A page of the principals and groups that have a quota", body = QuotaList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<QuotaList>, ProblemResponse> {
     let Page { limit, after } = Page::<Subject>::read(&mut params)?;
@@ -44,8 +43,7 @@ pub(super) async fn list(
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn alter(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SubjectPath(name): SubjectPath,
     _: NoParams,
     JsonBody(request): JsonBody<AlterQuotas>,
@@ -58,8 +56,7 @@ pub(super) async fn alter(
 #[utoipa::path(get, path = "/v1/storage-quotas", operation_id = "list_storage_quotas", tag = "Access",
     responses((status = 200, description = "All storage quotas", body = StorageQuotas)))]
 pub(super) async fn list_storage(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
 ) -> Result<Json<StorageQuotas>, ProblemResponse> {
     Ok(storage_quotas(&*engine.describe_access(&who)?))
@@ -76,8 +73,7 @@ pub(super) async fn list_storage(
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn alter_storage(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<StorageQuotas>,
 ) -> Result<Json<StorageQuotas>, ProblemResponse> {

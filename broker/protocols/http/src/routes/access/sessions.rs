@@ -15,7 +15,7 @@ use crate::problems::access::{login_failed, quota_exceeded};
 use crate::problems::invalid_field;
 use crate::request::{LoginBody, NoParams};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall, OpenEngine};
 
 /// Describe how clients authenticate
 #[utoipa::path(get, path = "/v1/login", operation_id = "describe_login", tag = "Access",
@@ -92,8 +92,7 @@ pub(super) async fn open_session(
 #[utoipa::path(delete, path = "/v1/session", operation_id = "delete_session", tag = "Access",
     responses((status = 204, description = "The session has ended, and the cookie is removed")))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     visitor: Visitor,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
@@ -113,8 +112,7 @@ pub(super) async fn delete(
 #[utoipa::path(post, path = "/v1/login-codes", operation_id = "create_login_code", tag = "Access",
     responses((status = 200, description = "The code of the link", body = LoginCode)))]
 pub(super) async fn create_code(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     visitor: Visitor,
     _: NoParams,
 ) -> Result<Json<LoginCode>, ProblemResponse> {
@@ -129,11 +127,7 @@ pub(super) async fn create_code(
 /// Describe the caller and its permissions
 #[utoipa::path(get, path = "/v1/whoami", operation_id = "describe_caller", tag = "Access",
     responses((status = 200, description = "The caller", body = Whoami)))]
-pub(super) async fn whoami(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-) -> Result<Json<Whoami>, ProblemResponse> {
+pub(super) async fn whoami(EngineCall(engine, who): EngineCall, _: NoParams) -> Result<Json<Whoami>, ProblemResponse> {
     Ok(Json(describe(&engine, &who)?))
 }
 

@@ -12,14 +12,14 @@ use levada_api::{
 };
 use levada_engine::{Engine, TicketScope};
 use levada_model::limits::{TICKET_LIFETIME_MS, TICKET_SUBJECT_BYTES_MAX};
-use levada_model::{Login, Principal, TicketQuery, TicketRights, TicketSubject, TicketWrite, TopicName};
+use levada_model::{Login, Principal, TicketQuery, TicketRights, TicketSubject, TicketWrite};
 
 use crate::problems::access::quota_exceeded;
 use crate::problems::sql::{FieldsIn, problem};
-use crate::problems::{invalid_field, topic_name};
+use crate::problems::{invalid_field, topic_at};
 use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, NeedsReserve, OpenBackend};
+use crate::state::{BackendCall, NeedsReserve};
 
 /// Create a scoped, short-lived token (ticket) for a web page
 ///
@@ -39,8 +39,7 @@ use crate::state::{Caller, NeedsReserve, OpenBackend};
         (status = 422, description = "`invalid-field`, `invalid-sql`, `sql-too-large`"),
     ))]
 pub(super) async fn create_ticket(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     _: NoParams,
     needs_reserve: Option<Extension<NeedsReserve>>,
     body: Result<JsonBody<CreateTicket>, ProblemResponse>,
@@ -97,7 +96,7 @@ fn scope(
 ) -> Result<TicketScope, Problem> {
     let mut scope = TicketScope { subject, ..TicketScope::default() };
     for (index, name) in topics.iter().enumerate() {
-        scope.topics.push(topic(name, format!("/topics/{index}"))?);
+        scope.topics.push(topic_at(name, &format!("/topics/{index}"))?);
     }
     for (name, sent) in queries {
         let query = query(sent).map_err(|problem| in_query(&name, problem))?;
@@ -105,17 +104,13 @@ fn scope(
     }
     for (name, CreateTicketWrite { key, headers }) in writes {
         let pointer = format!("/writes/{}", pointer_token(&name));
-        let topic = topic(&name, pointer.clone())?;
+        let topic = topic_at(&name, &pointer)?;
         if topic.is_internal() {
             return Err(invalid_field(pointer, "the topic is one of the broker's own"));
         }
         scope.rights.writes.insert(topic, Arc::new(TicketWrite { key, headers }));
     }
     Ok(scope)
-}
-
-fn topic(name: &str, pointer: String) -> Result<TopicName, Problem> {
-    TopicName::new(name).map_err(|error| topic_name(&error).at(pointer, error.to_string()))
 }
 
 /// A value is null exactly where the page fills it. So a wrong position, or a variable without a value, opens no other

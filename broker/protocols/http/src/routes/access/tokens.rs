@@ -11,7 +11,7 @@ use super::conversion::{groups, subject, subject_parameter};
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TokenPath, cut_page};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Create a token
 ///
@@ -29,8 +29,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn create(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<CreateToken>,
 ) -> Result<(StatusCode, Json<CreatedToken>), ProblemResponse> {
@@ -56,8 +55,7 @@ pub(super) async fn create(
     params(("principal" = Option<String>, Query, description = "Only the tokens of this principal"), PageParams),
     responses((status = 200, description = "A page of tokens, without their secrets", body = TokenList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<TokenList>, ProblemResponse> {
     let principal = subject_parameter(&mut params, "principal")?;
@@ -81,8 +79,7 @@ pub(super) async fn list(
         (status = 422, description = "`invalid-field`, `access-full`"),
     ))]
 pub(super) async fn rotate(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TokenPath(id): TokenPath,
     _: NoParams,
     JsonBody(request): JsonBody<RotateToken>,
@@ -100,8 +97,7 @@ pub(super) async fn rotate(
         (status = 404, description = "`token-not-found`"),
     ))]
 pub(super) async fn revoke(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TokenPath(id): TokenPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

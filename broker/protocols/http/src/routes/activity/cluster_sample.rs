@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use levada_api::{BrokerSample, ClusterSample, NodeSample, TopicSample};
 use levada_model::limits::SAMPLE_ENTRIES_MAX;
+use levada_model::ordered;
 
 use crate::sample_ring::OwnSample;
 
@@ -31,7 +32,7 @@ pub(super) fn add_up(members: BTreeMap<u32, Option<OwnSample>>, interval_ms: u64
         .into_iter()
         .map(|(topic, [records_in, records_out, bytes_in])| TopicSample { topic, records_in, records_out, bytes_in })
         .collect();
-    topics.sort_by_key(|topic| Reverse(topic.records_in + topic.records_out));
+    ordered::sort_by_key(&mut topics, |topic| Reverse(topic.records_in + topic.records_out));
     topics.truncate(SAMPLE_ENTRIES_MAX);
     ClusterSample { broker, topics, nodes, missing_nodes }
 }

@@ -7,7 +7,7 @@ use futures_util::future::join;
 use levada_api::{Reader, ReaderKind, ReaderList};
 use levada_engine::GroupActivity;
 use levada_model::limits::READERS_LISTED_MAX;
-use levada_model::{Feature, GroupName, Operation, Principal, Resource, TopicName};
+use levada_model::{Feature, GroupName, Operation, Principal, Resource, TopicName, ordered};
 use levada_processors::ProcessorInfo;
 use tokio::time::timeout;
 
@@ -16,7 +16,7 @@ use crate::other_nodes::{ANSWER_WAIT, ReadStreams, ask_others};
 use crate::problems::{denied, processors, topic_name};
 use crate::request::Params;
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall};
 
 /// List the consumers (readers) of topics
 ///
@@ -28,8 +28,7 @@ use crate::state::{AppState, Caller, OpenBackend};
     responses((status = 200, description = "The readers", body = ReaderList)))]
 pub(super) async fn list(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     mut params: Params,
 ) -> Result<Json<ReaderList>, ProblemResponse> {
     let topic =
@@ -57,7 +56,7 @@ pub(super) async fn list(
         .filter(|reader| topic.as_ref().is_none_or(|topic| topic.as_str() == reader.topic))
         .chain(streams);
     let mut readers: Vec<_> = all.by_ref().take(READERS_LISTED_MAX).collect();
-    readers.sort();
+    ordered::sort(&mut readers);
     Ok(Json(ReaderList { readers, omitted: omitted + all.count() as u64, missing_nodes }))
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::join;
 use levada_api::{BrokerSample, GroupSample, OmittedSamples, ProcessorSample, ProcessorState, Sample, TopicSample};
 use levada_engine::{Activity, Engine, GroupActivity};
 use levada_model::limits::{SAMPLE_ENTRIES_MAX, SAMPLE_INTERVAL_MS};
-use levada_model::{Feature, ProcessorName, Vital};
+use levada_model::{CollectTree, Feature, ProcessorName, Vital, ordered};
 use levada_processors::ProcessorProgress;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
@@ -51,7 +51,7 @@ pub(crate) async fn take_samples(state: AppState) {
         if !others.is_empty() {
             let others = others.into_iter().map(|(node, answer)| (node, answer.flatten()));
             let members = others.chain([(backend.engine.node_id().0, Some(own.clone()))]);
-            sample.cluster = Some(add_up(members.collect(), sample.interval_ms));
+            sample.cluster = Some(add_up(members.collect_tree(), sample.interval_ms));
         }
         state.samples().set_own(own);
         state.samples().push(sample.time, &serde_json::to_string(&sample).expect("a sample is plain data"));
@@ -67,7 +67,7 @@ impl Snapshot {
         let at = Instant::now();
         let processors = match timeout(INTERVAL / 2, processors.sample()).await {
             Ok(Ok(all)) => Arc::new(
-                all.iter().map(|progress| (progress.name.clone(), processor_totals(progress, earlier))).collect(),
+                all.iter().map(|progress| (progress.name.clone(), processor_totals(progress, earlier))).collect_tree(),
             ),
             Ok(Err(_)) | Err(_) => Arc::clone(earlier),
         };
@@ -184,7 +184,7 @@ fn module_cpu(old: &Activity, new: &Activity) -> Duration {
 
 /// Keeps as many entries as a sample may have, highest rank first. Returns the number of the others.
 fn keep_highest<T, R: Ord>(entries: &mut Vec<T>, rank: impl Fn(&T) -> R) -> u64 {
-    entries.sort_by_key(|entry| Reverse(rank(entry)));
+    ordered::sort_by_key(entries, |entry| Reverse(rank(entry)));
     entries.drain(SAMPLE_ENTRIES_MAX.min(entries.len())..).count() as u64
 }
 
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn of_thousands_of_entries_the_highest_are_kept() {
         let mut entries: Vec<u32> = (0..5_000).collect();
-        assert_eq!(keep_highest(&mut entries, |entry| *entry), 4_900);
+        assert_eq!(keep_highest(entries, |entry| *entry), 4_900);
         assert!(entries.into_iter().eq((4_900..5_000).rev()));
     }
 }

@@ -6,7 +6,7 @@ use levada_api::NodeInvitation;
 use crate::openapi::{ApiRouter, operation};
 use crate::request::NoParams;
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
@@ -22,11 +22,7 @@ pub(super) fn routes() -> ApiRouter {
 /// The caller must authenticate, even if the broker does not otherwise require authentication.
 #[utoipa::path(post, path = "/v1/cluster/secure", operation_id = "secure_cluster", tag = "Cluster",
     responses((status = 204, description = "The nodes call each other only over TLS")))]
-async fn secure(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-) -> Result<StatusCode, ProblemResponse> {
+async fn secure(EngineCall(engine, who): EngineCall, _: NoParams) -> Result<StatusCode, ProblemResponse> {
     engine.secure_cluster(&who).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -37,8 +33,7 @@ async fn secure(
 #[utoipa::path(post, path = "/v1/cluster/invitations", operation_id = "create_invitation", tag = "Cluster",
     responses((status = 201, description = "The invitation. It is a secret, and is shown once", body = NodeInvitation)))]
 async fn invite(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
 ) -> Result<(StatusCode, Json<NodeInvitation>), ProblemResponse> {
     let issued = engine.invite_node(&who).await?;

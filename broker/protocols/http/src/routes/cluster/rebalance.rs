@@ -13,7 +13,7 @@ use crate::problems::invalid_field;
 use crate::request::{AcceptsJson, JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::topics::node_numbers;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
@@ -29,11 +29,7 @@ pub(super) fn routes() -> ApiRouter {
 /// This request also works without a quorum, but the response may then be out of date.
 #[utoipa::path(get, path = "/v1/cluster/rebalance", operation_id = "describe_rebalance", tag = "Cluster",
     responses((status = 200, description = "The rebalance as this node sees it", body = Rebalance)))]
-async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-) -> Result<Json<Rebalance>, ProblemResponse> {
+async fn describe(EngineCall(engine, who): EngineCall, _: NoParams) -> Result<Json<Rebalance>, ProblemResponse> {
     Ok(Json(rebalance(engine.describe_rebalance(&who).await?)))
 }
 
@@ -49,8 +45,7 @@ async fn describe(
         (status = 422, description = "`invalid-field`"),
     ))]
 async fn begin(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<BeginRebalance>,
 ) -> Result<Json<Rebalance>, ProblemResponse> {
@@ -66,8 +61,7 @@ async fn begin(
 #[utoipa::path(delete, path = "/v1/cluster/rebalance", operation_id = "abort_rebalance", tag = "Cluster",
     responses((status = 200, description = "The latest rebalance, which is not running", body = Rebalance)))]
 async fn abort(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: AcceptsJson,
     _: NoParams,
 ) -> Result<Json<Rebalance>, ProblemResponse> {
@@ -80,11 +74,7 @@ async fn abort(
         (status = 200, description = "What a rebalance would do", body = RebalancePlan),
         (status = 409, description = "`rebalance-blocked`"),
     ))]
-async fn dry_run(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-) -> Result<Json<RebalancePlan>, ProblemResponse> {
+async fn dry_run(EngineCall(engine, who): EngineCall, _: NoParams) -> Result<Json<RebalancePlan>, ProblemResponse> {
     let levada_engine::RebalancePlan { moves, nodes } = engine.plan_rebalance(&who).await?;
     let nodes = nodes.into_iter().map(|(node, loads)| {
         let [before, after] =

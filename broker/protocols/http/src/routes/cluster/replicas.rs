@@ -6,19 +6,19 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use levada_api::{
-    BrokenLink, ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
+    BrokenLink, ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, ReassignPartition,
 };
 use levada_engine::{ClusterDescription, DiskReport, Election, ElectionOutcome, Engine};
-use levada_model::{NodeId, Operation, PartitionIndex, Resource, TopicName};
+use levada_model::{NodeId, Operation, PartitionIndex, Resource};
 use tokio::time::timeout;
 
 use crate::metrics::PartitionHealth;
 use crate::openapi::{ApiRouter, operation};
-use crate::problems::{invalid_field, topic_name};
+use crate::problems::{invalid_field, topic_at};
 use crate::request::{JsonBody, NoParams, NodePath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::topics::node_numbers;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// Longest wait for the controller. An operator needs the description most when there is none.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,8 +42,7 @@ pub(super) fn routes() -> ApiRouter {
     responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
 async fn describe(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
 ) -> Result<Json<Cluster>, ProblemResponse> {
     engine.authorize(&who, Operation::Describe, Resource::Cluster)?;
@@ -82,8 +81,7 @@ async fn describe(
         (status = 409, description = "`node-in-use`: no other node can take its work"),
     ))]
 async fn drain(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     NodePath(node): NodePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -99,8 +97,7 @@ async fn drain(
         (status = 404, description = "`node-not-found`"),
     ))]
 async fn resume(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     NodePath(node): NodePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -117,8 +114,7 @@ async fn resume(
         (status = 409, description = "`node-in-use`: the node is not drained, or no other node has all its committed records"),
     ))]
 async fn remove(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     NodePath(node): NodePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -138,12 +134,11 @@ async fn remove(
         (status = 422, description = "`invalid-field`, `invalid-replicas`"),
     ))]
 async fn reassign(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(change): JsonBody<ReassignPartition>,
 ) -> Result<Json<ChangedPartitions>, ProblemResponse> {
-    let topic = topic(&change.topic)?;
+    let topic = topic_at(&change.topic, "/topic")?;
     let replicas: Vec<_> = change.replicas.into_iter().map(NodeId).collect();
     let changed = engine.reassign_partition(&who, &topic, PartitionIndex(change.partition), Some(&replicas)).await?;
     Ok(Json(ChangedPartitions { partitions: vec![partition(&changed)] }))
@@ -161,12 +156,11 @@ async fn reassign(
         (status = 422, description = "`invalid-field`"),
     ))]
 async fn elect(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<ElectLeaders>,
 ) -> Result<Json<ChangedPartitions>, ProblemResponse> {
-    let topic = request.topic.as_deref().map(topic).transpose()?;
+    let topic = request.topic.as_deref().map(|name| topic_at(name, "/topic")).transpose()?;
     if topic.is_none() && request.partition.is_some() {
         return Err(invalid_field("/partition", "a partition needs a topic").into());
     }
@@ -184,17 +178,9 @@ async fn elect(
 /// not yet upgraded.
 #[utoipa::path(post, path = "/v1/cluster/finalize", operation_id = "finish_upgrade", tag = "Cluster",
     responses((status = 204, description = "The cluster uses the feature level of the release that its nodes run")))]
-async fn finalize(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-) -> Result<StatusCode, ProblemResponse> {
+async fn finalize(EngineCall(engine, who): EngineCall, _: NoParams) -> Result<StatusCode, ProblemResponse> {
     engine.finalize_upgrade(&who).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn topic(name: &str) -> Result<TopicName, Problem> {
-    TopicName::new(name).map_err(|error| topic_name(&error).at("/topic", error.to_string()))
 }
 
 fn disk(report: DiskReport) -> NodeDisk {

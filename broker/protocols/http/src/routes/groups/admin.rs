@@ -14,15 +14,14 @@ use super::partitions::read_partitions;
 use crate::request::{GroupPath, JsonBody, NoParams, Page, PageParams, Params};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::forecast::forecast_fields;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// List consumer groups, sorted by name
 #[utoipa::path(get, path = "/v1/groups", operation_id = "list_groups", tag = "Consumer groups",
     params(PageParams),
     responses((status = 200, description = "A page of groups", body = GroupList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<GroupList>, ProblemResponse> {
     let page = Page::<GroupName>::read(&mut params)?;
@@ -41,8 +40,7 @@ pub(super) async fn list(
         (status = 404, description = "`group-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
 ) -> Result<Json<GroupDescription>, ProblemResponse> {
@@ -85,8 +83,7 @@ pub(super) async fn describe(
         (status = 409, description = "`group-not-empty`: the group has active members"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -102,8 +99,7 @@ pub(super) async fn delete(
         (status = 404, description = "`group-not-found`"),
     ))]
 pub(super) async fn offsets(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
 ) -> Result<Json<GroupOffsets>, ProblemResponse> {
@@ -125,8 +121,7 @@ pub(super) async fn offsets(
         (status = 422, description = "`invalid-field`; `invalid-offset`: the topic or partition does not exist, or the offset is beyond its end"),
     ))]
 pub(super) async fn set_offsets(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
     JsonBody(request): JsonBody<SetGroupOffsets>,
@@ -152,8 +147,7 @@ pub(super) async fn set_offsets(
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
 pub(super) async fn set_assignor(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
     JsonBody(request): JsonBody<SetGroupAssignor>,
@@ -168,8 +162,7 @@ pub(super) async fn set_assignor(
     params(("group" = String, Path, description = "The group's name")),
     responses((status = 204, description = "The group's own assignor is removed durably")))]
 pub(super) async fn reset_assignor(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

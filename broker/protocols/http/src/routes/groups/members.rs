@@ -17,11 +17,11 @@ use super::conversion::{self, group_start, member_state, partitions, places};
 use super::partitions::{group_places, read_partitions, read_records};
 use super::records::read_cursor;
 use crate::problems::groups::member_problem;
-use crate::problems::invalid_field;
+use crate::problems::{blame_field, invalid_field};
 use crate::request::{GroupPath, JsonBody, MemberPath, NoParams, user_agent};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::options::NoWriteOptions;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// All but the unreserved characters of URLs (RFC 3986).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -42,8 +42,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
     ))]
 pub(super) async fn join(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     GroupPath(group): GroupPath,
     _: NoParams,
     headers: HeaderMap,
@@ -77,8 +76,7 @@ pub(super) async fn join(
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
     ))]
 pub(super) async fn heartbeat(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     MemberPath(group, member): MemberPath,
     _: NoParams,
 ) -> Result<Json<GroupHeartbeat>, ProblemResponse> {
@@ -105,8 +103,7 @@ pub(super) async fn heartbeat(
         (status = 422, description = "`invalid-field`; `invalid-offset`: the topic or partition does not exist, or the offset is beyond its end"),
     ))]
 pub(super) async fn commit(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     MemberPath(group, member): MemberPath,
     _: NoWriteOptions,
     JsonBody(commit): JsonBody<CommitGroup>,
@@ -128,10 +125,7 @@ pub(super) async fn commit(
 fn commit_request(group: &GroupName, commit: CommitGroup) -> Result<CommitWhat, Problem> {
     match commit {
         CommitGroup::Cursor { cursor } => {
-            let cursor = read_cursor(&cursor).map_err(|problem| {
-                let detail = problem.detail.clone();
-                problem.at("/cursor", detail)
-            })?;
+            let cursor = read_cursor(&cursor).map_err(|problem| blame_field(problem, "/cursor"))?;
             // Nothing was delivered up to the empty cursor.
             let cursor = cursor.unwrap_or_else(|| GroupCursor { group: group.clone(), positions: Vec::new() });
             Ok(CommitWhat::Cursor(cursor))
@@ -164,8 +158,7 @@ fn commit_request(group: &GroupName, commit: CommitGroup) -> Result<CommitWhat, 
             the topic cannot have dead letters"),
     ))]
 pub(super) async fn reject(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     MemberPath(group, member): MemberPath,
     _: NoWriteOptions,
     JsonBody(reject): JsonBody<RejectRecords>,
@@ -199,8 +192,7 @@ fn reject_request(reject: RejectRecords) -> Result<levada_engine::RejectRecords,
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
     ))]
 pub(super) async fn leave(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     MemberPath(group, member): MemberPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

@@ -11,13 +11,14 @@ use utoipa::IntoParams;
 
 use super::conversion::heartbeat;
 use crate::cursor::{decode_group, encode_group};
+use crate::problems::blame_field;
 use crate::problems::groups::member_problem;
 use crate::request::{JsonBody, MemberPath, Params};
 use crate::response::ProblemResponse;
 use crate::routes::read::group_json;
 use crate::routes::read::params::{SizeParams, Sizes, sizes, value_form};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// The path of a member.
 #[derive(IntoParams)]
@@ -51,13 +52,12 @@ struct MemberParams {
         (status = 410, description = "`cursor-gone`: the cursor belongs to another group"),
     ))]
 pub(super) async fn read(
-    engine: OpenEngine,
-    who: Caller,
+    call: EngineCall,
     member: MemberPath,
     mut params: Params,
 ) -> Result<Response, ProblemResponse> {
     let cursor = params.text("cursor").map_or(Ok(None), |text| read_cursor(&text))?;
-    fetch(engine, who, member, ReadParams::read(params)?, cursor).await
+    fetch(call, member, ReadParams::read(params)?, cursor).await
 }
 
 /// Fetch records as a group member, with the cursor in the body
@@ -75,8 +75,7 @@ pub(super) async fn read(
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn read_from(
-    engine: OpenEngine,
-    who: Caller,
+    call: EngineCall,
     member: MemberPath,
     State(state): State<AppState>,
     params: Params,
@@ -84,11 +83,8 @@ pub(super) async fn read_from(
 ) -> Result<Response, ProblemResponse> {
     let read_params = ReadParams::read(params)?;
     let JsonBody(ReadGroup { cursor }) = JsonBody::from_request(request, &state).await?;
-    let cursor = read_cursor(&cursor).map_err(|problem| {
-        let detail = problem.detail.clone();
-        problem.at("/cursor", detail)
-    })?;
-    fetch(engine, who, member, read_params, cursor).await
+    let cursor = read_cursor(&cursor).map_err(|problem| blame_field(problem, "/cursor"))?;
+    fetch(call, member, read_params, cursor).await
 }
 
 /// The parameters of a read besides its cursor.
@@ -106,8 +102,7 @@ impl ReadParams {
 }
 
 async fn fetch(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     MemberPath(group, member): MemberPath,
     ReadParams { sizes: Sizes { max_records, max_bytes, wait }, form }: ReadParams,
     cursor: Option<GroupCursor>,

@@ -6,7 +6,7 @@ use axum::extract::{FromRequest, Request, State};
 use http::StatusCode;
 use levada_api::{Inlet, InletDeliveries, InletHealth, InletList, PutInlet};
 use levada_inlets::options_to_check;
-use levada_model::{Feature, Operation};
+use levada_model::{Feature, Operation, ordered};
 
 use super::contents::check_options;
 use crate::backend::Backend;
@@ -15,7 +15,7 @@ use crate::other_nodes::{ReadDeliveries, ReadForgottenIds, ReadInletHealth, ask_
 use crate::problems::invalid_field;
 use crate::request::{InletPath, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall, Caller};
 
 /// List ingest endpoints (inlets)
 ///
@@ -23,8 +23,7 @@ use crate::state::{AppState, Caller, OpenBackend};
 #[utoipa::path(get, path = "/v1/inlets", operation_id = "list_inlets", tag = "Inlets",
     responses((status = 200, description = "The inlets whose topics the caller may describe", body = InletList)))]
 pub(super) async fn list(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     origin: Origin,
     _: NoParams,
 ) -> Result<Json<InletList>, ProblemResponse> {
@@ -89,8 +88,7 @@ pub(super) async fn put(
         (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenBackend(Backend { inlets, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { inlets, .. }, who): BackendCall,
     InletPath(name): InletPath,
     origin: Origin,
     _: NoParams,
@@ -109,8 +107,7 @@ pub(super) async fn describe(
         (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn delete(
-    OpenBackend(Backend { inlets, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { inlets, .. }, who): BackendCall,
     InletPath(name): InletPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -128,8 +125,7 @@ pub(super) async fn delete(
         (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn deliveries(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     InletPath(name): InletPath,
     _: NoParams,
 ) -> Result<Json<InletDeliveries>, ProblemResponse> {
@@ -146,7 +142,7 @@ pub(super) async fn deliveries(
         ask_others(&backend, &read_deliveries, Feature::Inlets)
     );
     all.warnings.extend(forgotten.into_iter().flat_map(|(_, warnings)| warnings.unwrap_or_default()));
-    all.warnings.sort();
+    ordered::sort(&mut all.warnings);
     all.warnings.dedup();
     for (node, answer) in answers {
         match answer {
@@ -154,7 +150,7 @@ pub(super) async fn deliveries(
             None => all.missing_nodes.push(node),
         }
     }
-    all.deliveries.sort_by_key(|delivery| Reverse(delivery.at));
+    ordered::sort_by_key(&mut all.deliveries, |delivery| Reverse(delivery.at));
     Ok(Json(all))
 }
 

@@ -12,18 +12,18 @@ use levada_api::{
 use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleConfigError, Verdict};
 use levada_model::limits::{DRY_RUN_RECORDS_MAX, MODULE_CONFIG_BYTES_MAX};
-use levada_model::{Offset, PartitionIndex, Principal, Record, Timestamp, TimestampType, TopicName};
+use levada_model::{Offset, PartitionIndex, Principal, Record, Timestamp, TimestampType};
 use levada_processors::{DryRun, DryRunInput, DryRunRecord, DryRunReport, named_start};
 use levada_threads::{CpuWork, run_for};
 use serde_json::value::RawValue;
 
 use super::conversion::{log_line, world};
 use crate::problems::modules::problem;
-use crate::problems::{invalid_field, produce, topic_name};
+use crate::problems::{blame_field, invalid_field, produce, topic_at};
 use crate::request::{JsonBody, ModulePath, NoParams};
 use crate::response::{Json, ProblemResponse, raw_json};
 use crate::routes::throttle::ReadQuota;
-use crate::state::{Caller, OpenProcessors};
+use crate::state::ProcessorCall;
 
 /// Test a module version (dry run)
 ///
@@ -45,8 +45,7 @@ use crate::state::{Caller, OpenProcessors};
             config"),
     ))]
 pub(super) async fn dry_run(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ModulePath(name): ModulePath,
     _: NoParams,
     ReadQuota(throttle): ReadQuota,
@@ -65,9 +64,7 @@ pub(super) async fn dry_run(
     let report = report.map_err(|error| match error {
         ModuleError::Config { module, error } => {
             let pointer = if matches!(error, ModuleConfigError::World { .. }) { "/world" } else { "/config" };
-            let problem = problem(ModuleError::Config { module, error });
-            let detail = problem.detail.clone();
-            problem.at(pointer, detail)
+            blame_field(problem(ModuleError::Config { module, error }), pointer)
         }
         error => problem(error),
     })?;
@@ -110,7 +107,7 @@ async fn records(who: &Principal, request: &mut DryRunModule) -> Result<DryRunIn
             given_records(who, records).await
         }
         (None, Some(topic)) => {
-            let topic = TopicName::new(&topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
+            let topic = topic_at(&topic, "/topic")?;
             let from = request.from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
                 named_start(text)
                     .ok_or_else(|| invalid_field("/from", "expected earliest, latest, time:MS, time:DATE or tail:N"))

@@ -13,7 +13,7 @@ use crate::openapi::Binary;
 use crate::problems::modules::problem;
 use crate::request::{JsonBody, ModuleBody, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// Upload a module version: WebAssembly or JavaScript
 ///
@@ -45,8 +45,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     ModulePath(name): ModulePath,
     mut params: Params,
     request: Request,
@@ -86,8 +85,7 @@ pub(super) async fn put(
     params(PageParams),
     responses((status = 200, description = "A page of modules", body = ModuleList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<ModuleList>, ProblemResponse> {
     let page = Page::<ModuleName>::read(&mut params)?;
@@ -104,8 +102,7 @@ pub(super) async fn list(
         (status = 404, description = "`module-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     ModulePath(name): ModulePath,
     _: NoParams,
 ) -> Result<Json<Module>, ProblemResponse> {
@@ -124,8 +121,7 @@ pub(super) async fn describe(
             configured"),
     ))]
 pub(super) async fn alter(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     ModulePath(name): ModulePath,
     _: NoParams,
     JsonBody(change): JsonBody<AlterModule>,
@@ -157,8 +153,7 @@ pub(super) async fn alter(
             another kind of module (world), or has a config that this version does not accept"),
     ))]
 pub(super) async fn activate(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     VersionPath(name, version): VersionPath,
     mut params: Params,
 ) -> Result<Json<Module>, ProblemResponse> {
@@ -183,8 +178,7 @@ pub(super) async fn activate(
         (status = 409, description = "`module-in-use`, with `used_by`"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     ModulePath(name): ModulePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -207,8 +201,7 @@ pub(super) async fn delete(
         (status = 409, description = "`module-in-use`, with the reason or with `used_by`"),
     ))]
 pub(super) async fn delete_version(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     VersionPath(name, version): VersionPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -231,8 +224,7 @@ pub(super) async fn delete_version(
     ))]
 pub(super) async fn wasm(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     VersionPath(name, version): VersionPath,
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {

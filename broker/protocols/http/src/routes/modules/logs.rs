@@ -19,7 +19,7 @@ use crate::request::{ModulePath, Params, accepts, digits};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, page_params, respond, write_dropped, write_event};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall};
 
 /// Read a module's log
 ///
@@ -49,8 +49,7 @@ use crate::state::{AppState, Caller, OpenBackend};
     ))]
 pub(super) async fn logs(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     ModulePath(name): ModulePath,
     mut params: Params,
     headers: HeaderMap,
@@ -84,8 +83,7 @@ pub(super) async fn logs(
         (status = 409, description = "`modules-off`"),
     ))]
 pub(super) async fn stats(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     ModulePath(name): ModulePath,
     mut params: Params,
 ) -> Result<Json<ModuleStats>, ProblemResponse> {

@@ -20,7 +20,7 @@ use crate::request::{NoParams, ProcessorPath};
 use crate::response::{Json, ProblemResponse, ResponseMemory, to_line};
 use crate::routes::log_stream::log_level;
 use crate::routes::throttle::ReadQuota;
-use crate::state::{AppState, Caller, OpenProcessors};
+use crate::state::{AppState, ProcessorCall};
 
 /// Records that a dry run reads if the request has no `max_records`.
 const RECORDS_DEFAULT: u64 = 1_000;
@@ -49,8 +49,7 @@ const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with to
     ))]
 pub(super) async fn dry_run(
     State(state): State<AppState>,
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     ReadQuota(throttle): ReadQuota,

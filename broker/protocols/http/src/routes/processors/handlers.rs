@@ -14,7 +14,7 @@ use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath, json_integer, next_cursor};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenProcessors};
+use crate::state::{AppState, ProcessorCall};
 
 /// Create or replace a stream processor
 ///
@@ -36,8 +36,7 @@ use crate::state::{AppState, Caller, OpenProcessors};
     ))]
 pub(super) async fn put(
     State(state): State<AppState>,
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     request: Request,
@@ -54,8 +53,7 @@ pub(super) async fn put(
     params(PageParams),
     responses((status = 200, description = "A page of processors", body = ProcessorList)))]
 pub(super) async fn list(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     mut params: Params,
 ) -> Result<Json<ProcessorList>, ProblemResponse> {
     let page = Page::<ProcessorName>::read(&mut params)?;
@@ -74,8 +72,7 @@ pub(super) async fn list(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
@@ -95,8 +92,7 @@ pub(super) async fn describe(
         (status = 422, description = "`invalid-field`: the owner is not a principal"),
     ))]
 pub(super) async fn set_owner(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     JsonBody(request): JsonBody<SetProcessorOwner>,
@@ -117,8 +113,7 @@ pub(super) async fn set_owner(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn delete(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -138,8 +133,7 @@ pub(super) async fn delete(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn pause(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
@@ -158,8 +152,7 @@ pub(super) async fn pause(
         (status = 404, description = "`processor-not-found`"),
     ))]
 pub(super) async fn resume(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
 ) -> Result<Json<Processor>, ProblemResponse> {
@@ -178,8 +171,7 @@ pub(super) async fn resume(
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn reset(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     JsonBody(ResetProcessor { start: text, dry_run }): JsonBody<ResetProcessor>,

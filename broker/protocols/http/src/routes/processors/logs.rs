@@ -17,7 +17,7 @@ use crate::request::{Params, ProcessorPath, accepts, json_integer};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::log_stream::{LogReader, last_event, log_level, page_params, respond, write_dropped, write_event};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
+use crate::state::{AppState, OpenEngine, ProcessorCall};
 
 /// Read a processor's log
 ///
@@ -43,8 +43,7 @@ use crate::state::{AppState, Caller, OpenEngine, OpenProcessors};
 pub(super) async fn logs(
     State(state): State<AppState>,
     OpenEngine(engine): OpenEngine,
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
     headers: HeaderMap,

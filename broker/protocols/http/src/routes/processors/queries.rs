@@ -12,7 +12,7 @@ use crate::problems::processors::problem;
 use crate::request::{Page, PageParams, Params, ProcessorPath, next_cursor};
 use crate::response::{Json, ProblemResponse, raw_json};
 use crate::routes::throttle::ReadQuota;
-use crate::state::{Caller, OpenProcessors};
+use crate::state::ProcessorCall;
 
 /// Query the state of a processor
 ///
@@ -39,8 +39,7 @@ use crate::state::{Caller, OpenProcessors};
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn state(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     ReadQuota(throttle): ReadQuota,
     params: Params,
@@ -72,8 +71,7 @@ pub(super) async fn state(
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn explain(
-    OpenProcessors(processors): OpenProcessors,
-    Caller(who): Caller,
+    ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
 ) -> Result<Json<WindowExplanation>, ProblemResponse> {

@@ -7,7 +7,7 @@ use levada_model::limits::TRANSACTION_TIMEOUT_MS_DEFAULT;
 use crate::problems::{self, invalid_field};
 use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Create an idempotent or transactional producer
 ///
@@ -34,8 +34,7 @@ use crate::state::{Caller, OpenEngine};
     )
 )]
 pub(super) async fn create_producer(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(request): JsonBody<ProducerRequest>,
 ) -> Result<Json<Producer>, ProblemResponse> {

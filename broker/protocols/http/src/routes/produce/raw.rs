@@ -20,7 +20,7 @@ use crate::problems::produce;
 use crate::request::{BodyBytes, Params, TopicPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// Produce the raw request body as one record
 ///
@@ -71,8 +71,7 @@ use crate::state::{AppState, Caller, OpenEngine};
 )]
 pub(super) async fn produce_raw(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     request: Request,

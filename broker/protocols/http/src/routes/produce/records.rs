@@ -30,7 +30,7 @@ use crate::request::{
 };
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// The media types that a POST accepts (W3C LDP §7.1).
 const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
@@ -117,8 +117,7 @@ struct RecordList<T> {
 )]
 pub(super) async fn produce_records(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     request: Request,

@@ -30,7 +30,7 @@ use crate::problems::{denied, produce};
 use crate::request::{BodyBytes, Params, TopicPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 pub(crate) use portions::Values;
 pub(crate) use reader::ValuesReader;
 use reading::ReadingParams;
@@ -108,8 +108,7 @@ use reading::ReadingParams;
 )]
 pub(super) async fn produce_values(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     request: Request,

@@ -2,14 +2,14 @@
 
 use http::StatusCode;
 use levada_api::{PutQueue, Queue, QueueList, ResetQueue};
-use levada_model::{GroupName, TopicName};
+use levada_model::GroupName;
 
 use super::QueueParams;
-use crate::problems::topic_name;
+use crate::problems::topic_at;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, QueuePath, cut_page};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::groups::group_start;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Create a work queue (share group), or replace its settings
 ///
@@ -27,13 +27,12 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`"),
     ))]
 pub(super) async fn put(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
     JsonBody(PutQueue { topic, config, start }): JsonBody<PutQueue>,
 ) -> Result<(StatusCode, Json<Queue>), ProblemResponse> {
-    let topic = TopicName::new(&topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
+    let topic = topic_at(&topic, "/topic")?;
     let put = levada_engine::PutQueue { topic, config, start: group_start(start) };
     let (is_new, queue) = engine.put_queue(&who, &name, put).await?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(queue)))
@@ -44,8 +43,7 @@ pub(super) async fn put(
     params(PageParams),
     responses((status = 200, description = "A page of queues, including the share groups of Kafka clients", body = QueueList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<QueueList>, ProblemResponse> {
     let page = Page::<GroupName>::read(&mut params)?;
@@ -64,8 +62,7 @@ pub(super) async fn list(
         (status = 404, description = "`queue-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<Json<Queue>, ProblemResponse> {
@@ -84,8 +81,7 @@ pub(super) async fn describe(
             some of its records; `group-not-empty`: Kafka clients are members"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {
@@ -104,8 +100,7 @@ pub(super) async fn delete(
         (status = 404, description = "`queue-not-found`"),
     ))]
 pub(super) async fn pause(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<Json<Queue>, ProblemResponse> {
@@ -120,8 +115,7 @@ pub(super) async fn pause(
         (status = 404, description = "`queue-not-found`"),
     ))]
 pub(super) async fn resume(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<Json<Queue>, ProblemResponse> {
@@ -143,8 +137,7 @@ pub(super) async fn resume(
         (status = 422, description = "`invalid-field`"),
     ))]
 pub(super) async fn reset(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoParams,
     JsonBody(ResetQueue { start }): JsonBody<ResetQueue>,

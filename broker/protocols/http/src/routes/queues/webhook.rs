@@ -7,7 +7,7 @@ use super::QueueParams;
 use crate::backend::Backend;
 use crate::request::{JsonBody, NoParams, QueuePath};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenBackend};
+use crate::state::BackendCall;
 
 /// Create or replace the outgoing webhook of a queue
 ///
@@ -29,8 +29,7 @@ use crate::state::{Caller, OpenBackend};
             broker sets itself, or an invalid step"),
     ))]
 pub(super) async fn put(
-    OpenBackend(Backend { webhooks, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { webhooks, .. }, who): BackendCall,
     QueuePath(name): QueuePath,
     _: NoParams,
     JsonBody(document): JsonBody<PutWebhook>,
@@ -47,8 +46,7 @@ pub(super) async fn put(
         (status = 404, description = "`queue-not-found`, `webhook-not-found`"),
     ))]
 pub(super) async fn describe(
-    OpenBackend(Backend { webhooks, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { webhooks, .. }, who): BackendCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<Json<Webhook>, ProblemResponse> {
@@ -65,8 +63,7 @@ pub(super) async fn describe(
         (status = 404, description = "`queue-not-found`, `webhook-not-found`"),
     ))]
 pub(super) async fn delete(
-    OpenBackend(Backend { webhooks, .. }): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(Backend { webhooks, .. }, who): BackendCall,
     QueuePath(name): QueuePath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

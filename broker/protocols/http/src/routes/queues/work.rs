@@ -14,7 +14,7 @@ use crate::routes::produce::options::{Endpoint, NoWriteOptions};
 use crate::routes::read::params::form_of;
 use crate::routes::read::{PieceWriter, received_json};
 use crate::routes::throttle::ReadQuota;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Receive records from a queue
 ///
@@ -32,8 +32,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
     ))]
 pub(super) async fn receive(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     ReadQuota(throttle): ReadQuota,
     _: NoParams,
@@ -70,8 +69,7 @@ pub(super) async fn receive(
         (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
     ))]
 pub(super) async fn acknowledge(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
     _: NoWriteOptions,
     JsonBody(body): JsonBody<Acknowledge>,

@@ -16,7 +16,7 @@ use crate::problems::fetch;
 use crate::request::{Params, PartitionPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{Caller, OpenEngine, PlainSocket};
+use crate::state::{EngineCall, PlainSocket};
 
 /// Read (consume) records from a partition
 ///
@@ -64,8 +64,7 @@ use crate::state::{Caller, OpenEngine, PlainSocket};
             filter is not a transform, or does not accept the config"),
     ))]
 pub(super) async fn read_partition(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     PartitionPath(topic, partition): PartitionPath,
     mut params: Params,
     socket: Option<Extension<PlainSocket>>,

@@ -24,7 +24,7 @@ use crate::record_writer::RecordWriter;
 use crate::request::{OffsetPath, Params, PartitionPath, TopicPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{Caller, OpenBackend, OpenEngine};
+use crate::state::{BackendCall, EngineCall};
 
 /// Types that a browser shows without running anything. Browsers download all other types, so that a record can never
 /// be a page of this origin.
@@ -63,8 +63,7 @@ const OMISSIONS_BYTES_MAX: usize = 2_000;
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn read_record(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     PartitionPath(topic, partition): PartitionPath,
     OffsetPath(offset): OffsetPath,
     mut params: Params,
@@ -131,8 +130,7 @@ pub(super) async fn read_record(
         (status = 404, description = "`topic-not-found`, `no-record` (the key has no record, or its last one is a tombstone)"),
     ))]
 pub(super) async fn find_record(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     headers: HeaderMap,

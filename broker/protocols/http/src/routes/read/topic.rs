@@ -18,7 +18,7 @@ use crate::readers::LiveReader;
 use crate::request::{Params, TopicPath, accepts, invalid_value, last_event_id, user_agent};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// Read (consume) records from a topic, or stream them as Server-Sent Events (SSE)
 ///
@@ -57,8 +57,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn read_topic(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     headers: HeaderMap,
@@ -147,8 +146,7 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn find_offsets(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     headers: HeaderMap,

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::problems::fetch;
 use crate::request::{Params, TopicPath, accepts, invalid_value};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Count a topic's records over time (histogram)
 ///
@@ -37,8 +37,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn read_volume(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     mut params: Params,
     headers: HeaderMap,

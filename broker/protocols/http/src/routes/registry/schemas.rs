@@ -15,7 +15,7 @@ use super::{
 };
 use crate::request::{RegistryParams, SchemaIdPath, no_schema, segment};
 use crate::response::{ConfluentProblem, Json};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// List the schema versions of all subjects
 ///
@@ -24,8 +24,7 @@ use crate::state::{Caller, OpenEngine};
     params(Prefix, Deleted, ("latestOnly" = Option<bool>, Query, nullable = false, description = "Only the latest version of each subject"), Paging),
     responses((status = 200, description = "The versions with their schemas, sorted by subject and version", body = Vec<SubjectSchema>)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
 ) -> Result<Response, ConfluentProblem> {
     let mut all = engine.list_schemas(&who, &params.subject_prefix, params.deleted)?;
@@ -70,8 +69,7 @@ pub(super) async fn list_contexts() -> Json<[&'static str; 1]> {
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn describe(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaIdPath(id): SchemaIdPath,
 ) -> Reply<SchemaContent> {
@@ -96,12 +94,11 @@ pub(super) async fn describe(
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn describe_by_guid(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     mut parts: Parts,
 ) -> Reply<SchemaContent> {
-    let guid = segment(&mut parts, "guid", |text| Ok(Uuid::parse_str(text).map_err(|_| no_schema(text)))).await??;
+    let guid = segment(&mut parts, "guid", |text| Ok(Uuid::parse_str(text).map_err(|_| no_schema(text))))??;
     let found = engine.schema(&who, SchemaKey::Guid(SchemaGuid(guid))).await?;
     Ok(Json(formatted(&engine, &who, found.id, &found.schema, &params).await?))
 }
@@ -114,8 +111,7 @@ pub(super) async fn describe_by_guid(
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn read_text(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaIdPath(id): SchemaIdPath,
 ) -> Result<Response, ConfluentProblem> {
@@ -131,8 +127,7 @@ pub(super) async fn read_text(
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn list_subjects(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaIdPath(id): SchemaIdPath,
 ) -> Reply<Vec<String>> {
@@ -150,8 +145,7 @@ pub(super) async fn list_subjects(
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn list_versions(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaIdPath(id): SchemaIdPath,
 ) -> Reply<Vec<SubjectVersion>> {

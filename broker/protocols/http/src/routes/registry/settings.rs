@@ -8,7 +8,7 @@ use levada_model::{Compatibility, CompatibilityPolicy, Principal, RegistryMode, 
 use super::{DefaultToGlobal, Force, Reply, SubjectSegment};
 use crate::request::{RegistryBody, RegistryParams, SchemaSubjectPath, one_of};
 use crate::response::{ConfluentProblem, Json};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Confluent's code for an invalid config.
 const INVALID_CONFIG: u32 = 42203;
@@ -18,7 +18,7 @@ const INVALID_MODE: u32 = 42204;
 /// Describe the schema registry's global config, such as the compatibility level
 #[utoipa::path(get, path = "/config", operation_id = "describe_registry_config", tag = "Schemas",
     responses((status = 200, description = "The config", body = RegistryConfig)))]
-pub(super) async fn describe_config(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<RegistryConfig> {
+pub(super) async fn describe_config(EngineCall(engine, who): EngineCall) -> Reply<RegistryConfig> {
     Ok(config_of(engine.registry_settings(&who, None).await?[0]))
 }
 
@@ -30,8 +30,7 @@ pub(super) async fn describe_config(OpenEngine(engine): OpenEngine, Caller(who):
         (status = 422, description = "42203: invalid config; 42205: the current mode forbids the change"),
     ))]
 pub(super) async fn alter_config(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     RegistryBody(body): RegistryBody<AlterRegistryConfig, INVALID_CONFIG>,
 ) -> Reply<AlterRegistryConfig> {
     change_config(&engine, &who, None, body).await
@@ -43,7 +42,7 @@ pub(super) async fn alter_config(
         (status = 200, description = "The previous config", body = RegistryConfig),
         (status = 422, description = "42205: the current mode forbids the change"),
     ))]
-pub(super) async fn delete_config(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<RegistryConfig> {
+pub(super) async fn delete_config(EngineCall(engine, who): EngineCall) -> Reply<RegistryConfig> {
     Ok(config_of(engine.change_registry_settings(&who, None, SettingsChange::DeleteConfig).await?))
 }
 
@@ -56,8 +55,7 @@ pub(super) async fn delete_config(OpenEngine(engine): OpenEngine, Caller(who): C
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn describe_subject_config(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<RegistryConfig> {
@@ -81,8 +79,7 @@ pub(super) async fn describe_subject_config(
             invalid subject"),
     ))]
 pub(super) async fn alter_subject_config(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     RegistryBody(body): RegistryBody<AlterRegistryConfig, INVALID_CONFIG>,
 ) -> Reply<AlterRegistryConfig> {
@@ -98,8 +95,7 @@ pub(super) async fn alter_subject_config(
         (status = 422, description = "42205: the current mode forbids the change; 42208: invalid subject"),
     ))]
 pub(super) async fn delete_subject_config(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<RegistryConfig> {
     Ok(config_of(engine.change_registry_settings(&who, Some(&subject), SettingsChange::DeleteConfig).await?))
@@ -108,7 +104,7 @@ pub(super) async fn delete_subject_config(
 /// Describe the schema registry's global mode
 #[utoipa::path(get, path = "/mode", operation_id = "describe_registry_mode", tag = "Schemas",
     responses((status = 200, description = "The mode", body = ModeBody)))]
-pub(super) async fn describe_mode(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<ModeBody> {
+pub(super) async fn describe_mode(EngineCall(engine, who): EngineCall) -> Reply<ModeBody> {
     Ok(mode_of(engine.registry_settings(&who, None).await?[0].mode))
 }
 
@@ -120,8 +116,7 @@ pub(super) async fn describe_mode(OpenEngine(engine): OpenEngine, Caller(who): C
         (status = 422, description = "42204: invalid mode; 42205: `IMPORT` needs `force`"),
     ))]
 pub(super) async fn set_mode(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     RegistryBody(body): RegistryBody<ModeBody, INVALID_MODE>,
 ) -> Reply<ModeBody> {
@@ -131,7 +126,7 @@ pub(super) async fn set_mode(
 /// Reset the schema registry's global mode
 #[utoipa::path(delete, path = "/mode", operation_id = "delete_registry_mode", tag = "Schemas",
     responses((status = 200, description = "The previous mode", body = ModeBody)))]
-pub(super) async fn delete_mode(OpenEngine(engine): OpenEngine, Caller(who): Caller) -> Reply<ModeBody> {
+pub(super) async fn delete_mode(EngineCall(engine, who): EngineCall) -> Reply<ModeBody> {
     Ok(mode_of(engine.change_registry_settings(&who, None, SettingsChange::DeleteMode).await?.mode))
 }
 
@@ -144,8 +139,7 @@ pub(super) async fn delete_mode(OpenEngine(engine): OpenEngine, Caller(who): Cal
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn describe_subject_mode(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<ModeBody> {
@@ -165,8 +159,7 @@ pub(super) async fn describe_subject_mode(
         (status = 422, description = "42204: invalid mode; 42205: `IMPORT` needs `force`; 42208: invalid subject"),
     ))]
 pub(super) async fn set_subject_mode(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     RegistryBody(body): RegistryBody<ModeBody, INVALID_MODE>,
@@ -183,8 +176,7 @@ pub(super) async fn set_subject_mode(
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn delete_subject_mode(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<ModeBody> {
     Ok(mode_of(engine.change_registry_settings(&who, Some(&subject), SettingsChange::DeleteMode).await?.mode))

@@ -13,7 +13,7 @@ use super::{
 use crate::problems::registry::NOT_PERMITTED;
 use crate::request::{RegistryParams, SchemaSubjectPath, SchemaVersionPath, SentSchema};
 use crate::response::{ConfluentProblem, Json};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// List subjects
 ///
@@ -21,11 +21,7 @@ use crate::state::{Caller, OpenEngine};
 #[utoipa::path(get, path = "/subjects", operation_id = "list_subjects", tag = "Schemas",
     params(Prefix, Deleted, DeletedOnly, Paging),
     responses((status = 200, description = "The subject names, sorted", body = Vec<String>)))]
-pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    params: RegistryParams,
-) -> Reply<Vec<String>> {
+pub(super) async fn list(EngineCall(engine, who): EngineCall, params: RegistryParams) -> Reply<Vec<String>> {
     let all = engine.list_schemas(&who, &params.subject_prefix, params.deleted)?;
     let subjects = all.chunk_by(|first, second| first.subject == second.subject);
     let shown = subjects.filter(|versions| !params.deleted_only || versions.iter().all(|found| found.is_deleted));
@@ -44,8 +40,7 @@ pub(super) async fn list(
         (status = 422, description = "42201: invalid schema; 42208: invalid subject"),
     ))]
 pub(super) async fn find(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     sent: SentSchema,
@@ -68,8 +63,7 @@ pub(super) async fn find(
             42208: invalid subject"),
     ))]
 pub(super) async fn delete(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<Vec<u32>> {
@@ -85,8 +79,7 @@ pub(super) async fn delete(
         (status = 422, description = "42208: invalid subject"),
     ))]
 pub(super) async fn list_versions(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<Vec<u32>> {
@@ -107,8 +100,7 @@ pub(super) async fn list_versions(
             another schema has the id; 42208: invalid subject"),
     ))]
 pub(super) async fn register(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     sent: SentSchema,
@@ -159,8 +151,7 @@ pub(super) async fn register(
         (status = 422, description = "42202: invalid version; 42208: invalid subject"),
     ))]
 pub(super) async fn describe_version(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaVersionPath(subject, version): SchemaVersionPath,
 ) -> Reply<SubjectSchema> {
@@ -182,8 +173,7 @@ pub(super) async fn describe_version(
             another schema references it; 42208: invalid subject"),
     ))]
 pub(super) async fn delete_version(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaVersionPath(subject, version): SchemaVersionPath,
 ) -> Reply<u32> {
@@ -199,8 +189,7 @@ pub(super) async fn delete_version(
         (status = 422, description = "42202: invalid version; 42208: invalid subject"),
     ))]
 pub(super) async fn read_text(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaVersionPath(subject, version): SchemaVersionPath,
 ) -> Result<Response, ConfluentProblem> {
@@ -217,8 +206,7 @@ pub(super) async fn read_text(
         (status = 422, description = "42202: invalid version; 42208: invalid subject"),
     ))]
 pub(super) async fn list_users(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaVersionPath(subject, version): SchemaVersionPath,
 ) -> Reply<Vec<u32>> {
@@ -236,8 +224,7 @@ pub(super) async fn list_users(
         (status = 422, description = "42201: invalid schema; 42208: invalid subject"),
     ))]
 pub(super) async fn check(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     sent: SentSchema,
@@ -257,8 +244,7 @@ pub(super) async fn check(
         (status = 422, description = "42201: invalid schema; 42202: invalid version; 42208: invalid subject"),
     ))]
 pub(super) async fn check_version(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     params: RegistryParams,
     SchemaVersionPath(subject, version): SchemaVersionPath,
     sent: SentSchema,

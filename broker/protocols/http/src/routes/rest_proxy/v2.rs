@@ -24,7 +24,7 @@ use crate::response::{ConfluentProblem, to_line};
 use crate::routes::produce::options::{self, Endpoint, WriteOptions};
 use crate::routes::produce::{IDEMPOTENT_REPLAYED, Target, placements};
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// The media type of responses. A body of this type is binary.
 const V2: &str = "application/vnd.kafka.v2+json";
@@ -156,8 +156,7 @@ struct ProxyOffset {
 )]
 pub(super) async fn produce_to_topic(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     request: Request,
 ) -> Result<Response, ConfluentProblem> {
@@ -201,8 +200,7 @@ pub(super) async fn produce_to_topic(
 )]
 pub(super) async fn produce_to_partition(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     PartitionPath(topic, partition): PartitionPath,
     request: Request,
 ) -> Result<Response, ConfluentProblem> {

@@ -40,7 +40,7 @@ use crate::response::{ConfluentProblem, Json, streamed};
 use crate::routes::produce::options::{self, Endpoint, WriteOptions};
 use crate::routes::produce::{Boundary, Intake, Line, Nesting, OPEN_APPENDS_MAX, Target};
 use crate::routes::throttle::pause;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall, OpenEngine};
 use object::{Form, ProxyObject};
 
 /// The result for one record of the request.
@@ -179,8 +179,7 @@ pub(super) async fn list_clusters(OpenEngine(engine): OpenEngine) -> Json<Value>
 )]
 pub(super) async fn produce_stream(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     Path((cluster, _)): Path<(String, String)>,
     request: Request,

@@ -5,7 +5,7 @@ use levada_api::{ApplySql, SqlPlan};
 use crate::problems::sql::of_files;
 use crate::request::{JsonBody, NoParams};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenBackend};
+use crate::state::BackendCall;
 
 /// Apply SQL files declaratively
 ///
@@ -23,8 +23,7 @@ use crate::state::{Caller, OpenBackend};
         (status = 422, description = "`invalid-sql`, `sql-too-large`, `invalid-field`"),
     ))]
 pub(super) async fn apply(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     _: NoParams,
     JsonBody(request): JsonBody<ApplySql>,
 ) -> Result<Json<SqlPlan>, ProblemResponse> {

@@ -117,7 +117,7 @@ impl Layout {
     /// After `*` on a topic without declared columns, the first rows add their fields to the columns.
     fn new(first: &VecDeque<SqlChunk>, completeness: Completeness) -> Result<Self, Problem> {
         let described = first.iter().flat_map(|chunk| lines_of(chunk, SqlLineType::Columns)).next();
-        let Some(Ok(SqlLine::Columns(described))) = described.map(serde_json::from_slice) else {
+        let Some(Ok(SqlLine::Columns(described))) = described.map(SqlLine::from_json) else {
             unreachable!("a result begins with its columns")
         };
         let mut layout = Self { columns: described.columns, completeness };
@@ -165,7 +165,7 @@ impl Layout {
 async fn next_chunk(output: &mut QueryOutput, completeness: Completeness) -> Result<Option<SqlChunk>, Problem> {
     let chunk = output.next().await?;
     for warning in chunk.iter().flat_map(|chunk| lines_of(chunk, SqlLineType::Warning)) {
-        if let Ok(SqlLine::Warning(warning)) = serde_json::from_slice(warning)
+        if let Ok(SqlLine::Warning(warning)) = SqlLine::from_json(warning)
             && warning.code.affects_rows()
         {
             let mut reason = warning.detail;

@@ -8,7 +8,7 @@ use crate::problems::sql::{FieldsIn, problem};
 use crate::request::{JsonBody, NoParams, SchemaSubjectPath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::throttle::ReadQuota;
-use crate::state::{Caller, OpenBackend};
+use crate::state::BackendCall;
 
 /// Test a schema against stored records and queries (dry run)
 ///
@@ -27,8 +27,7 @@ use crate::state::{Caller, OpenBackend};
         (status = 422, description = "`invalid-schema`, `invalid-field`"),
     ))]
 pub(super) async fn dry_run(
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     SchemaSubjectPath(subject): SchemaSubjectPath,
     _: NoParams,
     ReadQuota(throttle): ReadQuota,

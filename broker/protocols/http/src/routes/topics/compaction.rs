@@ -14,7 +14,7 @@ use levada_model::{Principal, TopicName};
 
 use crate::request::{Params, TopicPath};
 use crate::response::{Json, ProblemResponse};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Compact a topic now
 ///
@@ -43,8 +43,7 @@ use crate::state::{Caller, OpenEngine};
             but other partitions may have been compacted; `partition-unavailable`"),
     ))]
 pub(super) async fn compact(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(name): TopicPath,
     mut params: Params,
 ) -> Result<Response, ProblemResponse> {

@@ -12,7 +12,7 @@ use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, TopicPath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::options::NoWriteOptions;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// Redrive dead letters (DLQ) to their original topic
 ///
@@ -47,8 +47,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     ))]
 pub(super) async fn redrive(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     _: NoWriteOptions,
     JsonBody(request): JsonBody<Redrive>,
@@ -68,8 +67,7 @@ pub(super) async fn redrive(
         (status = 404, description = "`topic-not-found`"),
     ))]
 pub(super) async fn accept_repeats(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,
     _: NoParams,
 ) -> Result<StatusCode, ProblemResponse> {

@@ -8,13 +8,13 @@ use futures_util::future::join_all;
 use levada_api::{Sample, TopicSummary, TopicTotals};
 use levada_engine::{PartitionDescription, TopicDescription};
 use levada_model::limits::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
-use levada_model::{Operation, Resource, TopicName};
+use levada_model::{CollectTree, Operation, Resource, TopicName};
 
 use super::topic;
 use crate::backend::Backend;
 use crate::request::Params;
 use crate::response::{Json, ProblemResponse};
-use crate::state::{AppState, Caller, OpenBackend};
+use crate::state::{AppState, BackendCall};
 
 #[derive(Clone, Copy)]
 enum Order {
@@ -50,8 +50,7 @@ struct Candidate {
     responses((status = 200, description = "The totals and the first topics", body = TopicSummary)))]
 pub(super) async fn summarize(
     State(state): State<AppState>,
-    OpenBackend(backend): OpenBackend,
-    Caller(who): Caller,
+    BackendCall(backend, who): BackendCall,
     mut params: Params,
 ) -> Result<Json<TopicSummary>, ProblemResponse> {
     let prefix = params.text("prefix").unwrap_or_default();
@@ -151,5 +150,5 @@ fn newest_rates(state: &AppState) -> BTreeMap<String, u64> {
     let Some(newest) = state.samples().after(state.samples().newest_time() - 1) else { return BTreeMap::new() };
     let sample: Sample = serde_json::from_slice(&newest.json).expect("the sampler has serialized it");
     let topics = sample.cluster.map_or(sample.topics, |cluster| cluster.topics);
-    topics.into_iter().map(|sample| (sample.topic, sample.records_in)).collect()
+    topics.into_iter().map(|sample| (sample.topic, sample.records_in)).collect_tree()
 }

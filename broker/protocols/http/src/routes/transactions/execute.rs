@@ -22,7 +22,7 @@ use crate::routes::produce::encoding::convert;
 use crate::routes::produce::options::{Endpoint, WriteOptions};
 use crate::routes::queues::receipts;
 use crate::routes::throttle::Throttle;
-use crate::state::{AppState, Caller, OpenEngine};
+use crate::state::{AppState, EngineCall};
 
 /// JSON pointer to the offsets in the request.
 const GROUP_OFFSETS: &str = "/group_offsets";
@@ -59,8 +59,7 @@ const RECEIPTS: &str = "/accept/receipts";
     ))]
 pub(super) async fn execute(
     State(state): State<AppState>,
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     request: Request,
 ) -> Result<Response, ProblemResponse> {

@@ -5,13 +5,13 @@ use levada_api::{
     BeginTransaction, BegunTransaction, GroupPartition, OpenTransaction, Producer, TransactionList, TransactionState,
 };
 use levada_engine::{Engine, OpenTransactions, TransactionOutcome, TransactionView};
-use levada_model::{Principal, ProducerEpoch, ProducerId, TransactionalId};
+use levada_model::{Principal, ProducerEpoch, ProducerId, TransactionalId, ordered};
 
 use crate::problems::transactions::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TransactionPath, next_cursor};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::producer;
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Begin a transaction
 ///
@@ -27,8 +27,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`; `unknown-producer`: the producer has no transactional id"),
     ))]
 pub(super) async fn begin(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     JsonBody(begin): JsonBody<BeginTransaction>,
 ) -> Result<(StatusCode, Json<BegunTransaction>), ProblemResponse> {
@@ -56,8 +55,7 @@ pub(super) async fn begin(
             or by its timeout"),
     ))]
 pub(super) async fn commit(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     TransactionPath(transaction): TransactionPath,
 ) -> Result<Json<Producer>, ProblemResponse> {
@@ -83,8 +81,7 @@ pub(super) async fn commit(
         (status = 409, description = "`transaction-ended`: the transaction has already been committed"),
     ))]
 pub(super) async fn abort(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     TransactionPath(transaction): TransactionPath,
 ) -> Result<Json<Producer>, ProblemResponse> {
@@ -102,8 +99,7 @@ pub(super) async fn abort(
     params(PageParams),
     responses((status = 200, description = "A page of transactions", body = TransactionList)))]
 pub(super) async fn list(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     mut params: Params,
 ) -> Result<Json<TransactionList>, ProblemResponse> {
     let Page { limit, after } = Page::<TransactionalId>::read(&mut params)?;
@@ -127,7 +123,7 @@ fn open_transaction(engine: &Engine, who: &Principal, view: TransactionView) -> 
             Some(GroupPartition { topic, partition: place.partition.0 })
         })
         .collect();
-    partitions.sort_unstable();
+    ordered::sort(&mut partitions);
     OpenTransaction {
         transactional_id: view.transactional_id.into(),
         transaction: view.transaction.to_string(),

@@ -5,11 +5,11 @@ use levada_engine::TransactionOffset;
 use levada_model::{GroupName, MemberId};
 
 use crate::problems::transactions::{RequestOffsets, problem_with_offsets};
-use crate::problems::{group_name, unknown_member};
+use crate::problems::{blame_field, group_name, unknown_member};
 use crate::request::{JsonBody, NoParams, TransactionPath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::groups::{group_places, read_partitions};
-use crate::state::{Caller, OpenEngine};
+use crate::state::EngineCall;
 
 /// Commit a consumer group's offsets as part of a transaction
 ///
@@ -29,8 +29,7 @@ use crate::state::{Caller, OpenEngine};
         (status = 422, description = "`invalid-field`; `invalid-offset`: the topic or partition does not exist, or the offset is beyond its end"),
     ))]
 pub(super) async fn add_offsets(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
+    EngineCall(engine, who): EngineCall,
     _: NoParams,
     TransactionPath(transaction): TransactionPath,
     JsonBody(offsets): JsonBody<TransactionOffsets>,
@@ -51,11 +50,7 @@ pub(super) fn offsets_request(
         .map_err(|error| group_name(&error).at(format!("{pointer}/group"), error.to_string()))?;
     // A text that cannot be an id is the id of no member.
     let member_id = offsets.member_id.as_deref().map(|id| {
-        MemberId::new(id).map_err(|_| {
-            let problem = unknown_member(&group, id);
-            let detail = problem.detail.clone();
-            problem.at(format!("{pointer}/member_id"), detail)
-        })
+        MemberId::new(id).map_err(|_| blame_field(unknown_member(&group, id), &format!("{pointer}/member_id")))
     });
     let member_id = member_id.transpose()?;
     let list = format!("{pointer}/offsets");

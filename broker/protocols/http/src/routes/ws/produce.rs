@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::metrics::Metrics;
 use crate::problems::access::{quota_exceeded, too_large_for_subject};
-use crate::problems::{produce, topic_name};
+use crate::problems::{produce, topic_at};
 use crate::rejections::Causes;
 use crate::request::{memory_full, transaction_handle};
 use crate::routes::produce::options::{Trace, WriteOptions, engine_acks};
@@ -75,7 +75,7 @@ async fn begin_records(
     who: &Principal,
     produce: &Produce,
 ) -> Result<(levada_engine::Accepted, usize), Problem> {
-    let topic = TopicName::new(&produce.topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
+    let topic = topic_at(&produce.topic, "/topic")?;
     let options = read_options(produce)?;
     let records = produce.records.clone();
     let size_bytes = records.len();

@@ -21,7 +21,7 @@ use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use super::start;
 use crate::cursor::encode_topics;
-use crate::problems::{denied, fetch, invalid_field};
+use crate::problems::{blame_field, denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
 use crate::record_texts::ReplayTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
@@ -338,8 +338,7 @@ async fn filter_of(context: &SubscriptionContext, filter: &StreamFilter) -> Resu
     let opened = open_filter(&context.engine, &context.who, &module, filter.config.as_deref()).await;
     opened.map_err(|problem| {
         let pointer = if problem.code == ErrorCode::InvalidModuleConfig { "/filter_config" } else { "/filter" };
-        let detail = problem.detail.clone();
-        problem.at(pointer, detail)
+        blame_field(problem, pointer)
     })
 }
 
