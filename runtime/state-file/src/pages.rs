@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use levada_log::{File, crc32c};
-use levada_model::ordered;
 use parking_lot::RwLock;
 use redb::StorageBackend;
 
@@ -79,7 +78,7 @@ impl Pages {
             file.read_at(&mut page, position_of(copy))?;
             headers.extend(Header::decode(&page));
         }
-        ordered::sort_by_key(&mut headers, |header| header.generation);
+        headers.sort_by_key(|header| header.generation);
         while let Some(header) = headers.pop() {
             let mut checksums = vec![0; header.sections() * PAGE_BYTES];
             for (section, page) in checksums.chunks_mut(PAGE_BYTES).enumerate() {
