@@ -71,17 +71,10 @@ impl Schema {
 
     /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its
     /// type. The schema encodes all JSON that the shape describes, but JSON Schema has no NaN and no infinities.
+    /// It keeps the form of `previous`, the text of the version before it.
     ///
     /// # Errors
     /// If the language cannot express a name or a type.
-    pub fn text_for(kind: SchemaType, name: &str, shape: &Shape) -> Result<String, InvalidSchema> {
-        Self::text_after(None, kind, name, shape)
-    }
-
-    /// The same for the version after this text, whose form it keeps.
-    ///
-    /// # Errors
-    /// The same.
     pub fn text_after(
         previous: Option<&str>,
         kind: SchemaType,

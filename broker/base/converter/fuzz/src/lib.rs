@@ -151,7 +151,7 @@ fn check_spellings(schema: &Schema, references: &[Reference]) {
 /// Each language has a valid text for a shape, or says why it has none.
 fn check_shape(shape: &Shape) {
     for kind in [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json] {
-        if let Ok(text) = Schema::text_for(kind, "fuzz.Row", shape)
+        if let Ok(text) = Schema::text_after(None, kind, "fuzz.Row", shape)
             && let Err(error) = Schema::parse(kind, text.as_str().into(), &[], Strictness::New)
         {
             let is_large = error.0.contains("shorten it") || error.0.contains("levels");

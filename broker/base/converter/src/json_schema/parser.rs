@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use fluent_uri::{Uri, UriRef};
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{cancellation_point, cancellation_point_now, json, ordered};
+use levada_model::{CollectTree, cancellation_point, cancellation_point_now, json, ordered};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -128,7 +128,7 @@ impl<'a> Parser<'a> {
     fn document(&mut self, text: &'a str, uri: String, draft: Draft) -> Result<Rc<Resource<'a>>, Mismatch> {
         let text =
             json::check(text.as_bytes()).map_err(|error| Mismatch::new(format!("the schema is not JSON: {error}")))?;
-        let members = json::members(text).collect();
+        let members = json::members(text).collect_tree();
         let draft = if self.purpose == Purpose::Config { Draft::V2020 } else { draft_of(&members, draft) };
         let outer = Rc::new(Resource { text, uri, draft });
         let resource = self.enter(text, &members, &outer)?;
@@ -177,7 +177,7 @@ impl<'a> Parser<'a> {
         }
         let id = self.add(Node::default())?;
         self.ids.insert(text.as_ptr(), id);
-        let mut members: Members<'a> = json::members(text).collect();
+        let mut members: Members<'a> = json::members(text).collect_tree();
         let resource = self.enter(text, &members, outer)?;
         let mut node = Node { types: if text == "false" { 0 } else { ANY }, ..Node::default() };
         let has_only_ref = resource.draft <= Draft::V7 && members.contains_key("$ref");
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
             // It is no keyword there, so it may have anything. Its schemas can have anchors.
             Form::NamedSchemas if keyword == "$defs" && resource.draft <= Draft::V7 => {
                 self.graph.has_loose_definitions |= !text.starts_with('{');
-                for (name, value) in in_text_order(json::members(text).collect()) {
+                for (name, value) in in_text_order(json::members(text).collect_tree()) {
                     if value.starts_with(['{', 't', 'f']) {
                         self.node(value, resource, depth + 1).map_err(|error| error.within(name))?;
                     } else {
@@ -254,7 +254,7 @@ impl<'a> Parser<'a> {
             }
             Form::NamedSchemas if !text.starts_with('{') => return Err(Mismatch::expected("an object", text)),
             Form::NamedSchemas => {
-                for (name, value) in in_text_order(json::members(text).collect()) {
+                for (name, value) in in_text_order(json::members(text).collect_tree()) {
                     self.named(node, keyword, &name, value, resource, depth).map_err(|error| error.within(name))?;
                 }
             }
@@ -413,7 +413,7 @@ impl<'a> Parser<'a> {
     fn member(&mut self, text: &'a str, escaped_name: &str) -> Option<&'a str> {
         let members = self.members.entry(text.as_ptr()).or_insert_with(|| {
             let elements = json::elements(text).enumerate().map(|(index, element)| (index.to_string().into(), element));
-            json::members(text).chain(elements).collect()
+            json::members(text).chain(elements).collect_tree()
         });
         members.get(&*escaped_name.replace("~1", "/").replace("~0", "~")).copied()
     }

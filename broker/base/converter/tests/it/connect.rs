@@ -9,7 +9,7 @@ fn row() -> Shape {
 
 #[test]
 fn the_notes_for_connect_stand_beside_a_single_type() {
-    let text = Schema::text_for(SchemaType::Json, "Row", &row()).expect("valid");
+    let text = Schema::text_after(None, SchemaType::Json, "Row", &row()).expect("valid");
     let map = r#""m":{"connect.index":0,"oneOf":[{"type":"null"},{"type":"object","connect.type":"map","#;
     let double = r#""f":{"connect.index":1,"oneOf":[{"type":"null"},{"type":"number","connect.type":"float64"}]}"#;
     assert!(text.contains(map) && text.contains(double), "{text}");
@@ -42,7 +42,7 @@ fn an_early_time_is_doubted_only_as_a_number() {
 #[test]
 fn a_subject_without_a_keyword_for_any_json_keeps_its_text() {
     let row = Shape::Struct(vec![("j".to_owned(), Shape::Json)]);
-    let new = Schema::text_for(SchemaType::Json, "Row", &row).expect("valid");
+    let new = Schema::text_after(None, SchemaType::Json, "Row", &row).expect("valid");
     let released = new.replace(r#","anyOf":[{"type":"null"},{}]"#, "");
     assert_ne!(new, released);
     assert_eq!(Schema::text_after(Some(&released), SchemaType::Json, "Row", &row), Ok(released));

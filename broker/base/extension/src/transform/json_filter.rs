@@ -30,11 +30,6 @@ impl JsonFilter {
         self.keeps_found(value.and_then(|value| self.pointer.find(value)))
     }
 
-    /// The path that the conditions are about.
-    pub fn pointer(&self) -> &JsonPointer {
-        &self.pointer
-    }
-
     /// Whether a record with this JSON text at the path is kept.
     pub fn keeps_found(&self, found: Option<&str>) -> bool {
         self.tests.iter().all(|test| holds(test, found))

@@ -273,13 +273,16 @@ fn the_text_for_a_shape_has_that_shape_and_takes_null_everywhere() {
         ("a", fields([("b", point.clone())])),
         ("a_b", Shape::Array(Box::new(Shape::Map(Box::new(point))))),
     ]);
-    let text = Schema::text_for(SchemaType::Avro, "shop.Row", &all).expect("valid names");
+    let text = Schema::text_after(None, SchemaType::Avro, "shop.Row", &all).expect("valid names");
     assert_eq!(shape(&text), all);
     assert_eq!(encode(&schema(&text), "{}"), Ok(vec![0; 11]));
     encode(&schema(&text), r#"{"a_b":[null,{"k":null,"l":{"x":null}}]}"#).expect("nullable");
 
-    assert_eq!(Schema::text_for(SchemaType::Avro, "Key", &Shape::Json).as_deref(), Ok(r#""string""#));
-    assert_has(Schema::text_for(SchemaType::Avro, "Row", &fields([("a b", Shape::Int)])).unwrap_err(), r#""a b""#);
+    assert_eq!(Schema::text_after(None, SchemaType::Avro, "Key", &Shape::Json).as_deref(), Ok(r#""string""#));
+    assert_has(
+        Schema::text_after(None, SchemaType::Avro, "Row", &fields([("a b", Shape::Int)])).unwrap_err(),
+        r#""a b""#,
+    );
 }
 
 #[test]

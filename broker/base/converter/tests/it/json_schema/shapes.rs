@@ -59,7 +59,7 @@ fn the_text_for_a_shape_has_that_shape_takes_nulls_and_can_grow() {
     ];
     let declared = all.clone().map(|(name, shape, _)| (name, shape));
     let [fewer, text] = [&declared[1..], &declared]
-        .map(|some| Schema::text_for(SchemaType::Json, "shop.Order", &fields(some)).expect("valid"));
+        .map(|some| Schema::text_after(None, SchemaType::Json, "shop.Order", &fields(some)).expect("valid"));
     let schema = parse(&text);
     assert_eq!(schema.shape(Message::default()), fields(&declared));
     for (name, _, value) in all {

@@ -62,7 +62,7 @@ fn the_schema_for_a_shape_has_that_shape_and_keeps_its_values() {
         ("_1", object(&[("raw", Shape::Bytes)])),
     ]);
     for name in ["Row", "io.confluent.google.Row"] {
-        let schema = parse(&Schema::text_for(SchemaType::Protobuf, name, &shape).expect("expressible"));
+        let schema = parse(&Schema::text_after(None, SchemaType::Protobuf, name, &shape).expect("expressible"));
         assert_eq!(schema.message_name(Message::default()), Some(name));
         assert_eq!(schema.shape(Message::default()), shape);
         let json =
@@ -77,7 +77,7 @@ fn dates_times_and_json_become_strings() {
     let shape = object(&[("d", Shape::Date), ("t", Shape::Time), ("j", Shape::Json)]);
     let text = "syntax = \"proto3\";\npackage p;\n\nmessage Row {\n  optional string d = 1;\n  optional string t = 2;\n  \
                 optional string j = 3;\n}\n";
-    assert_eq!(Schema::text_for(SchemaType::Protobuf, "p.Row", &shape).as_deref(), Ok(text));
+    assert_eq!(Schema::text_after(None, SchemaType::Protobuf, "p.Row", &shape).as_deref(), Ok(text));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_shape_that_protobuf_cannot_express_is_rejected() {
         ("my-topic", object(&[]), r#"invalid name "my-topic""#),
         ("Row", object(&[("a", Shape::Int), ("A", Shape::Int)]), "conflicts with field 'A'"),
     ] {
-        let error = Schema::text_for(SchemaType::Protobuf, name, &shape).expect_err(part).0;
+        let error = Schema::text_after(None, SchemaType::Protobuf, name, &shape).expect_err(part).0;
         assert!(error.contains(part), "{error}");
     }
 }
