@@ -36,16 +36,3 @@ pub use redrive::{RedriveError, RedriveFailure};
 pub use registry::RegistryError;
 pub use topics::TopicError;
 pub use transactions::TransactionError;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_fence_keeps_the_form_that_nodes_of_older_releases_send() {
-        let json = r#"{"Fenced":{"reason":"the disk is full","possible":true}}"#;
-        let error: GroupError = serde_json::from_str(json).expect("an error");
-        assert_eq!(error.to_string(), "groups cannot be changed now: the disk is full");
-        assert_eq!(serde_json::to_string(&error).expect("JSON"), json);
-    }
-}

@@ -50,6 +50,7 @@ pub(crate) use ordered::{LastChange, OrderedReply};
 pub(crate) use route::Gathered;
 pub use route::Route;
 pub use serving::{LeaderEpochs, ShardCall};
+pub use shard::RELOAD_BACKOFF;
 pub(crate) use shard::{Shard, Stepped};
 pub(crate) use waiting::{Receipt, Watch};
 

@@ -20,7 +20,8 @@ use crate::codec::{Api, DecodeError};
 use crate::error_code::ErrorCode;
 
 pub(crate) use access::LoginFailure;
-pub(crate) use records::{batch_code, read_code};
+pub use records::batch_code;
+pub(crate) use records::read_code;
 
 /// An error in a response.
 #[derive(Clone, Debug)]

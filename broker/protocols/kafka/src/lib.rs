@@ -25,5 +25,6 @@ pub use api::{ApiVisitor, visit_apis};
 #[cfg(feature = "testing")]
 pub use client::{SentRequest, TestClient};
 pub use error_code::ErrorCode;
+pub use failure::batch_code;
 pub use listener::KafkaListener;
 pub use options::{AdvertisedAddress, InvalidAddress, KafkaEndpoint, KafkaOptions};

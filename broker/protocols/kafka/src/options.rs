@@ -73,19 +73,3 @@ impl FromStr for AdvertisedAddress {
         if is_valid && !host.is_empty() { Ok(Self { host: host.to_owned(), port }) } else { Err(InvalidAddress) }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_advertised_address_is_one_that_a_client_can_connect_to() {
-        for (text, host) in [("kafka_1.example:7", "kafka_1.example"), ("10.0.0.1:7", "10.0.0.1"), ("[::1]:7", "::1")] {
-            assert_eq!(text.parse(), Ok(AdvertisedAddress { host: host.to_owned(), port: 7 }));
-            assert_eq!(AdvertisedAddress { host: host.to_owned(), port: 7 }.to_string(), text);
-        }
-        for text in ["a", ":7", "a:0", "a:65536", "0.0.0.0:7", "[::]:7", "::1:7", "PLAINTEXT://a:7"] {
-            assert_eq!(text.parse::<AdvertisedAddress>(), Err(InvalidAddress), "{text}");
-        }
-    }
-}

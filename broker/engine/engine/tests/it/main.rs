@@ -6,6 +6,7 @@ mod budgets;
 mod clock;
 mod cluster;
 mod compaction;
+mod coordinators;
 mod damage;
 mod earlier_version;
 mod fence;

@@ -186,22 +186,3 @@ fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
         machine.step(|machine, now, _| machine.assigned(now, &group, token, assignment)).await;
     });
 }
-
-#[cfg(test)]
-mod tests {
-    use levada_coordinator::{CoordinatorRecord, Producer, TransactionOutcome};
-    use levada_model::{ProducerEpoch, ProducerId};
-
-    use super::*;
-
-    #[test]
-    #[should_panic(expected = "a step is plain, or part of a transaction")]
-    fn a_step_that_is_both_plain_and_part_of_a_transaction_is_not_stored_by_half() {
-        let producer = Producer { id: ProducerId(1), epoch: ProducerEpoch(1) };
-        let marker = OffsetsMarker { producer, coordinator_epoch: 0, outcome: TransactionOutcome::Commit };
-        let record = CoordinatorRecord { key: "k".into(), value: None };
-        let step =
-            Step { records: vec![record], transactional: Some(TransactionalAppend::Marker(marker)), ..Step::empty(()) };
-        drop(GroupKind::parts(step));
-    }
-}

@@ -33,7 +33,7 @@ use super::loading::{self, LoadError, Loading};
 use super::waiting::{Progress, QueuedBatch, Receipt, Watches};
 
 /// The waits before the second and further loads without a stored batch in between.
-const RELOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+pub const RELOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 /// Deferred records that are larger together are stored at once.
 const DEFERRED_BYTES_MAX: usize = 1 << 20;
 
@@ -550,15 +550,4 @@ impl<K: Kind> LoadedShard<K> {
 
 fn size_bytes(records: &[CoordinatorRecord]) -> usize {
     records.iter().map(|record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len())).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waits_between_loads_in_a_row_double() {
-        let waits = (0..4).chain([7, 8, 9, u32::MAX]).map(|reloads| RELOAD_BACKOFF.wait_after(reloads).as_millis());
-        assert_eq!(waits.collect::<Vec<_>>(), [0, 50, 100, 200, 3_200, 5_000, 5_000, 5_000]);
-    }
 }

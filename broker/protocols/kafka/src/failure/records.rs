@@ -10,7 +10,7 @@ use super::transactions::produce_code;
 use crate::error_code::ErrorCode;
 
 /// The code for a batch in a Produce of this version.
-pub(crate) fn batch_code(error: &KafkaProduceError, version: i16) -> ErrorCode {
+pub fn batch_code(error: &KafkaProduceError, version: i16) -> ErrorCode {
     match error {
         KafkaProduceError::Refused(error) => refusal_code(error, version),
         KafkaProduceError::NoPartition(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -132,28 +132,5 @@ fn append_code(error: &ClusterError) -> ErrorCode {
         (ClusterCause::NotEnoughReplicas, true) => ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
         (_, false) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         (_, true) => ErrorCode::REQUEST_TIMED_OUT,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_code_of_a_failed_batch_says_whether_it_may_be_stored() {
-        for (cause, possible, code) in [
-            (ClusterCause::NotEnoughReplicas, false, ErrorCode::NOT_ENOUGH_REPLICAS),
-            (ClusterCause::NotEnoughReplicas, true, ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND),
-            (ClusterCause::LeaderMoved, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
-            (ClusterCause::LeaderMoved, true, ErrorCode::REQUEST_TIMED_OUT),
-            (ClusterCause::NodeUnreachable, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
-            (ClusterCause::NodeUnreachable, true, ErrorCode::REQUEST_TIMED_OUT),
-        ] {
-            let error = ClusterError::new(cause, String::new()).or_possible(possible);
-            let refused = KafkaProduceError::Refused(ProduceError::Cluster(error.clone()));
-            for error in [refused, KafkaProduceError::Partition(PartitionError::Cluster(error))] {
-                assert_eq!(batch_code(&error, 12), code, "{error:?}");
-            }
-        }
     }
 }
