@@ -91,29 +91,30 @@ impl Coordinator {
     /// # Errors
     /// A description of what is wrong with the record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
-        match Key::decode(key)? {
-            Key::Offset(key) => {
+        let (name, key) = Key::decode(key)?;
+        match key {
+            Key::Offset(partition) => {
                 let offset = value.map(OffsetRecord::decode).transpose()?;
-                self.load(key.group, |group| group.load_offset(key.partition, offset));
+                self.load(name, |group| group.load_offset(partition, offset));
             }
-            Key::Group(group) => {
+            Key::Group => {
                 let head = value.map(GroupRecord::decode).transpose()?;
-                self.load(group, |group| group.load_head(head));
+                self.load(name, |group| group.load_head(head));
             }
-            Key::Member(key) => {
+            Key::Member(id) => {
                 let member = value.map(MemberRecord::decode).transpose()?;
-                self.load(key.group, |group| group.load_member(key.member, member));
+                self.load(name, |group| group.load_member(id, member));
             }
-            Key::ClassicMember(key) => {
+            Key::ClassicMember(id) => {
                 let member = value.map(ClassicMemberRecord::decode).transpose()?;
-                self.load(key.group, |group| group.load_classic(key.member, member));
+                self.load(name, |group| group.load_classic(id, member));
             }
-            Key::Start(key) => {
+            Key::Start(topic) => {
                 let start = value.map(StartRecord::decode).transpose()?;
-                self.load(key.group, |group| group.load_start(key.topic, start));
+                self.load(name, |group| group.load_start(topic, start));
             }
-            Key::Settings(group) => self.load_settings(group, value.map(SettingsRecord::decode).transpose()?),
-            Key::Queue(queue, key) => self.queue_entry(&queue).replay(key, value, None)?,
+            Key::Settings => self.load_settings(name, value.map(SettingsRecord::decode).transpose()?),
+            Key::Queue(key) => self.queue_entry(&name).replay(key, value, None)?,
         }
         Ok(())
     }
@@ -124,18 +125,19 @@ impl Coordinator {
     /// # Errors
     /// A description of what is wrong with the record.
     pub fn replay_transactional(&mut self, producer: Producer, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
-        let key = match Key::decode(key)? {
-            Key::Offset(key) => key,
-            Key::Queue(queue, key @ QueueKey::Accept(_)) => return self.replay_accept(producer, &queue, key, value),
+        let (name, key) = Key::decode(key)?;
+        let partition = match key {
+            Key::Offset(partition) => partition,
+            Key::Queue(key @ QueueKey::Accept(_)) => return self.replay_accept(producer, &name, key, value),
             _ => return Err("only offsets and accepts are in transactions".to_owned()),
         };
         let value = value.ok_or("an offset in a transaction has a value")?;
         let OffsetRecord::Committed(committed) = OffsetRecord::decode(value)? else {
             return Err("an offset in a transaction has not expired".to_owned());
         };
-        let lost = self.producers.add(producer, &key.group);
+        let lost = self.producers.add(producer, &name);
         self.load_end(producer, TransactionOutcome::Abort, lost);
-        self.load(key.group, |group| group.load_pending(producer.id, key.partition, committed));
+        self.load(name, |group| group.load_pending(producer.id, partition, committed));
         Ok(())
     }
 
@@ -241,8 +243,7 @@ impl Coordinator {
         if !missing.is_empty() {
             return Step::empty(Err(JoinError::UnknownTopics(missing)));
         }
-        self.groups.entry(group.clone()).or_insert_with(|| Group::new(group.clone()));
-        self.at(now, group, |group, ctx| group.join(ctx, topics, member))
+        self.at_any(now, group, |group, ctx| group.join(ctx, topics, member))
     }
 
     /// A member fetches. This counts as a heartbeat, and releases the partitions whose revocation an earlier response
@@ -313,8 +314,7 @@ impl Coordinator {
         if self.is_queue(group) {
             return Step::empty(Err(StandaloneError::Queue));
         }
-        self.groups.entry(group.clone()).or_insert_with(|| Group::new(group.clone()));
-        self.at(now, group, |group, ctx| group.commit_standalone(ctx, topics, commits))
+        self.at_any(now, group, |group, ctx| group.commit_standalone(ctx, topics, commits))
     }
 
     /// Adds offsets to a transaction, all or none. They take effect when it commits, in the order in which they are
@@ -526,6 +526,17 @@ impl Coordinator {
             group.check_member(member)?;
             Ok(event(group, ctx))
         })
+    }
+
+    /// Applies an event to a group that may be new. A new group stays only if the event gives it a state.
+    fn at_any<T>(
+        &mut self,
+        now: Now,
+        group: &GroupName,
+        event: impl FnOnce(&mut Group, &mut Context<'_>) -> T,
+    ) -> Step<T> {
+        self.groups.entry(group.clone()).or_insert_with(|| Group::new(group.clone()));
+        self.at(now, group, event)
     }
 
     /// Applies an event to an existing group and collects the effects.

@@ -21,10 +21,7 @@ use std::sync::Arc;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, InstanceId, MemberId, RateMeter, Tick, TopicId, TopicName};
 
-use crate::records::{
-    ClassicMemberKey, ClassicMemberRecord, GroupRecord, MemberKey, MemberRecord, OffsetKey, OffsetRecord, StartKey,
-    StartRecord,
-};
+use crate::records::{ClassicMemberRecord, GroupRecord, Key, MemberRecord, OffsetRecord, StartRecord};
 use crate::saved::{SavedGroup, SavedStart};
 use crate::timers::Timers;
 use crate::tracked::Tracked;
@@ -221,27 +218,23 @@ impl Group {
     }
 
     fn head_record(&self, head: Option<&GroupRecord>) -> CoordinatorRecord {
-        CoordinatorRecord { key: GroupRecord::key(&self.name), value: head.map(GroupRecord::encode) }
+        Key::Group.record(&self.name, head.map(GroupRecord::encode))
     }
 
     fn member_record(&self, member: &MemberId) -> CoordinatorRecord {
-        let key = MemberKey { group: self.name.clone(), member: member.clone() };
-        CoordinatorRecord { key: key.encode(), value: self.members.get(member).map(MemberRecord::encode) }
+        Key::Member(member.clone()).record(&self.name, self.members.get(member).map(MemberRecord::encode))
     }
 
     fn classic_record(&self, member: &MemberId) -> CoordinatorRecord {
-        let key = ClassicMemberKey { group: self.name.clone(), member: member.clone() };
         let value = self.classic.members.get(member).map(ClassicMemberRecord::encode);
-        CoordinatorRecord { key: key.encode(), value }
+        Key::ClassicMember(member.clone()).record(&self.name, value)
     }
 
     fn start_record(&self, topic: TopicId) -> CoordinatorRecord {
-        let key = StartKey { group: self.name.clone(), topic };
-        CoordinatorRecord { key: key.encode(), value: self.starts.get(&topic).map(StartRecord::encode) }
+        Key::Start(topic).record(&self.name, self.starts.get(&topic).map(StartRecord::encode))
     }
 
     fn offset_record(&self, partition: TopicPartition) -> CoordinatorRecord {
-        let key = OffsetKey { group: self.name.clone(), partition };
-        CoordinatorRecord { key: key.encode(), value: self.offsets.get(&partition).map(OffsetRecord::encode) }
+        Key::Offset(partition).record(&self.name, self.offsets.get(&partition).map(OffsetRecord::encode))
     }
 }

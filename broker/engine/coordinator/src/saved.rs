@@ -8,9 +8,7 @@ use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, PartitionIndex, QueueConfig, QueueEpoch, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::records::{
-    HeadRecord, OffsetKey, OffsetRecord, PositionRecord, QueueKey, SettingsRecord, StartKey, StartRecord,
-};
+use crate::records::{HeadRecord, Key, OffsetRecord, PositionRecord, QueueKey, SettingsRecord, StartRecord};
 use crate::{Committed, CoordinatorRecord, Generation, QueueCounts, QueueOwner, Start};
 
 /// A group in a backup. The names of the fields are part of that format.
@@ -68,20 +66,17 @@ impl SavedGroup {
             let ends = ends.iter().filter_map(|&(partition, end)| {
                 Some((partition, end.min(end_of(TopicPartition { topic: *topic, partition })?)))
             });
-            let key = StartKey { group: self.name.clone(), topic: *topic }.encode();
             let value = StartRecord { start: *start, fixed_at: now, ends: ends.collect() }.encode();
-            records.push(CoordinatorRecord { key, value: Some(value) });
+            records.push(Key::Start(*topic).record(&self.name, Some(value)));
         }
         for (partition, committed) in &self.offsets {
             let Some(end) = end_of(*partition) else { continue };
             let committed = Committed { offset: committed.offset.min(end), committed_at: now, ..committed.clone() };
-            let key = OffsetKey { group: self.name.clone(), partition: *partition }.encode();
-            records.push(CoordinatorRecord { key, value: Some(OffsetRecord::Committed(committed).encode()) });
+            records.push(Key::Offset(*partition).record(&self.name, Some(OffsetRecord::Committed(committed).encode())));
         }
         let settings = SettingsRecord { session_timeout_ms: self.session_timeout_ms, assignor: self.assignor.clone() };
         if settings != SettingsRecord::default() {
-            let value = settings.encode();
-            records.push(CoordinatorRecord { key: SettingsRecord::key(&self.name), value: Some(value) });
+            records.push(Key::Settings.record(&self.name, Some(settings.encode())));
         }
         records.extend(self.queue.iter().flat_map(|queue| queue.records(&self.name, now, end_of)));
         records

@@ -29,8 +29,8 @@ pub use queues::{
     ShareFetched, ShareGroup, ShareOffset, SharePartition, missing_records, new_lock_id, queue_result,
 };
 pub use shards::{
-    CoordinatorHandle, Entry, Kind, LeaderEpochs, RELOAD_BACKOFF, Route, ShardCall, ShardSet, TopicCreator, index_of, start_ticker,
-    topic_config, update_topic_config,
+    CoordinatorHandle, Entry, Kind, LeaderEpochs, RELOAD_BACKOFF, Route, ShardCall, ShardSet, TopicCreator, index_of,
+    start_ticker, topic_config, update_topic_config,
 };
 pub use transactions::{
     KeptResult, LeaderMarkers, MarkerSender, OpenTransactions, Sent, TransactionKind, TransactionRoute, Transactions,

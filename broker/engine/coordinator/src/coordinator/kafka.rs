@@ -188,15 +188,4 @@ impl Coordinator {
         }
         self.at_any(now, group, event)
     }
-
-    /// Applies an event to a group that may be new. A new group stays only if the event gives it a state.
-    fn at_any<T>(
-        &mut self,
-        now: Now,
-        group: &GroupName,
-        event: impl FnOnce(&mut Group, &mut Context<'_>) -> T,
-    ) -> Step<T> {
-        self.groups.entry(group.clone()).or_insert_with(|| Group::new(group.clone()));
-        self.at(now, group, event)
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_model::GroupName;
 
 use super::Coordinator;
-use crate::records::SettingsRecord;
+use crate::records::{Key, SettingsRecord};
 use crate::{CoordinatorRecord, Now, Step, TopicsView};
 
 /// Most groups with settings at one coordinator. Settings never expire.
@@ -76,7 +76,6 @@ impl Coordinator {
     }
 
     pub(super) fn settings_record(&self, group: &GroupName) -> CoordinatorRecord {
-        let value = self.settings.get(group).map(SettingsRecord::encode);
-        CoordinatorRecord { key: SettingsRecord::key(group), value }
+        Key::Settings.record(group, self.settings.get(group).map(SettingsRecord::encode))
     }
 }

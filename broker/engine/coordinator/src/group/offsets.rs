@@ -18,7 +18,7 @@ use levada_model::{MemberId, PartitionIndex, ProducerId, Rate, Timestamp, TopicI
 
 use super::members::RequestKind;
 use super::{Context, Group, Timer};
-use crate::records::{GroupRecord, MemberRecord, OffsetKey, OffsetRecord};
+use crate::records::{GroupRecord, Key, MemberRecord, OffsetRecord};
 use crate::timers::{after, after_stored};
 use crate::{
     AddOffsetsError, CommitResults, Committed, CoordinatorRecord, DeleteError, MemberCommit, Reading, ReadingOrigin,
@@ -244,9 +244,8 @@ impl Group {
     ) -> Vec<CoordinatorRecord> {
         let mut records = Vec::with_capacity(commits.len());
         for (partition, committed) in commits {
-            let key = OffsetKey { group: self.name.clone(), partition };
             let value = OffsetRecord::Committed(committed.clone()).encode();
-            records.push(CoordinatorRecord { key: key.encode(), value: Some(value) });
+            records.push(Key::Offset(partition).record(&self.name, Some(value)));
             self.pending.insert(producer, partition, committed);
         }
         if self.active() == 0 {

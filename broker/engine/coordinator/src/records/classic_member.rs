@@ -3,23 +3,15 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use levada_model::{GroupName, InstanceId, MemberId};
+use levada_model::InstanceId;
 
-use super::wire::{Reader, member_key, put_text, read_member_key};
+use super::wire::{Reader, put_text};
 use crate::ClassicProtocol;
 
-pub(super) const KEY_VERSION: u8 = 4;
 /// The version with the client's address.
 const WITH_HOST: u8 = 2;
 /// The version with the address and the name of a principal.
 const WITH_PRINCIPAL: u8 = 3;
-
-/// The key of a classic member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClassicMemberKey {
-    pub(crate) group: GroupName,
-    pub(crate) member: MemberId,
-}
 
 /// A classic member: its last join, and its assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,17 +26,6 @@ pub(crate) struct ClassicMemberRecord {
     /// The preferred one first.
     pub(crate) protocols: Vec<ClassicProtocol>,
     pub(crate) assignment: Bytes,
-}
-
-impl ClassicMemberKey {
-    pub(crate) fn encode(&self) -> Bytes {
-        member_key(KEY_VERSION, &self.group, &self.member)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (group, member) = read_member_key(bytes, KEY_VERSION)?;
-        Ok(Self { group, member })
-    }
 }
 
 impl ClassicMemberRecord {
@@ -122,11 +103,10 @@ mod tests {
     proptest! {
         #[test]
         fn a_stored_record_is_read_back(
-            group in "[a-zA-Z0-9_-]{1,249}", member in "[a-z0-9-]{1,36}", instance in "[a-z/]{0,9}", client in ".{0,40}",
+            instance in "[a-z/]{0,9}", client in ".{0,40}",
             names in proptest::collection::vec("[a-z]{1,9}", 0..4), times: [u64; 2],
             blob in proptest::collection::vec(any::<u8>(), 0..40),
         ) {
-            let member = MemberId::new(&member).expect("within the rule");
             let blob = Bytes::from(blob);
             let protocols = names.iter().map(|name| ClassicProtocol { name: name.clone(), metadata: blob.clone() });
             let record = ClassicMemberRecord {
@@ -140,23 +120,17 @@ mod tests {
                 assignment: blob.clone(),
             };
             assert_eq!(ClassicMemberRecord::decode(&record.encode()), Ok(record));
-            let key = ClassicMemberKey { group: GroupName::new(&group).expect("within the rule"), member };
-            assert_eq!(ClassicMemberKey::decode(&key.encode()), Ok(key));
         }
 
         #[test]
         fn any_bytes_are_read_or_rejected(version in 0u8..5, bytes in proptest::collection::vec(0u8..9, 0..100)) {
             let bytes = [&[version], &bytes[..]].concat();
-            drop(ClassicMemberKey::decode(&bytes));
             drop(ClassicMemberRecord::decode(&bytes));
         }
     }
 
     #[test]
     fn the_bytes_match_the_format_document() {
-        let member = MemberId::new("m").expect("within the rule");
-        let key = ClassicMemberKey { group: GroupName::new("g").expect("within the rule"), member };
-        assert_eq!(&key.encode()[..], [4, 0, 1, b'g', 0, 1, b'm']);
         let record = ClassicMemberRecord {
             instance_id: Some(InstanceId::new("i").expect("within the rule")),
             client: "c".to_owned(),

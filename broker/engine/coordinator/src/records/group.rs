@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use levada_model::{GroupName, MemberId, Timestamp, limits};
+use levada_model::{MemberId, Timestamp, limits};
 
 use super::wire::{Reader, put_text};
 use crate::{AssignorFallback, Generation};
 
-pub(super) const KEY_VERSION: u8 = 2;
 const VERSION: u8 = 1;
 
 const DUE: u8 = 1;
@@ -45,26 +44,7 @@ pub(crate) struct ClassicState {
     pub(crate) leader: Option<MemberId>,
 }
 
-/// The stored form of a group's key.
-fn encode_key(group: &GroupName) -> Bytes {
-    let mut bytes = vec![KEY_VERSION];
-    put_text(&mut bytes, group.as_str());
-    bytes.into()
-}
-
-pub(super) fn decode_key(bytes: &[u8]) -> Result<GroupName, String> {
-    let mut reader = Reader::open(bytes, KEY_VERSION)?;
-    let group = reader.name(GroupName::new)?;
-    reader.end()?;
-    Ok(group)
-}
-
 impl GroupRecord {
-    /// The stored form of the key.
-    pub(crate) fn key(group: &GroupName) -> Bytes {
-        encode_key(group)
-    }
-
     pub(crate) fn encode(&self) -> Bytes {
         let flags = (u8::from(self.rebalance_due) * DUE)
             | (u8::from(self.empty_since.is_some()) * EMPTY)
@@ -172,15 +152,12 @@ mod tests {
             version in 0u8..4, flags in 0u8..64, bytes in proptest::collection::vec(any::<u8>(), 0..60),
         ) {
             let bytes = [&[version, flags], &bytes[..]].concat();
-            drop(decode_key(&bytes));
             drop(GroupRecord::decode(&bytes));
         }
     }
 
     #[test]
     fn the_bytes_match_the_format_document() {
-        let group = GroupName::new("g").expect("within the rule");
-        assert_eq!(&GroupRecord::key(&group)[..], [2, 0, 1, b'g']);
         let fallback = AssignorFallback { generation: Generation(4), assignor: "m".into(), reason: "no".to_owned() };
         let record = GroupRecord {
             generation: Generation(5),

@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, InstanceId, MemberId, PartitionIndex, Timestamp, TopicId, TopicName};
-use uuid::Uuid;
+use levada_model::{InstanceId, MemberId, PartitionIndex, Timestamp, TopicName};
 
-use super::wire::{Reader, member_key, put_text, read_member_key};
+use super::wire::{Reader, put_text};
 use crate::{AssignmentEpoch, Generation, Start};
 
-pub(super) const KEY_VERSION: u8 = 3;
 const VERSION: u8 = 1;
 /// The version for members with the protocol of KIP-848.
 const OF_CONSUMER: u8 = 2;
@@ -25,13 +23,6 @@ const TIME: u8 = 2;
 const OWNED: u8 = 0;
 const REVOKING: u8 = 1;
 const PENDING: u8 = 2;
-
-/// The key of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MemberKey {
-    pub(crate) group: GroupName,
-    pub(crate) member: MemberId,
-}
 
 /// A member: its last join, and its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,17 +85,6 @@ impl Ownership {
             Self::Owned(epoch) | Self::Revoking(epoch) => Some(epoch),
             Self::Pending => None,
         }
-    }
-}
-
-impl MemberKey {
-    pub(crate) fn encode(&self) -> Bytes {
-        member_key(KEY_VERSION, &self.group, &self.member)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (group, member) = read_member_key(bytes, KEY_VERSION)?;
-        Ok(Self { group, member })
     }
 }
 
@@ -229,7 +209,7 @@ fn put_partitions(bytes: &mut Vec<u8>, partitions: &BTreeMap<TopicPartition, Mem
 fn read_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<TopicPartition, MemberPartition>, String> {
     let mut partitions = BTreeMap::new();
     for _ in 0..reader.u16()? {
-        let id = TopicId(Uuid::from_u128(reader.u128()?));
+        let id = reader.topic_id()?;
         let topic = reader.name(TopicName::new)?;
         for _ in 0..reader.u32()? {
             let partition = TopicPartition { topic: id, partition: PartitionIndex(reader.u32()?) };
@@ -251,7 +231,9 @@ fn read_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<TopicPartition, M
 
 #[cfg(test)]
 mod tests {
+    use levada_model::TopicId;
     use proptest::prelude::{Strategy, any, prop_oneof, proptest};
+    use uuid::Uuid;
 
     use super::*;
 
@@ -287,14 +269,14 @@ mod tests {
     proptest! {
         #[test]
         fn a_stored_record_is_read_back(
-            group in "[a-zA-Z0-9_-]{1,249}", member in "[a-z0-9-]{1,36}", instance in "[a-z/]{0,9}",
+            member in "[a-z0-9-]{1,36}", instance in "[a-z/]{0,9}",
             client in ".{0,40}", topics in proptest::collection::vec("[a-z]{1,9}", 0..4), times: [u64; 3],
             start in starts(), partitions in partitions_of_topics(),
         ) {
             let member = MemberId::new(&member).expect("within the rule");
             let record = MemberRecord {
                 instance_id: InstanceId::new(&instance).ok(),
-                replaced: vec![member.clone(); topics.len()],
+                replaced: vec![member; topics.len()],
                 principal: (!instance.is_empty()).then(|| instance.as_str().into()),
                 client,
                 topics: topics.iter().map(|topic| TopicName::new(topic).expect("within the rule")).collect(),
@@ -307,14 +289,11 @@ mod tests {
                 consumer: None,
             };
             assert_eq!(MemberRecord::decode(&record.encode()), Ok(record));
-            let key = MemberKey { group: GroupName::new(&group).expect("within the rule"), member };
-            assert_eq!(MemberKey::decode(&key.encode()), Ok(key));
         }
 
         #[test]
         fn any_bytes_are_read_or_rejected(version in 0u8..6, bytes in proptest::collection::vec(0u8..9, 0..200)) {
             let bytes = [&[version], &bytes[..]].concat();
-            drop(MemberKey::decode(&bytes));
             drop(MemberRecord::decode(&bytes));
         }
     }
@@ -322,8 +301,6 @@ mod tests {
     #[test]
     fn the_bytes_match_the_format_document() {
         let member = MemberId::new("m").expect("within the rule");
-        let key = MemberKey { group: GroupName::new("g").expect("within the rule"), member: member.clone() };
-        assert_eq!(&key.encode()[..], [3, 0, 1, b'g', 0, 1, b'm']);
         let partition =
             |index| TopicPartition { topic: TopicId(Uuid::from_u128(258)), partition: PartitionIndex(index) };
         let topic = TopicName::new("t").expect("within the rule");

@@ -1,23 +1,13 @@
 //! A committed offset of a group, or the note that it has expired.
 
 use bytes::{BufMut, Bytes};
-use levada_extension::TopicPartition;
-use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use uuid::Uuid;
+use levada_model::{LeaderEpoch, Offset, Timestamp};
 
-use super::wire::{Reader, put_text};
+use super::wire::Reader;
 use crate::Committed;
 
-pub(super) const KEY_VERSION: u8 = 1;
 const COMMITTED: u8 = 1;
 const EXPIRED: u8 = 2;
-
-/// The key of a committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OffsetKey {
-    pub(crate) group: GroupName,
-    pub(crate) partition: TopicPartition,
-}
 
 /// The last committed offset of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,25 +15,6 @@ pub(crate) enum OffsetRecord {
     Committed(Committed),
     /// It expired at this time.
     Expired(Timestamp),
-}
-
-impl OffsetKey {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![KEY_VERSION];
-        put_text(&mut bytes, self.group.as_str());
-        bytes.put_slice(self.partition.topic.0.as_bytes());
-        bytes.put_u32(self.partition.partition.0);
-        bytes.into()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, KEY_VERSION)?;
-        let group = reader.name(GroupName::new)?;
-        let topic = TopicId(Uuid::from_u128(reader.u128()?));
-        let partition = PartitionIndex(reader.u32()?);
-        reader.end()?;
-        Ok(Self { group, partition: TopicPartition { topic, partition } })
-    }
 }
 
 impl OffsetRecord {
@@ -112,14 +83,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_stored_record_is_read_back(
-            group in "[a-zA-Z0-9_-]{1,249}", topic: u128, partition: u32,
             offset: u64, epoch: i32, at: i64, metadata in ".{0,40}",
         ) {
-            let group = GroupName::new(&group).expect("within the rule");
-            let partition =
-                TopicPartition { topic: TopicId(Uuid::from_u128(topic)), partition: PartitionIndex(partition) };
-            let key = OffsetKey { group, partition };
-            assert_eq!(OffsetKey::decode(&key.encode()), Ok(key));
             let committed = Committed {
                 offset: Offset(offset),
                 leader_epoch: LeaderEpoch(epoch),
@@ -134,18 +99,12 @@ mod tests {
         #[test]
         fn any_bytes_are_read_or_rejected(version in 0u8..4, bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let bytes = [&[version], &bytes[..]].concat();
-            drop(OffsetKey::decode(&bytes));
             drop(OffsetRecord::decode(&bytes));
         }
     }
 
     #[test]
     fn the_bytes_match_the_format_document() {
-        let group = GroupName::new("g").expect("within the rule");
-        let partition = TopicPartition { topic: TopicId(Uuid::from_u128(0x0102)), partition: PartitionIndex(3) };
-        let key = OffsetKey { group, partition };
-        let expected = [1, 0, 1, b'g', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 3];
-        assert_eq!(&key.encode()[..], expected);
         let committed = Committed {
             offset: Offset(10),
             leader_epoch: LeaderEpoch(-1),

@@ -5,36 +5,14 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;
-use levada_model::{
-    GroupName, LeaderEpoch, LockId, MemberId, Offset, PartitionIndex, QueueConfig, QueueEpoch, Timestamp, TopicId,
-    TopicName,
-};
-use uuid::Uuid;
+use levada_model::{LeaderEpoch, LockId, Offset, QueueConfig, QueueEpoch, Timestamp, TopicName};
 
-use super::wire::{Reader, put_text};
-use crate::{CoordinatorRecord, Generation, QueueCounts, QueueOwner};
+use super::wire::{Reader, put_partition, put_text};
+use crate::{Generation, QueueCounts, QueueOwner};
 
-pub(super) const HEAD: u8 = 7;
-const POSITION: u8 = 8;
-const RUN: u8 = 9;
-const ACCEPT: u8 = 10;
-pub(super) const MEMBER: u8 = 11;
 const VERSION: u8 = 1;
 /// The version of a head that has an owner.
 const OWNER_VERSION: u8 = 2;
-
-/// More runs than the limits allow. A load lists the free slots below the highest one, so it must not trust any number.
-const SLOTS_MAX: u32 = 1 << 24;
-
-/// Which record of a queue a key identifies.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum QueueKey {
-    Head,
-    Position(TopicPartition),
-    Run(u32),
-    Accept(u32),
-    Member(MemberId),
-}
 
 /// What a queue has once. Without an epoch, the name has only settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,41 +92,6 @@ pub(crate) struct ShareMemberRecord {
     pub(crate) host: String,
     pub(crate) principal: Option<Arc<str>>,
     pub(crate) topics: Vec<TopicName>,
-}
-
-impl QueueKey {
-    /// The record with this key of a queue. No value is a tombstone.
-    pub(crate) fn record(&self, queue: &GroupName, value: Option<Bytes>) -> CoordinatorRecord {
-        let mut key = vec![match self {
-            Self::Head => HEAD,
-            Self::Position(_) => POSITION,
-            Self::Run(_) => RUN,
-            Self::Accept(_) => ACCEPT,
-            Self::Member(_) => MEMBER,
-        }];
-        put_text(&mut key, queue.as_str());
-        match self {
-            Self::Head => {}
-            Self::Position(partition) => put_partition(&mut key, *partition),
-            Self::Run(slot) | Self::Accept(slot) => key.put_u32(*slot),
-            Self::Member(member) => put_text(&mut key, member.as_str()),
-        }
-        CoordinatorRecord { key: key.into(), value }
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<(GroupName, Self), String> {
-        let mut reader = Reader::new(bytes);
-        let version = reader.u8()?;
-        let queue = reader.name(GroupName::new)?;
-        let key = match version {
-            HEAD => Self::Head,
-            POSITION => Self::Position(read_partition(&mut reader)?),
-            RUN => Self::Run(read_slot(&mut reader)?),
-            ACCEPT => Self::Accept(read_slot(&mut reader)?),
-            _ => Self::Member(reader.name(MemberId::new)?),
-        };
-        reader.end().map(|()| (queue, key))
-    }
 }
 
 impl HeadRecord {
@@ -265,7 +208,7 @@ impl RunRecord {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
-        let partition = read_partition(&mut reader)?;
+        let partition = reader.partition()?;
         let offsets = read_offsets(&mut reader)?;
         let record_bytes = reader.u32()?;
         let deliveries = reader.u16()?;
@@ -303,7 +246,7 @@ impl AcceptRecord {
         let mut runs = Vec::new();
         for _ in 0..reader.u32()? {
             runs.push(AcceptedRun {
-                partition: read_partition(&mut reader)?,
+                partition: reader.partition()?,
                 offsets: read_offsets(&mut reader)?,
                 deliveries: reader.u16()?,
                 holder: LockId(reader.u64()?),
@@ -347,15 +290,6 @@ fn read_owner(reader: &mut Reader<'_>) -> Result<QueueOwner, String> {
     })
 }
 
-fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
-    bytes.put_slice(partition.topic.0.as_bytes());
-    bytes.put_u32(partition.partition.0);
-}
-
-fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, String> {
-    Ok(TopicPartition { topic: TopicId(Uuid::from_u128(reader.u128()?)), partition: PartitionIndex(reader.u32()?) })
-}
-
 fn put_offsets(bytes: &mut Vec<u8>, offsets: &Range<Offset>) {
     bytes.put_u64(offsets.start.0);
     bytes.put_u64(offsets.end.0);
@@ -366,14 +300,11 @@ fn read_offsets(reader: &mut Reader<'_>) -> Result<Range<Offset>, String> {
     if offsets.is_empty() { Err("it has no offsets".to_owned()) } else { Ok(offsets) }
 }
 
-fn read_slot(reader: &mut Reader<'_>) -> Result<u32, String> {
-    let slot = reader.u32()?;
-    if slot < SLOTS_MAX { Ok(slot) } else { Err(format!("slot {slot} is too high")) }
-}
-
 #[cfg(test)]
 mod tests {
+    use levada_model::{PartitionIndex, TopicId};
     use proptest::prelude::{any, proptest};
+    use uuid::Uuid;
 
     use super::*;
 
@@ -390,8 +321,6 @@ mod tests {
             keys: vec![9],
             redrives: 0,
         };
-        let record = QueueKey::Run(258).record(&GroupName::new("q").expect("a name"), Some(run.encode()));
-        assert_eq!(&record.key[..], [9, 0, 1, b'q', 0, 0, 1, 2]);
         let [first, end, holder, duration, key] = [3_u64, 4, 7, 8, 9].map(u64::to_be_bytes);
         let place = [&[1][..], &1_u128.to_be_bytes(), &[0, 0, 0, 2], &first, &end].concat();
         assert_eq!(run.encode(), [&place[..], &[0, 0, 0, 5, 0, 6, 3], &holder, &[2], &duration, &key].concat());
@@ -412,8 +341,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_rejected(first in 0u8..12, bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-            drop(QueueKey::decode(&[&[first], &bytes[..]].concat()));
+        fn any_bytes_are_read_or_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let bytes = [&[VERSION], &bytes[..]].concat();
             drop((HeadRecord::decode(&bytes), PositionRecord::decode(&bytes), RunRecord::decode(&bytes)));
             drop((AcceptRecord::decode(&bytes), ShareMemberRecord::decode(&bytes)));

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use levada_model::GroupName;
 
 use super::wire::{Reader, put_text};
 
-pub(super) const KEY_VERSION: u8 = 6;
 const VERSION: u8 = 1;
 /// With an assignor. A time-out of 0 is none.
 const ASSIGNOR_VERSION: u8 = 2;
@@ -21,21 +19,7 @@ pub(crate) struct SettingsRecord {
     pub(crate) assignor: Option<Arc<str>>,
 }
 
-pub(super) fn decode_key(bytes: &[u8]) -> Result<GroupName, String> {
-    let mut reader = Reader::open(bytes, KEY_VERSION)?;
-    let group = reader.name(GroupName::new)?;
-    reader.end()?;
-    Ok(group)
-}
-
 impl SettingsRecord {
-    /// The stored form of the key.
-    pub(crate) fn key(group: &GroupName) -> Bytes {
-        let mut bytes = vec![KEY_VERSION];
-        put_text(&mut bytes, group.as_str());
-        bytes.into()
-    }
-
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = vec![if self.assignor.is_some() { ASSIGNOR_VERSION } else { VERSION }];
         bytes.put_u64(self.session_timeout_ms.unwrap_or(0));
@@ -64,8 +48,6 @@ mod tests {
 
     #[test]
     fn the_bytes_match_the_format_document() {
-        let group = GroupName::new("g").expect("within the rule");
-        assert_eq!(&SettingsRecord::key(&group)[..], [6, 0, 1, b'g']);
         for (session_timeout_ms, assignor, bytes) in [
             (Some(258), None, &[1, 0, 0, 0, 0, 0, 0, 1, 2][..]),
             (None, Some("a".into()), &[2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, b'a']),

@@ -1,22 +1,13 @@
 //! Where a group started to read a topic.
 
 use bytes::{BufMut, Bytes};
-use levada_model::{GroupName, Offset, PartitionIndex, Timestamp, TopicId};
-use uuid::Uuid;
+use levada_model::{Offset, PartitionIndex, Timestamp};
 
 use super::member::{put_start, read_start};
-use super::wire::{Reader, put_text};
+use super::wire::Reader;
 use crate::{PartitionStart, Start};
 
-pub(super) const KEY_VERSION: u8 = 5;
 const VERSION: u8 = 1;
-
-/// The key of a start.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StartKey {
-    pub(crate) group: GroupName,
-    pub(crate) topic: TopicId,
-}
 
 /// A group's start in a topic, fixed when the group began to read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,23 +18,6 @@ pub(crate) struct StartRecord {
     /// The end of each partition at that time, in order. Partitions that were added later are read from their start.
     /// Empty for [`Start::Earliest`], which needs no ends.
     pub(crate) ends: Vec<(PartitionIndex, Offset)>,
-}
-
-impl StartKey {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![KEY_VERSION];
-        put_text(&mut bytes, self.group.as_str());
-        bytes.put_slice(self.topic.0.as_bytes());
-        bytes.into()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, KEY_VERSION)?;
-        let group = reader.name(GroupName::new)?;
-        let topic = TopicId(Uuid::from_u128(reader.u128()?));
-        reader.end()?;
-        Ok(Self { group, topic })
-    }
 }
 
 impl StartRecord {
@@ -101,12 +75,9 @@ mod tests {
     proptest! {
         #[test]
         fn a_stored_record_is_read_back(
-            group in "[a-zA-Z0-9_-]{1,249}", topic: u128, is_set: bool, time: Option<i64>, at: i64,
+            is_set: bool, time: Option<i64>, at: i64,
             ends in proptest::collection::btree_map(any::<u32>(), any::<u64>(), 0..9),
         ) {
-            let group = GroupName::new(&group).expect("within the rule");
-            let key = StartKey { group, topic: TopicId(Uuid::from_u128(topic)) };
-            assert_eq!(StartKey::decode(&key.encode()), Ok(key));
             let start = is_set.then(|| time.map_or(Start::Latest, |time| Start::Time(Timestamp(time))));
             let ends = ends.into_iter().map(|(partition, end)| (PartitionIndex(partition), Offset(end))).collect();
             let record = StartRecord { start, fixed_at: Timestamp(at), ends };
@@ -116,16 +87,12 @@ mod tests {
         #[test]
         fn any_bytes_are_read_or_rejected(version in 0u8..4, bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let bytes = [&[version], &bytes[..]].concat();
-            drop(StartKey::decode(&bytes));
             drop(StartRecord::decode(&bytes));
         }
     }
 
     #[test]
     fn the_bytes_match_the_format_document() {
-        let group = GroupName::new("g").expect("within the rule");
-        let key = StartKey { group, topic: TopicId(Uuid::from_u128(0x0102)) };
-        assert_eq!(&key.encode()[..], [5, 0, 1, b'g', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2]);
         let ends = vec![(PartitionIndex(0), Offset(258)), (PartitionIndex(3), Offset(0))];
         let record = StartRecord { start: Some(Start::Time(Timestamp(7))), fixed_at: Timestamp(9), ends };
         let start = [1, 1, 2, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 2];

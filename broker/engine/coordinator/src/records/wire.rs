@@ -1,7 +1,9 @@
 //! How numbers and texts are encoded in records. Readers never trust a declared length.
 
-use bytes::{Buf, BufMut, Bytes};
-use levada_model::{GroupName, MemberId};
+use bytes::{Buf, BufMut};
+use levada_extension::TopicPartition;
+use levada_model::{PartitionIndex, TopicId};
+use uuid::Uuid;
 
 /// Reads the fields of a key or value in order.
 pub(crate) struct Reader<'a>(&'a [u8]);
@@ -70,6 +72,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    pub(super) fn topic_id(&mut self) -> Result<TopicId, String> {
+        Ok(TopicId(Uuid::from_u128(self.u128()?)))
+    }
+
+    pub(super) fn partition(&mut self) -> Result<TopicPartition, String> {
+        Ok(TopicPartition { topic: self.topic_id()?, partition: PartitionIndex(self.u32()?) })
+    }
+
     /// All bytes that were not read.
     pub(crate) fn rest(self) -> &'a [u8] {
         self.0
@@ -87,19 +97,7 @@ pub(crate) fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.put_slice(text.as_bytes());
 }
 
-/// The key of a member of either protocol; the versions differ.
-pub(super) fn member_key(version: u8, group: &GroupName, member: &MemberId) -> Bytes {
-    let mut bytes = vec![version];
-    put_text(&mut bytes, group.as_str());
-    put_text(&mut bytes, member.as_str());
-    bytes.into()
-}
-
-/// Reads what [`member_key`] writes.
-pub(super) fn read_member_key(bytes: &[u8], version: u8) -> Result<(GroupName, MemberId), String> {
-    let mut reader = Reader::open(bytes, version)?;
-    let group = reader.name(GroupName::new)?;
-    let member = reader.name(MemberId::new)?;
-    reader.end()?;
-    Ok((group, member))
+pub(super) fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
+    bytes.put_slice(partition.topic.0.as_bytes());
+    bytes.put_u32(partition.partition.0);
 }

@@ -10,6 +10,7 @@ use levada_engine_errors::ModuleError;
 use levada_metadata::ModuleVersionImage;
 use levada_model::{ModuleDigest, ModuleName, ModuleRef, NodeId, Principal, ProcessorName, TopicId};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -66,50 +67,42 @@ pub trait Service: Send + Sync + 'static {
 
     /// Answers a call of another node that the engine does not know, once the node is ready. It rejects a call that it
     /// does not know either with [`PeerRejection::UnknownCall`].
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        _message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move { Err(PeerRejection::UnknownCall(name.to_owned())) })
+    #[boxed]
+    async fn serve_peer(&self, name: &str, _message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        Err(PeerRejection::UnknownCall(name.to_owned()))
     }
 
     /// Tests whether a version of a module can take over the state of a processor, before the version becomes active.
-    fn check_version<'a>(
-        &'a self,
-        _name: &'a ProcessorName,
-        _version: Arc<ModuleVersionImage>,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async { Ok(()) })
+    #[boxed]
+    async fn check_version(&self, _name: &ProcessorName, _version: Arc<ModuleVersionImage>) -> Result<(), ModuleError> {
+        Ok(())
     }
 
     /// Tests whether its work can continue with a version, before `who` makes the version active without a trial.
-    fn check_activation<'a>(
-        &'a self,
-        _who: &'a Principal,
-        _name: &'a ModuleName,
-        _version: &'a Arc<ModuleVersionImage>,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async { Ok(()) })
+    #[boxed]
+    async fn check_activation(
+        &self,
+        _who: &Principal,
+        _name: &ModuleName,
+        _version: &Arc<ModuleVersionImage>,
+    ) -> Result<(), ModuleError> {
+        Ok(())
     }
 
     /// Fails if its stored state needs a version that is about to be deleted.
-    fn check_deletion<'a>(
-        &'a self,
-        _module: &'a ModuleRef,
-        _digest: ModuleDigest,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async { Ok(()) })
+    #[boxed]
+    async fn check_deletion(&self, _module: &ModuleRef, _digest: ModuleDigest) -> Result<(), ModuleError> {
+        Ok(())
     }
 
     /// Waits until a processor no longer uses the version that was active before.
-    fn follow_version<'a>(&'a self, _name: &'a ProcessorName) -> BoxFuture<'a, ()> {
-        Box::pin(async {})
-    }
+    #[boxed]
+    async fn follow_version(&self, _name: &ProcessorName) {}
 
     /// Takes a step of a backup, if it has tasks.
-    fn follow_backup(&self, _step: BackupStep) -> BoxFuture<'_, Option<HeldProcessors>> {
-        Box::pin(async { None })
+    #[boxed]
+    async fn follow_backup(&self, _step: BackupStep) -> Option<HeldProcessors> {
+        None
     }
 
     /// Ends its work, and waits for that. The engine has handed over its partitions, and closes afterwards.
@@ -127,87 +120,68 @@ impl Service for Services {
         self.0.iter().filter(|service| !service.follow_image()).count() == 0
     }
 
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move {
-            for service in &self.0 {
-                match service.serve_peer(name, message.clone()).await {
-                    Err(PeerRejection::UnknownCall(_)) => (),
-                    answer => return answer,
-                }
+    #[boxed]
+    async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        for service in &self.0 {
+            match service.serve_peer(name, message.clone()).await {
+                Err(PeerRejection::UnknownCall(_)) => (),
+                answer => return answer,
             }
-            Err(PeerRejection::UnknownCall(name.to_owned()))
-        })
+        }
+        Err(PeerRejection::UnknownCall(name.to_owned()))
     }
 
-    fn check_version<'a>(
-        &'a self,
-        name: &'a ProcessorName,
-        version: Arc<ModuleVersionImage>,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async move {
-            for service in &self.0 {
-                service.check_version(name, version.clone()).await?;
-            }
-            Ok(())
-        })
+    #[boxed]
+    async fn check_version(&self, name: &ProcessorName, version: Arc<ModuleVersionImage>) -> Result<(), ModuleError> {
+        for service in &self.0 {
+            service.check_version(name, version.clone()).await?;
+        }
+        Ok(())
     }
 
-    fn check_activation<'a>(
-        &'a self,
-        who: &'a Principal,
-        name: &'a ModuleName,
-        version: &'a Arc<ModuleVersionImage>,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async move {
-            for service in &self.0 {
-                service.check_activation(who, name, version).await?;
-            }
-            Ok(())
-        })
+    #[boxed]
+    async fn check_activation(
+        &self,
+        who: &Principal,
+        name: &ModuleName,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<(), ModuleError> {
+        for service in &self.0 {
+            service.check_activation(who, name, version).await?;
+        }
+        Ok(())
     }
 
-    fn check_deletion<'a>(
-        &'a self,
-        module: &'a ModuleRef,
-        digest: ModuleDigest,
-    ) -> BoxFuture<'a, Result<(), ModuleError>> {
-        Box::pin(async move {
-            for service in &self.0 {
-                service.check_deletion(module, digest).await?;
-            }
-            Ok(())
-        })
+    #[boxed]
+    async fn check_deletion(&self, module: &ModuleRef, digest: ModuleDigest) -> Result<(), ModuleError> {
+        for service in &self.0 {
+            service.check_deletion(module, digest).await?;
+        }
+        Ok(())
     }
 
-    fn follow_version<'a>(&'a self, name: &'a ProcessorName) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            for service in &self.0 {
-                service.follow_version(name).await;
-            }
-        })
+    #[boxed]
+    async fn follow_version(&self, name: &ProcessorName) {
+        for service in &self.0 {
+            service.follow_version(name).await;
+        }
     }
 
-    fn follow_backup(&self, step: BackupStep) -> BoxFuture<'_, Option<HeldProcessors>> {
-        Box::pin(async move {
-            for service in &self.0 {
-                if let Some(held) = service.follow_backup(step.clone()).await {
-                    return Some(held);
-                }
+    #[boxed]
+    async fn follow_backup(&self, step: BackupStep) -> Option<HeldProcessors> {
+        for service in &self.0 {
+            if let Some(held) = service.follow_backup(step.clone()).await {
+                return Some(held);
             }
-            None
-        })
+        }
+        None
     }
 
-    fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            for service in &self.0 {
-                service.stop().await;
-            }
-        })
+    #[boxed]
+    async fn stop(&self) {
+        for service in &self.0 {
+            service.stop().await;
+        }
     }
 
     fn abort(&self) {

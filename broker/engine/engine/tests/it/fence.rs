@@ -222,10 +222,10 @@ async fn without_file_descriptors_a_produce_is_rejected_and_nothing_is_fenced() 
     engine.close().await.expect("clean");
 }
 
-    #[test]
-    fn a_fence_keeps_the_form_that_nodes_of_older_releases_send() {
-        let json = r#"{"Fenced":{"reason":"the disk is full","possible":true}}"#;
-        let error: GroupError = serde_json::from_str(json).expect("an error");
-        assert_eq!(error.to_string(), "groups cannot be changed now: the disk is full");
-        assert_eq!(serde_json::to_string(&error).expect("JSON"), json);
-    }
+#[test]
+fn a_fence_keeps_the_form_that_nodes_of_older_releases_send() {
+    let json = r#"{"Fenced":{"reason":"the disk is full","possible":true}}"#;
+    let error: GroupError = serde_json::from_str(json).expect("an error");
+    assert_eq!(error.to_string(), "groups cannot be changed now: the disk is full");
+    assert_eq!(serde_json::to_string(&error).expect("JSON"), json);
+}

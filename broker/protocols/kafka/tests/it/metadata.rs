@@ -4,7 +4,7 @@ use levada_engine::AlterTopic;
 use levada_kafka::messages::{
     api_versions, describe_cluster, describe_log_dirs, describe_topic_partitions, find_coordinator, metadata,
 };
-use levada_kafka::{InvalidAddress, AdvertisedAddress, ErrorCode, TestClient};
+use levada_kafka::{AdvertisedAddress, ErrorCode, InvalidAddress, TestClient};
 use levada_model::limits::KAFKA_AUTO_CREATED_TOPICS_MAX;
 
 use crate::harness::{Broker, me, name};
@@ -186,13 +186,13 @@ async fn the_log_directory_has_the_sizes_of_the_requested_partitions() {
     }
 }
 
-    #[test]
-    fn an_advertised_address_is_one_that_a_client_can_connect_to() {
-        for (text, host) in [("kafka_1.example:7", "kafka_1.example"), ("10.0.0.1:7", "10.0.0.1"), ("[::1]:7", "::1")] {
-            assert_eq!(text.parse(), Ok(AdvertisedAddress { host: host.to_owned(), port: 7 }));
-            assert_eq!(AdvertisedAddress { host: host.to_owned(), port: 7 }.to_string(), text);
-        }
-        for text in ["a", ":7", "a:0", "a:65536", "0.0.0.0:7", "[::]:7", "::1:7", "PLAINTEXT://a:7"] {
-            assert_eq!(text.parse::<AdvertisedAddress>(), Err(InvalidAddress), "{text}");
-        }
+#[test]
+fn an_advertised_address_is_one_that_a_client_can_connect_to() {
+    for (text, host) in [("kafka_1.example:7", "kafka_1.example"), ("10.0.0.1:7", "10.0.0.1"), ("[::1]:7", "::1")] {
+        assert_eq!(text.parse(), Ok(AdvertisedAddress { host: host.to_owned(), port: 7 }));
+        assert_eq!(AdvertisedAddress { host: host.to_owned(), port: 7 }.to_string(), text);
     }
+    for text in ["a", ":7", "a:0", "a:65536", "0.0.0.0:7", "[::]:7", "::1:7", "PLAINTEXT://a:7"] {
+        assert_eq!(text.parse::<AdvertisedAddress>(), Err(InvalidAddress), "{text}");
+    }
+}

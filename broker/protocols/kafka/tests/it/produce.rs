@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use levada_engine::{ProduceError, PartitionError, KafkaProduceError, Acks, BatchesRequest, KAFKA_RECORD_ERRORS_MAX};
+use levada_engine::{Acks, BatchesRequest, KAFKA_RECORD_ERRORS_MAX, KafkaProduceError, PartitionError, ProduceError};
 use levada_fake_host::{HostHandle, module};
-use levada_kafka::{batch_code, ErrorCode};
 use levada_kafka::messages::produce::Request;
+use levada_kafka::{ErrorCode, batch_code};
 use levada_log::{BatchBuf, HEADER_BYTES, NewBatch};
-use levada_model::{ClusterError, ClusterCause, 
-    Compression, LeaderEpoch, ModuleName, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+use levada_model::{
+    ClusterCause, ClusterError, Compression, LeaderEpoch, ModuleName, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, Sequence, Timestamp,
 };
 use serde_json::json;
 
@@ -275,20 +276,20 @@ async fn the_window_of_the_highest_zstd_level_is_accepted_if_all_nodes_can_read_
     }
 }
 
-    #[test]
-    fn the_code_of_a_failed_batch_says_whether_it_may_be_stored() {
-        for (cause, possible, code) in [
-            (ClusterCause::NotEnoughReplicas, false, ErrorCode::NOT_ENOUGH_REPLICAS),
-            (ClusterCause::NotEnoughReplicas, true, ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND),
-            (ClusterCause::LeaderMoved, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
-            (ClusterCause::LeaderMoved, true, ErrorCode::REQUEST_TIMED_OUT),
-            (ClusterCause::NodeUnreachable, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
-            (ClusterCause::NodeUnreachable, true, ErrorCode::REQUEST_TIMED_OUT),
-        ] {
-            let error = ClusterError::new(cause, String::new()).or_possible(possible);
-            let refused = KafkaProduceError::Refused(ProduceError::Cluster(error.clone()));
-            for error in [refused, KafkaProduceError::Partition(PartitionError::Cluster(error))] {
-                assert_eq!(batch_code(&error, 12), code, "{error:?}");
-            }
+#[test]
+fn the_code_of_a_failed_batch_says_whether_it_may_be_stored() {
+    for (cause, possible, code) in [
+        (ClusterCause::NotEnoughReplicas, false, ErrorCode::NOT_ENOUGH_REPLICAS),
+        (ClusterCause::NotEnoughReplicas, true, ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND),
+        (ClusterCause::LeaderMoved, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        (ClusterCause::LeaderMoved, true, ErrorCode::REQUEST_TIMED_OUT),
+        (ClusterCause::NodeUnreachable, false, ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        (ClusterCause::NodeUnreachable, true, ErrorCode::REQUEST_TIMED_OUT),
+    ] {
+        let error = ClusterError::new(cause, String::new()).or_possible(possible);
+        let refused = KafkaProduceError::Refused(ProduceError::Cluster(error.clone()));
+        for error in [refused, KafkaProduceError::Partition(PartitionError::Cluster(error))] {
+            assert_eq!(batch_code(&error, 12), code, "{error:?}");
         }
     }
+}
