@@ -1,5 +1,5 @@
 //! Where work runs that blocks or must not be dropped half-way: on threads, or in a [simulation](crate::Simulation) as
-//! tasks of its one thread.
+//! tasks of its one thread. It also has the wait for many futures.
 //!
 //! Not here: the limit for heavy computing (`cpu_work`).
 
@@ -8,6 +8,8 @@ use std::num::NonZero;
 use std::pin::Pin;
 use std::thread;
 
+use futures_util::FutureExt;
+use futures_util::future::{self, BoxFuture};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -87,9 +89,37 @@ pub fn run_in_parallel<I: Send, T: Send>(items: Vec<I>, work: impl Fn(I) -> T + 
     results.into_iter().map(|(_, result)| result).collect()
 }
 
+/// Runs futures concurrently, and returns their results in the order of the futures.
+///
+/// The `join_all` of `futures_util` compiles its queue and its heap again for each type of future. This one shares one
+/// copy, at the price of an allocation for each future, so the paths of records use the library's.
+pub fn join_all<'a, F>(futures: impl IntoIterator<Item = F>) -> BoxFuture<'a, Vec<F::Output>>
+where
+    F: Future<Output: Send> + Send + 'a,
+{
+    let futures: Vec<F> = futures.into_iter().collect();
+    Box::pin(async move {
+        let mut results: Vec<Option<F::Output>> = Vec::new();
+        results.resize_with(futures.len(), || None);
+        let mut running: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(futures.len());
+        for (future, result) in futures.into_iter().zip(&mut results) {
+            running.push(Box::pin(future.map(move |output| *result = Some(output))));
+        }
+        join_boxed(running).await;
+        results.into_iter().flatten().collect()
+    })
+}
+
+#[inline(never)]
+fn join_boxed(futures: Vec<BoxFuture<'_, ()>>) -> BoxFuture<'_, Vec<()>> {
+    Box::pin(future::join_all(futures))
+}
+
 #[cfg(test)]
 mod tests {
     use std::thread::current;
+
+    use tokio::sync::Barrier;
 
     use super::*;
     use crate::Simulation;
@@ -101,6 +131,18 @@ mod tests {
         let _simulation = Simulation::begin(0);
         assert_eq!(run_blocking(|| current().id()).await, here);
         assert_eq!(run_in_parallel(vec![1, 2, 3], |item| (item, current().id())), [1, 2, 3].map(|item| (item, here)));
+    }
+
+    #[tokio::test]
+    async fn futures_that_wait_for_each_other_all_end_and_keep_their_order() {
+        for count in [0, 3, 100] {
+            let barrier = &Barrier::new(count);
+            let results = join_all((0..count).map(|index| async move {
+                barrier.wait().await;
+                index
+            }));
+            assert_eq!(results.await, (0..count).collect::<Vec<_>>());
+        }
     }
 
     #[test]

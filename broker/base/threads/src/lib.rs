@@ -16,7 +16,7 @@ mod task_usage;
 mod watched;
 mod work_time;
 
-pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
+pub use blocking::{join_all, run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
 pub use joining::join_all;
 pub use levada_boxed::boxed;
