@@ -8,7 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_engine::{EngineHandle, UploadTarget};
 use levada_log::Removal;
 use levada_membership::MetadataError;
@@ -17,7 +16,7 @@ use levada_model::{
     BackupId, Feature, PartitionIndex, Principal, ProcessorName, Timestamp, TopicId, TopicName, ordered,
 };
 use levada_object_store::{Store, names};
-use levada_threads::boxed;
+use levada_threads::{boxed, join_all};
 
 use crate::check::Depth;
 use crate::cut::OpenCut;

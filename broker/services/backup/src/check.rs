@@ -7,13 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use levada_iceberg::has_references;
 use levada_metadata::{BadObject, Image, TableRow, TierRow};
 use levada_model::{BackupId, ModuleDigest, Principal, TopicId, TopicName, ordered};
 use levada_object_store::names::{self, BackupKind};
 use levada_object_store::{Listed, Store, StoreError};
-use levada_threads::{CpuWork, boxed, run_for};
+use levada_threads::{CpuWork, boxed, join_all, run_for};
 use tokio::sync::Semaphore;
 
 use crate::format::{Backup, CALLS_MAX};

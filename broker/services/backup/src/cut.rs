@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use levada_coordinator::SavedGroup;
 use levada_engine::{ANSWER_WAIT_MAX, BackupStep, EngineHandle, HeldProcessors, UploadTarget};
 use levada_metadata::{Command, Image, StateLayout, TopicImage};
 use levada_model::{CollectTree, GroupName, NodeId, Principal, ProcessorName, TierConfig};
-use levada_threads::{boxed, random_id};
+use levada_threads::{boxed, join_all, random_id};
 use tokio::time::timeout;
 use uuid::Uuid;
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_coordinator::SavedGroup;
 use levada_engine::EngineHandle;
 use levada_log::Removal;
@@ -16,7 +15,7 @@ use levada_model::{
 };
 use levada_object_store::names::{self, BackupKind, Name};
 use levada_object_store::{Store, StoreError};
-use levada_threads::run_blocking;
+use levada_threads::{join_all, run_blocking};
 use serde::{Deserialize, Serialize};
 use zstd::stream::{Decoder, Encoder};
 

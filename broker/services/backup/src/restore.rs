@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
 use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
@@ -21,7 +21,7 @@ use levada_model::{Clock, CollectTree, ModuleDigest, StoreId, Timestamp};
 use levada_object_store::names::BackupKind;
 use levada_object_store::{Entry, Store, StoreError, StoreRoot, Tier};
 use levada_tables::without_objects;
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{boxed, join_all, run_blocking};
 
 use self::plan::{Download, Plan};
 pub use self::report::{BehindPartition, OpenTrial, RestoreReport, UnfitProcessor};

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use levada_engine::EngineHandle;
 use levada_metadata::{Command, Image, StoreChange};
 use levada_model::{BackupId, Principal, TopicId};
 use levada_object_store::names::{self, BackupKind, Name};
 use levada_object_store::{Listed, Store, StoreError};
+use levada_threads::join_all;
 use uuid::Uuid;
 
 use crate::error::BackupError;

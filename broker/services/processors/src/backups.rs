@@ -6,10 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_engine::{BackupStep, HeldProcessors};
 use levada_model::{CollectTree, ProcessorName, TopicId};
-use levada_threads::spawn_task;
+use levada_threads::{join_all, spawn_task};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;

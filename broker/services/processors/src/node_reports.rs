@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::{LogPage, ModuleStats, ModuleVersion};
 use levada_model::{
@@ -14,6 +13,7 @@ use levada_model::{
     ordered,
 };
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::{BoxFuture, try_join_all};
 use levada_engine::EngineHandle;
 use levada_iceberg::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_metadata::{Image, TableCommit, TableRow};
 use levada_model::{CollectTree, Offset, Principal, Timestamp, TopicId, in_background};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
-use levada_threads::{CpuWork, boxed, random_id, run_for};
+use levada_threads::{CpuWork, boxed, join_all, random_id, run_for};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::TaskError;

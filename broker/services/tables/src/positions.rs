@@ -4,11 +4,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_engine::{FetchError, Isolation, PartitionHandle, TopicState};
 use levada_metadata::{TableCommit, TablePosition, TopicImage};
 use levada_model::{Offset, PartitionIndex};
 use levada_replication::{Nodes, Stage};
+use levada_threads::join_all;
 
 use crate::error::TaskError;
 

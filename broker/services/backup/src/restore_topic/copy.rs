@@ -4,13 +4,12 @@
 
 use std::ops::Range;
 
-use futures_util::future::join_all;
 use levada_engine::RestoredLogs;
 use levada_log::{Batch, ReadChunk};
 use levada_metadata::{RestoredPartition, TierRow};
 use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, STORE_BACKOFF, Store, StoreError, Tier};
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{boxed, join_all, run_blocking};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_access::{Subject, SubjectKind};
 use levada_api::RulesByTopic;
 use levada_engine::{Forecast, Lag, ModuleError};
@@ -13,7 +12,7 @@ use levada_model::{
     Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName, Warning, WarningCode,
 };
 use levada_streams::{StateEntry, StateQuery};
-use levada_threads::boxed;
+use levada_threads::{boxed, join_all};
 
 use crate::changes::check::check;
 use crate::changes::statements::StatementChange;
