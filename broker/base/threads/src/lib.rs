@@ -6,7 +6,6 @@
 
 mod blocking;
 mod cpu_work;
-mod joining;
 mod opaque;
 mod own_permit;
 mod own_wakes;
@@ -18,7 +17,6 @@ mod work_time;
 
 pub use blocking::{join_all, run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
-pub use joining::join_all;
 pub use levada_boxed::boxed;
 pub use opaque::Opaque;
 pub use own_permit::{OwnPermit, TakenPermit};
