@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_extension::{Assignment, AssignorError, TopicPartition};
-use levada_model::{ByteBudget, GroupName, MemberId, Tick, Timestamp, TopicId, limits};
+use levada_model::{ByteBudget, CollectTree, GroupName, MemberId, Tick, Timestamp, TopicId, limits};
 
 use crate::group::{Context, Group};
 use crate::producers::{MarkerStatus, Producers};
@@ -181,7 +181,7 @@ impl Coordinator {
             let changed = known.and_then(|known| topics.changed_since(known));
             self.outdated_groups.extend(self.index.take_affected(changed.as_deref().unwrap_or_default()));
             if changed.is_none() {
-                self.outdated_groups = self.groups.keys().cloned().collect();
+                self.outdated_groups = self.groups.keys().cloned().collect_tree();
             }
             let queues =
                 self.queues.iter().filter(|(_, queue)| changed.as_ref().is_none_or(|topics| queue.is_affected(topics)));

@@ -49,5 +49,5 @@ pub use types::{
     AssignTask, AssignmentEpoch, AssignorFallback, CommitResults, Committed, CoordinatorOptions, CoordinatorRecord,
     Generation, GroupState, GroupSummary, GroupView, LastFetch, MemberCommit, MemberState, MemberSummary, MemberView,
     NewMember, Now, OffsetsMarker, OwnedPartition, PartitionStart, Start, Step, TopicInfo, TopicsView,
-    TransactionalAppend,
+    TransactionalAppend, split_vote,
 };

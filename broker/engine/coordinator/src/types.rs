@@ -131,6 +131,11 @@ pub struct Step<T> {
     pub queues: BTreeSet<GroupName>,
 }
 
+/// The name of the assignor and its config in a vote.
+pub fn split_vote(vote: &str) -> (&str, Option<&str>) {
+    vote.split_once(' ').map_or((vote, None), |(name, config)| (name, Some(config)))
+}
+
 /// An assignment to compute. The state machine does not do this, since it may take long.
 #[derive(Clone, Debug)]
 pub struct AssignTask {

@@ -57,12 +57,12 @@ pub use levada_access_control::{
 };
 pub use levada_converter::{Input, Message, Origin as JsonOrigin, Schema, SchemaKey, Shape, Strictness, Wanted};
 pub use levada_coordinator::{
-    Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol,
-    Committed, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary,
-    KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription,
-    KafkaTransaction, MemberState, Producer, QueueScope, RangeAcknowledgements, Reading, ReadingOrigin,
-    ShareAssignment, ShareHeartbeat, ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING,
-    TransactionHandle, TransactionOutcome, TransactionState, TransactionView, TransactionalIdView,
+    Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicProtocol, Committed,
+    ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary, KafkaCaller,
+    KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription, KafkaTransaction,
+    MemberState, Producer, QueueScope, RangeAcknowledgements, Reading, ReadingOrigin, ShareAssignment, ShareHeartbeat,
+    ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle, TransactionOutcome,
+    TransactionState, TransactionView, TransactionalIdView,
 };
 pub use levada_engine_errors::{
     AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,

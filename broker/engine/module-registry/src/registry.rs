@@ -23,7 +23,7 @@ use levada_extension::{
 use levada_log::StorageError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, ModuleImage, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
-use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, Timestamp, limits};
+use levada_model::{ByteBudget, CollectTree, ModuleName, ModuleRef, Tick, Timestamp, limits};
 use levada_partition::LogDirectory;
 use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
@@ -169,7 +169,7 @@ impl Modules {
     /// was interrupted. If this fails, the files stay until the next change. Blocks.
     pub fn remove_unknown(&self) {
         let _changing = self.changing_files.lock();
-        let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect();
+        let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect_tree();
         let image = self.metadata.image();
         known.extend(image.module_versions().map(|version| version.digest));
         self.versions.lock().retain(|digest, slot| {
@@ -535,5 +535,5 @@ fn used(image: &Image, followed: &Topics, now: Timestamp) -> BTreeMap<ModuleDige
     let named = of_topics.chain(image.processors.values().flat_map(|processor| processor.spec.modules().cloned()));
     let named = named.chain(image.pinned_versions().map(|(_, module)| module));
     let named = named.filter_map(|module| image.modules.get(&module.name)?.version(module.version?));
-    active.chain(previous).chain(named).map(|version| (version.digest, version.clone())).collect()
+    active.chain(previous).chain(named).map(|version| (version.digest, version.clone())).collect_tree()
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_engine_errors::ClusterError;
 use levada_model::NodeId;
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
-use levada_model::{ByteBudget, Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_model::{
+    ByteBudget, CollectTree, Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
+};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -239,7 +241,7 @@ impl TopicsReader {
             }
             TopicStart::Positions(positions) => positions.next,
         };
-        let next: BTreeMap<_, _> = next.into_iter().collect();
+        let next: BTreeMap<_, _> = next.into_iter().collect_tree();
         // The positions may come from a node that knows more partitions and records than this one.
         if let Some((last, _)) = next.last_key_value() {
             context.learn_partition(&topic, *last).await?;

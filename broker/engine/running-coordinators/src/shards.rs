@@ -30,7 +30,7 @@ use levada_engine_errors::TopicError;
 use levada_extension::partition_of_key;
 use levada_membership::{Metadata, MetadataError};
 use levada_metadata::Command;
-use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Tick, TopicName};
+use levada_model::{ClusterError, CollectTree, LeaderEpoch, PartitionIndex, Tick, TopicName};
 use levada_node_context::Context;
 use levada_partition::{FenceError, Partition};
 use levada_threads::boxed;
@@ -335,7 +335,7 @@ pub fn topic_config() -> BTreeMap<String, Value> {
         ("delete.retention.ms", json!(DELETE_RETENTION_MS)),
         ("max.compaction.lag.ms", json!(COMPACTION_LAG_MS_MAX)),
     ];
-    settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect_tree()
 }
 
 /// Gives a topic that an earlier version created the settings of this one. To be called before its logs are opened.
@@ -352,7 +352,7 @@ pub async fn update_topic_config<K: Kind>(metadata: &dyn Metadata) -> Result<(),
         return Ok(());
     }
     let removed = present.into_keys().filter(|setting| !wanted.contains_key(setting));
-    let mut config: BTreeMap<_, _> = removed.map(|setting| (setting, None)).collect();
+    let mut config: BTreeMap<_, _> = removed.map(|setting| (setting, None)).collect_tree();
     config.extend(wanted.into_iter().map(|(setting, value)| (setting, Some(value))));
     tracing::info!(topic = %name, "the settings of an internal topic are updated");
     metadata

@@ -20,7 +20,7 @@ use levada_coordinator::{
 };
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, PartitionIndex, ProducerId, TransactionalId};
+use levada_model::{GroupName, PartitionIndex, ProducerId, TransactionalId, ordered};
 use levada_node_context::Context;
 use levada_threads::boxed;
 use parking_lot::Mutex;
@@ -244,7 +244,7 @@ impl Transactions {
                 Err(_) => unread += 1,
             }
         }
-        transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        ordered::sort_by(&mut transactions, |a, b| a.transactional_id.cmp(&b.transactional_id));
         Ok(OpenTransactions { transactions, next_after, unread })
     }
 

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use levada_converter::{Message, Shape, Wanted};
 use levada_metadata::RegistryImage;
 use levada_model::limits::{ECHO_CHARS_MAX, TABLE_COLUMNS_MAX};
-use levada_model::{ColumnType, ConnectType, RecordPart, SchemaId, Subject, TableColumn, TableSchema, TopicName};
+use levada_model::{
+    CollectTree, ColumnType, ConnectType, RecordPart, SchemaId, Subject, TableColumn, TableSchema, TopicName,
+};
 
 use crate::schemas::Schemas;
 
@@ -40,7 +42,8 @@ impl Schemas {
         has_older_node: bool,
     ) -> TableColumns {
         let all = setting.columns().to_vec();
-        let by_lowercase = all.iter().zip(0..).map(|(column, index)| (column.name.to_lowercase(), index)).collect();
+        let by_lowercase =
+            all.iter().zip(0..).map(|(column, index)| (column.name.to_lowercase(), index)).collect_tree();
         let mut columns = Columns { setting, all, by_lowercase };
         let mut warnings = Vec::new();
         for id in value_versions(registry, topic) {

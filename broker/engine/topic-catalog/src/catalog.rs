@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
-use levada_coordinator::{TopicInfo, TopicsView};
+use levada_coordinator::{TopicInfo, TopicsView, split_vote};
 use levada_membership::Metadata;
 use levada_metadata::PartitionImage;
 use levada_model::{Feature, ModuleRef, Offset, PartitionIndex, SharedMap, TopicId, TopicName};
@@ -165,8 +165,7 @@ impl TopicsView for Catalog {
     }
 
     fn assignor_version(&self, vote: &str) -> Option<u32> {
-        // The config follows a space.
-        let module = ModuleRef::in_setting(vote.split(' ').next()?)?;
+        let module = ModuleRef::in_setting(split_vote(vote).0)?;
         let image = self.routes.metadata.image();
         let active = image.modules.get(&module.name)?.active;
         (module.version.is_none() && image.nodes.has(Feature::AssignorVersions)).then_some(active)

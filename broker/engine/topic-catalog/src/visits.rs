@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{TopicName, limits};
+use levada_model::{TopicName, limits, ordered};
 
 use crate::{Catalog, Topic};
 
@@ -33,7 +33,7 @@ impl Visits {
         drop(later);
         self.last = if is_last { None } else { last.or(self.last.take()) };
         self.ahead = self.ahead.saturating_sub(limits::IDLE_PARTITIONS_VISITED_MAX);
-        topics.sort_by(|a, b| a.name().cmp(b.name()));
+        ordered::sort_by(&mut topics, |a, b| a.name().cmp(b.name()));
         topics.dedup_by_key(|topic| topic.id());
         topics
     }

@@ -83,6 +83,11 @@ impl Failure {
     }
 }
 
+/// The failure of a request that the protocol does not allow.
+pub(crate) fn invalid(message: impl Display) -> Failure {
+    Failure::new(ErrorCode::INVALID_REQUEST, message)
+}
+
 /// The fields `error_code` and `error_message` for a result.
 pub(crate) fn code_and_message<T>(result: &Result<T, Failure>) -> (ErrorCode, Option<String>) {
     result.as_ref().err().map_or((ErrorCode::NONE, None), |failure| (failure.code, Some(failure.message.clone())))

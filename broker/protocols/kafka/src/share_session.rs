@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 
 /// The epoch of the request that opens a session.
 pub(crate) const OPENING_EPOCH: i32 = 0;
@@ -156,7 +156,7 @@ impl PartitionChanges {
         if new.len() > limits::PARTITIONS_MAX as usize {
             let message =
                 format!("the share session has {} partitions: expected at most {}", new.len(), limits::PARTITIONS_MAX);
-            return Err(Failure::new(ErrorCode::INVALID_REQUEST, message));
+            return Err(invalid(message));
         }
         Ok(Arc::new(new))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_model::GroupName;
+use levada_model::{CollectTree, GroupName};
 
 use super::Coordinator;
 use crate::records::{Key, SettingsRecord};
@@ -65,7 +65,7 @@ impl Coordinator {
     /// The names that have settings, also those of a queue, in order.
     pub fn configured_groups(&self) -> Vec<GroupName> {
         let of_queues = self.queues.iter().filter(|(_, queue)| !queue.config().set().is_empty()).map(|(name, _)| name);
-        self.settings.keys().chain(of_queues).collect::<BTreeSet<_>>().into_iter().cloned().collect()
+        self.settings.keys().chain(of_queues).collect_tree::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
     pub(super) fn load_settings(&mut self, group: GroupName, settings: Option<SettingsRecord>) {

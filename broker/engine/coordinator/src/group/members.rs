@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_extension::TopicPartition;
-use levada_model::{MemberId, Tick, TopicName, limits};
+use levada_model::{CollectTree, MemberId, Tick, TopicName, limits};
 
 use super::consumer::ConsumerActivity;
 use super::{Context, Group, Timer};
@@ -102,8 +102,9 @@ impl Group {
         let activity = self.activities.remove(before).expect("every member has one");
         let old = self.remove_record(before).expect("an instance id belongs to a member");
         ctx.changed.insert(before.clone());
-        let topics: BTreeSet<_> = member.topics.iter().cloned().collect();
-        let same = old.topics.iter().cloned().collect::<BTreeSet<_>>() == topics && old.assignor == member.assignor;
+        let topics: BTreeSet<_> = member.topics.iter().cloned().collect_tree();
+        let same =
+            old.topics.iter().cloned().collect_tree::<BTreeSet<_>>() == topics && old.assignor == member.assignor;
         let mut replaced = old.replaced;
         replaced.push(before.clone());
         if replaced.len() > limits::REPLACED_MEMBERS_REMEMBERED {
@@ -115,7 +116,7 @@ impl Group {
             .revocations
             .into_iter()
             .map(|(partition, revocation)| (partition, Revocation { is_reported: false, ..revocation }));
-        self.activity(&id).revocations = revocations.collect();
+        self.activity(&id).revocations = revocations.collect_tree();
         for (partition, entry) in self.members.get(&id).expect("just inserted").partitions.clone() {
             let index = if entry.ownership.epoch().is_some() { &mut self.owners } else { &mut self.next_owners };
             index.insert(partition, id.clone());

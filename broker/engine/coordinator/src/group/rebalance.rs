@@ -15,7 +15,7 @@ use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorPartition, AssignorTopic,
     CooperativeStickyAssignor, TopicPartition, check_assignment,
 };
-use levada_model::{MemberId, Tick, TopicId, TopicName, limits};
+use levada_model::{CollectTree, MemberId, Tick, TopicId, TopicName, limits};
 
 use super::{Context, Group, Timer};
 use crate::records::Ownership;
@@ -197,7 +197,7 @@ impl Group {
     /// with their owners, or free.
     fn target(&self, input: &AssignorInput, assignment: Assignment) -> Target {
         let known: BTreeMap<TopicId, (&TopicName, &TopicInfo)> =
-            self.known_topics.iter().map(|(name, info)| (info.id, (name, info))).collect();
+            self.known_topics.iter().map(|(name, info)| (info.id, (name, info))).collect_tree();
         let mut target = Target::new();
         for (member, partitions) in input.members.iter().zip(assignment) {
             let owner = self.owner(member);

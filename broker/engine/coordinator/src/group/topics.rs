@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use levada_extension::TopicPartition;
-use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Rate, Timestamp, TopicId, TopicName};
+use levada_model::{CollectTree, LeaderEpoch, MemberId, PartitionIndex, Rate, Timestamp, TopicId, TopicName, ordered};
 use uuid::Uuid;
 
 use super::{Context, Group};
@@ -34,7 +34,7 @@ impl Group {
     /// changed.
     pub(super) fn refresh_topics(&mut self, ctx: &mut Context<'_>, topics: &dyn TopicsView) -> bool {
         let seen: BTreeMap<_, _> =
-            self.subscribed.keys().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect();
+            self.subscribed.keys().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect_tree();
         for info in seen.values() {
             let start = self.start_under_readers(info.id);
             self.fix_start(ctx, topics, info.id, Some(start));
@@ -42,7 +42,7 @@ impl Group {
         if seen == self.known_topics {
             return false;
         }
-        let by_id: BTreeMap<TopicId, &TopicInfo> = seen.values().map(|info| (info.id, info)).collect();
+        let by_id: BTreeMap<TopicId, &TopicInfo> = seen.values().map(|info| (info.id, info)).collect_tree();
         let mut deleted = Vec::new();
         for partition in self.owners.keys().chain(self.next_owners.keys()) {
             let exists = match by_id.get(&partition.topic) {
@@ -71,7 +71,7 @@ impl Group {
             }
         }
         for info in self.known_topics.values_mut() {
-            info.partitions.sort_unstable();
+            ordered::sort(&mut info.partitions);
             info.partitions.dedup();
         }
     }
@@ -90,7 +90,7 @@ impl Group {
     /// The topics of which it has a start or offsets, including those of open transactions.
     pub(crate) fn stored_topics(&self) -> BTreeSet<TopicId> {
         let pending = distinct_topics(|topic| self.pending.first_from(topic));
-        self.topics_with_offsets().chain(self.starts.keys().copied()).chain(pending).collect()
+        self.topics_with_offsets().chain(self.starts.keys().copied()).chain(pending).collect_tree()
     }
 
     /// Whether it has a start or offsets of a topic, or a member that subscribes to it.
@@ -224,11 +224,14 @@ impl Group {
     fn topics_to_read(&self, topics: &dyn TopicsView) -> BTreeSet<TopicId> {
         if self.has_members() {
             let classic = self.classic_topics().unwrap_or_default();
-            self.subscribed.keys().chain(&classic).filter_map(|name| Some(topics.topic(name)?.id)).collect()
+            self.subscribed.keys().chain(&classic).filter_map(|name| Some(topics.topic(name)?.id)).collect_tree()
         } else if self.head.empty_since.is_some() {
             // A start that only a commit has fixed stays when the offsets of its topic are deleted.
             let begun = self.starts.iter().filter(|(_, record)| record.start.is_some());
-            begun.map(|(topic, _)| *topic).chain(self.topics_with_offsets().filter(|id| self.has_start(*id))).collect()
+            begun
+                .map(|(topic, _)| *topic)
+                .chain(self.topics_with_offsets().filter(|id| self.has_start(*id)))
+                .collect_tree()
         } else {
             BTreeSet::new()
         }

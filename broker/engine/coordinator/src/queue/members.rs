@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{MemberId, TopicName, limits};
+use levada_model::{MemberId, TopicName, limits, ordered};
 
 use super::Queue;
 use super::topics::check_start;
@@ -48,7 +48,7 @@ impl Queue {
         let may_lack_partitions = named.is_some();
         let before = known.as_ref().map(|known| &known.topics);
         let mut subscribed = named.or_else(|| before.cloned()).unwrap_or_default();
-        subscribed.sort_unstable();
+        ordered::sort(&mut subscribed);
         subscribed.dedup();
         if before != Some(&subscribed) {
             self.subscribe(topics, &id, &subscribed, starts)?;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use levada_extension::TopicPartition;
-use levada_model::{LockId, Offset, ProducerId, Tick, Timestamp};
+use levada_model::{CollectTree, LockId, Offset, ProducerId, Tick, Timestamp};
 
 use crate::QueueScope;
 use crate::records::{RunRecord, RunState};
@@ -409,8 +409,8 @@ impl Runs {
     /// The runs of a log, by slot. A run is dropped if it overlaps another one, which only damage can cause.
     pub(super) fn load(stored: Vec<(u32, Run)>) -> Self {
         let slot_count = stored.iter().map(|(slot, _)| slot + 1).max().unwrap_or(0);
-        let mut runs = Self { free_slots: (0..slot_count).collect(), slot_count, ..Self::default() };
-        let by_place: BTreeMap<_, _> = stored.into_iter().map(|(slot, run)| ((run.place(), slot), run)).collect();
+        let mut runs = Self { free_slots: (0..slot_count).collect_tree(), slot_count, ..Self::default() };
+        let by_place: BTreeMap<_, _> = stored.into_iter().map(|(slot, run)| ((run.place(), slot), run)).collect_tree();
         for ((place, slot), run) in by_place {
             if runs.containing(place).is_some() {
                 runs.free(slot);

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use levada_extension::TopicPartition;
-use levada_model::{Offset, PartitionIndex, QueueConfig, TopicId, TopicName, limits};
+use levada_model::{CollectTree, Offset, PartitionIndex, QueueConfig, TopicId, TopicName, limits};
 
 use super::Queue;
 use crate::records::PositionRecord;
@@ -127,14 +127,14 @@ impl Queue {
     }
 
     pub(super) fn index_topics(&mut self) {
-        self.topics = self.positions.iter().map(|(at, position)| (position.topic.clone(), at.topic)).collect();
+        self.topics = self.positions.iter().map(|(at, position)| (position.topic.clone(), at.topic)).collect_tree();
     }
 
     /// The topics that the queue reads, and those that it will read as soon as they exist.
     fn all_topics(&self) -> BTreeSet<TopicName> {
-        let mut all: BTreeSet<_> = self.topics.keys().chain(&self.head.topic).collect();
+        let mut all: BTreeSet<_> = self.topics.keys().chain(&self.head.topic).collect_tree();
         all.extend(self.members.iter().flat_map(|(_, member)| &member.topics));
-        all.into_iter().cloned().collect()
+        all.into_iter().cloned().collect_tree()
     }
 
     /// A partition that the topic lacks keeps its state: this node may only not have opened it yet, and a topic can
@@ -145,8 +145,8 @@ impl Queue {
             return;
         }
         let listed: BTreeSet<_> =
-            partitions.into_iter().map(|partition| TopicPartition { topic: id, partition }).collect();
-        let known: BTreeSet<_> = self.partitions(id).collect();
+            partitions.into_iter().map(|partition| TopicPartition { topic: id, partition }).collect_tree();
+        let known: BTreeSet<_> = self.partitions(id).collect_tree();
         for partition in listed.symmetric_difference(&known) {
             match self.positions.get_mut(partition) {
                 Some(position) => position.is_absent = !position.is_absent,

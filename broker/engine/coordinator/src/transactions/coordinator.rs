@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, ProducerEpoch, ProducerId, Tick, TransactionalId, limits};
+use levada_model::{GroupName, ProducerEpoch, ProducerId, Tick, TransactionalId, limits, ordered};
 
 use super::TransactionHandle;
 use super::entry::{Context, Entry};
@@ -105,7 +105,7 @@ impl TransactionCoordinator {
     /// remaining time. The step has no records.
     pub fn loaded(&mut self, now: Now) -> TransactionStep<()> {
         let mut ids: Vec<_> = self.entries.iter().map(|(id, entry)| (entry.written_at(), id.clone())).collect();
-        ids.sort_unstable();
+        ordered::sort(&mut ids);
         self.open = self.entries.values().filter(|entry| entry.is_open()).count();
         let mut all = TransactionStep::empty(());
         for (_, id) in ids {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, Journal, UncompactedReason};
-use levada_model::{PartitionIndex, TopicName, Vital};
+use levada_model::{PartitionIndex, TopicName, Vital, ordered};
 use levada_node_context::Context;
 use levada_partition::{CompactError, FenceError, Partition, remedy};
 use levada_running_coordinators::{GroupKind, Kind, TransactionKind};
@@ -334,7 +334,7 @@ fn logs_to_compact(context: &Context) -> Vec<(Arc<Partition>, bool)> {
             Err(reason) => partition.note_failure(&reason),
         }
     }
-    found.sort_by(|(a, _), (b, _)| b.partial_cmp(a).expect("a ratio is a number"));
+    ordered::sort_by(&mut found, |(a, _), (b, _)| b.partial_cmp(a).expect("a ratio is a number"));
     found.into_iter().map(|(_, log)| log).collect()
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::join3;
 use levada_access_control::TallyKind;
-use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
+use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary, split_vote};
 use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_model::{
-    GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
-    dead_letter,
+    CollectTree, GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId,
+    TopicName, dead_letter,
 };
 use levada_node_context::Context;
 use levada_running_coordinators::{
@@ -121,7 +121,7 @@ impl Engine {
         member: &MemberId,
         reject: RejectRecords,
     ) -> Result<Vec<(TopicName, PartitionIndex, Offset)>, GroupError> {
-        for topic in reject.records.iter().map(|(topic, ..)| topic).collect::<BTreeSet<_>>() {
+        for topic in reject.records.iter().map(|(topic, ..)| topic).collect_tree::<BTreeSet<_>>() {
             self.authorize(who, Operation::Read, Resource::Topic(topic))?;
             // A topic whose name is too long for dead letters is rejected later.
             self.parts.context.authorize_topics(who, Operation::Write, &dead_letter::topic_of(topic))?;
@@ -162,18 +162,16 @@ impl Engine {
         let (view, last_fetches) = self.parts.groups.view(group).await?;
         let GroupView { state, generation, assignor, fallback, classic, mut members, mut offsets } = view;
         offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
-        let committed: BTreeSet<_> = offsets.iter().map(|(at, _)| *at).collect();
+        let committed: BTreeSet<_> = offsets.iter().map(|(at, _)| *at).collect_tree();
         uncommitted.retain(|reading| self.sees_topic_id(who, reading.at.topic) && !committed.contains(&reading.at));
         for member in &mut members {
             member.topics.retain(|topic| self.sees_topic(who, topic));
             member.classic_assignment.retain(|topic, _| self.sees_topic(who, topic));
             member.view.owned_partitions.retain(|owned| self.sees_topic(who, &owned.topic));
         }
-        let (assignor, assignor_config) = assignor.as_deref().map(AssignorName::of_vote).unzip();
-        let fallback = fallback.map(|fallback| AssignorFallback {
-            assignor: AssignorName::of_vote(&fallback.assignor).0.into(),
-            ..fallback
-        });
+        let (assignor, assignor_config) = assignor.as_deref().map(split_vote).unzip();
+        let fallback =
+            fallback.map(|fallback| AssignorFallback { assignor: split_vote(&fallback.assignor).0.into(), ..fallback });
         let (offsets, uncommitted_lags, forecast) = join3(
             self.parts.groups.offsets_with_lag(offsets),
             self.parts.groups.uncommitted_lags(&uncommitted),
@@ -214,11 +212,11 @@ impl Engine {
     pub async fn group_topics(&self, who: &Principal, group: &GroupName) -> Result<Vec<TopicName>, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
         let (view, _) = self.parts.groups.view(group).await?;
-        let mut names: BTreeSet<TopicName> = view.members.into_iter().flat_map(|member| member.topics).collect();
+        let mut names: BTreeSet<TopicName> = view.members.into_iter().flat_map(|member| member.topics).collect_tree();
         if names.is_empty() {
-            let ids: BTreeSet<TopicId> = view.offsets.into_iter().map(|(at, _)| at.topic).collect();
+            let ids: BTreeSet<TopicId> = view.offsets.into_iter().map(|(at, _)| at.topic).collect_tree();
             let topics = self.parts.context.catalog.topics();
-            names = ids.into_iter().filter_map(|id| Some(topics.by_id(id)?.name().clone())).collect();
+            names = ids.into_iter().filter_map(|id| Some(topics.by_id(id)?.name().clone())).collect_tree();
         }
         Ok(names.into_iter().filter(|topic| self.sees_topic(who, topic)).collect())
     }

@@ -7,14 +7,15 @@ use bytes::Bytes;
 use levada_access_control::TallyKind;
 use levada_coordinator::{
     ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
-    KafkaMember, KafkaOffsets, KafkaSubscription,
+    KafkaMember, KafkaOffsets, KafkaSubscription, split_vote,
 };
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::{
-    Denied, GroupName, InstanceId, MemberId, ModuleRef, Operation, PartitionIndex, Principal, Resource, TopicName,
+    CollectTree, Denied, GroupName, InstanceId, MemberId, ModuleRef, Operation, PartitionIndex, Principal, Resource,
+    TopicName, ordered,
 };
-use levada_running_coordinators::{AssignorName, GroupSettingError, KafkaGroupError, refuse_internal};
+use levada_running_coordinators::{GroupSettingError, KafkaGroupError, refuse_internal};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
@@ -176,7 +177,7 @@ impl Engine {
         self.check_login(who)?;
         let mut groups = self.parts.groups.shards().kafka_groups().await?.concat().await?;
         groups.retain(|(name, _)| self.allows(who, Operation::Describe, Resource::Group(name)));
-        groups.sort_by(|a, b| a.0.cmp(&b.0));
+        ordered::sort_by(&mut groups, |a, b| a.0.cmp(&b.0));
         Ok(groups)
     }
 
@@ -266,12 +267,12 @@ impl Engine {
         self.check_login(who)?;
         let mut groups = self.parts.groups.configured_groups().await?;
         groups.retain(|name| self.allows(who, Operation::Describe, Resource::Group(name)));
-        groups.sort();
+        ordered::sort(&mut groups);
         Ok(groups)
     }
 
     fn authorize_assignor(&self, who: &Principal, assignor: Option<&str>) -> Result<(), GroupError> {
-        if let Some(module) = assignor.and_then(|text| ModuleRef::in_setting(AssignorName::of_vote(text.trim()).0)) {
+        if let Some(module) = assignor.and_then(|text| ModuleRef::in_setting(split_vote(text.trim()).0)) {
             self.authorize(who, Operation::Read, Resource::Module(&module.name))?;
         }
         Ok(())
@@ -290,6 +291,6 @@ impl Engine {
         let hidden = members.filter(|member| {
             member.topics.iter().chain(member.classic_assignment.keys()).any(|topic| !self.sees_topic(who, topic))
         });
-        Ok(hidden.map(|member| member.view.member_id).collect())
+        Ok(hidden.map(|member| member.view.member_id).collect_tree())
     }
 }

@@ -6,7 +6,7 @@ use levada_coordinator::{
 use levada_engine_errors::{FetchError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_log::ProducerState;
-use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
+use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId, ordered};
 use levada_running_coordinators::KafkaGroupError;
 use levada_threads::boxed;
 
@@ -122,7 +122,7 @@ impl Engine {
             let before = self.parts.context.directory.now().0.saturating_sub_unsigned(open_ms);
             ids.retain(|id| id.open.as_ref().is_some_and(|open| open.started_at.0 < before));
         }
-        ids.sort_by(|a, b| a.id.cmp(&b.id));
+        ordered::sort_by(&mut ids, |a, b| a.id.cmp(&b.id));
         Ok(ids)
     }
 

@@ -23,7 +23,8 @@ use levada_log::RecordRef;
 use levada_metadata::StartPosition;
 use levada_model::dead_letter::{DeadLetter, InletOrigin, is_whole_request, redrive_group};
 use levada_model::{
-    Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp, TopicName, limits,
+    CollectTree, Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, Timestamp,
+    TopicName, limits,
 };
 use levada_partition::Isolation;
 use levada_reads::{FetchRequest, ReadForm};
@@ -128,7 +129,7 @@ impl<'a> Run<'a> {
         };
         let committed = committed.iter().filter(|offset| offset.topic == *topic);
         Ok(Self {
-            committed: committed.map(|offset| (offset.partition, offset.committed)).collect(),
+            committed: committed.map(|offset| (offset.partition, offset.committed)).collect_tree(),
             readers: BTreeMap::new(),
             repeats: Repeats::default(),
             group,
@@ -180,7 +181,7 @@ impl<'a> Run<'a> {
     fn checked_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
         let partitions = self.topic.partitions.iter();
         let mut ends: BTreeMap<_, _> =
-            partitions.map(|partition| (partition.partition.0, partition.high_watermark.0)).collect();
+            partitions.map(|partition| (partition.partition.0, partition.high_watermark.0)).collect_tree();
         for (index, range) in self.request.remaining.iter().enumerate() {
             if range.from > range.to || ends.remove(&range.partition).is_none_or(|end| range.to > end) {
                 return Err(RedriveError::Range(index));

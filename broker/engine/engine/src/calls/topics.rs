@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_access_control::TallyKind;
 use levada_engine_errors::TopicError;
 use levada_metadata::topic_modules;
-use levada_model::{Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
-use levada_threads::boxed;
+use levada_model::{
+    CollectTree, Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
+};
+use levada_threads::{boxed, join_all};
 use levada_topic_catalog::Topic;
 use serde_json::Value;
 
@@ -114,7 +115,7 @@ impl Engine {
         let (mut topics, _) = self.page_of_topics(who, None, usize::MAX);
         topics.retain(|topic| is_wanted(topic.name()));
         let partitions = join_all(topics.iter().map(|topic| inspect_partitions(&self.parts.context, topic))).await;
-        topics.iter().map(|topic| topic.name().clone()).zip(partitions).collect()
+        topics.iter().map(|topic| topic.name().clone()).zip(partitions).collect_tree()
     }
 
     fn page_of_topics(

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_api::ClockSkew;
-use levada_model::{Clock, Feature, NodeId, Timestamp};
+use levada_model::{Clock, Feature, NodeId, Timestamp, ordered};
 use levada_node_context::Context;
 use levada_partition::{CLOCK_SKEW_MS_MAX, NodeClock};
 use levada_peers::PeerCall;
@@ -217,7 +217,7 @@ impl Clocks {
 /// The median of the voters' origins, if more than half of all voters are near it.
 fn find_majority(voters: &[NodeId], readings: &BTreeMap<NodeId, Reading>) -> Option<i64> {
     let mut origins: Vec<_> = of_voters(voters, readings).map(|voter| voter.origin).collect();
-    origins.sort_unstable();
+    ordered::sort(&mut origins);
     let median = *origins.get(origins.len() / 2)?;
     let near = origins.iter().filter(|origin| is_near(**origin, median));
     (near.count() > voters.len() / 2).then_some(median)

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_metadata::Command;
 use levada_model::{Incarnation, NodeId};
 use levada_node_context::Context;
 use levada_peers::{PeerCall, PeerError};
 use levada_replication::{DeathCause, Sessions};
+use levada_threads::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_metadata::Image;
-use levada_model::{Feature, NodeId};
+use levada_model::{Feature, NodeId, ordered};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
 use levada_replication::{LinkReport, Links};
+use levada_threads::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -109,7 +109,7 @@ impl LinkMonitor {
         let mut members: Vec<_> = image.nodes.members().map(|(node, _)| node).collect();
         links.retain(&members);
         // Live nodes come first also before an election, so that a new controller does not admit an excluded node.
-        members.sort_by_key(|node| !image.nodes.is_live(*node));
+        ordered::sort_by_key(&mut members, |node| !image.nodes.is_live(*node));
         // The full order visits all partitions, so only a controller computes it, and only when it has a choice.
         let is_controller = controls_others(&self.context);
         if is_controller && !links.excluded(&members).is_empty() {

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_node_context::Context;
 use levada_peers::PeerError;
-use levada_threads::WatchedValue;
+use levada_threads::{WatchedValue, join_all};
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use levada_engine_errors::AdminError;
 use levada_metadata::Command;
-use levada_model::{FeatureLevel, NodeId};
+use levada_model::{CollectTree, FeatureLevel, NodeId};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ impl PeerCall for ReadProgramLevel {
 pub(crate) async fn program_levels(context: &Context) -> BTreeMap<NodeId, u32> {
     let answers = context.ask_others(&ReadProgramLevel, ANSWER_WAIT_MAX).await;
     let others = answers.into_iter().filter_map(|(node, level)| Some((node, level.ok()?)));
-    others.chain([(context.node(), context.cluster.feature_level)]).collect()
+    others.chain([(context.node(), context.cluster.feature_level)]).collect_tree()
 }
 
 /// The command that gives the cluster the level of its newest program. None if it has that level.

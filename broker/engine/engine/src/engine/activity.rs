@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::{
-    Denied, GroupName, ModuleDigest, Operation, Principal, Resource, SharedMap, Timestamp, TopicId, TopicName,
+    CollectTree, Denied, GroupName, ModuleDigest, Operation, Principal, Resource, SharedMap, Timestamp, TopicId,
+    TopicName,
 };
 use levada_partition::Latencies;
 use levada_running_coordinators::{GroupActivity, GroupSelection};
@@ -88,7 +89,7 @@ impl Engine {
             topics: totals.counters.clone(),
             groups,
             group_count,
-            module_cpu: context.modules.cpu_times().into_iter().collect(),
+            module_cpu: context.modules.cpu_times().into_iter().collect_tree(),
         }
     }
 

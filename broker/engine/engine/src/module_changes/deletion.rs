@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use levada_engine_errors::ModuleError;
 use levada_metadata::{Command, Image, ModuleUse, module_uses};
-use levada_model::{Feature, ModuleName, ModuleRef, Principal, Timestamp};
+use levada_model::{CollectTree, Feature, ModuleName, ModuleRef, Principal, Timestamp};
 use levada_running_coordinators::AssignorVote;
 use levada_threads::run_blocking;
 use serde_json::Value;
@@ -62,7 +62,7 @@ fn check_unneeded(
     let of_metadata = module_uses(image).filter(|(used, _)| used == module).map(|(_, by)| by);
     let of_groups =
         votes.iter().filter(|vote| vote.module == *module).map(|vote| ModuleUse::Assignor(vote.group.clone()));
-    let by: BTreeSet<_> = of_metadata.chain(of_groups).collect();
+    let by: BTreeSet<_> = of_metadata.chain(of_groups).collect_tree();
     let reason = match image.modules.get(&module.name).zip(module.version) {
         Some((found, number)) if found.active == number => {
             "it is active; activate another version, or delete the whole module"

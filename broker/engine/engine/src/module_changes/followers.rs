@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use levada_extension::{ModuleConfigError, ModuleVersion, ModuleWorld};
 use levada_metadata::{Image, ModuleUse, module_uses, topic_modules};
-use levada_model::{ModuleName, ModuleRef, ProcessorName, TopicConfig};
+use levada_model::{CollectTree, ModuleName, ModuleRef, ProcessorName, TopicConfig};
 use levada_running_coordinators::AssignorVote;
 
 /// A use that follows the active version, and its config.
@@ -103,5 +103,5 @@ pub(super) fn used_by(image: &Image, votes: &[AssignorVote], name: &ModuleName) 
     let metadata = module_uses(image).filter(|(module, _)| module.name == *name).map(|(_, by)| by);
     let votes = votes.iter().filter(|vote| vote.module.name == *name);
     let groups = votes.map(|vote| ModuleUse::Assignor(vote.group.clone()));
-    metadata.chain(groups).collect::<BTreeSet<_>>().into_iter().collect()
+    metadata.chain(groups).collect_tree::<BTreeSet<_>>().into_iter().collect()
 }

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use levada_engine_errors::{FetchError, ModuleError};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage};
-use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
+use levada_model::{CollectTree, ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
 use levada_module_registry::ModuleSource;
 use levada_node_context::Context;
 use levada_partition::{Isolation, NewAppend, PartitionError};
@@ -136,7 +136,7 @@ impl ModuleTopic {
         // No later command names a chunk before this end.
         self.topics.propose_if(Command::SweepModules, |_| true).await?;
         let image = self.context.metadata.image();
-        let named: BTreeSet<_> = image.module_versions().flat_map(|version| &version.chunks).collect();
+        let named: BTreeSet<&_> = image.module_versions().flat_map(|version| &version.chunks).collect_tree();
         let mut keys = BTreeSet::new();
         while let Some(from) = (next.0..end.0).map(Offset).find(|offset| !named.contains(offset)) {
             let fetched = log.read(from).await?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use levada_log::StorageError;
 use levada_metadata::{Image, Stage, TopicImage};
-use levada_model::{NodeId, PartitionIndex, TopicId};
+use levada_model::{CollectTree, NodeId, PartitionIndex, TopicId};
 use levada_partition::LogDirectory;
 use uuid::Uuid;
 
@@ -46,7 +46,7 @@ pub(super) fn create(
     if names.is_empty() {
         create_dir(storage, &path)?;
     }
-    let missing: BTreeSet<_> = partitions.filter(|index| !names.contains(&index.to_string())).collect();
+    let missing: BTreeSet<_> = partitions.filter(|index| !names.contains(&index.to_string())).collect_tree();
     for index in &missing {
         let path = directory.partition_dir(topic, *index);
         storage.create_dir(&path).map_err(StorageError::at("create", &path))?;
@@ -83,7 +83,7 @@ pub(super) fn move_aside(directory: &LogDirectory, path: &Path) -> Result<PathBu
 /// Removes or moves aside the copies that the image does not give to this node. It may have missed a deletion or a
 /// reassignment.
 pub(super) fn clear_unknown(directory: &LogDirectory, image: &Image, node: NodeId) -> Result<(), StorageError> {
-    let known: BTreeSet<_> = image.topics.values().map(|topic| topic.id.to_string()).collect();
+    let known: BTreeSet<_> = image.topics.values().map(|topic| topic.id.to_string()).collect_tree();
     for unknown in names_in(directory, &directory.logs_dir())?.difference(&known) {
         // A single node misses nothing, so only a person can decide what the directory is.
         if image.nodes.members().count() > 1 && Uuid::try_parse(unknown).is_ok() {
@@ -126,7 +126,7 @@ fn keep_unknown_aside(directory: &LogDirectory, path: &Path) {
 fn names_in(directory: &LogDirectory, path: &Path) -> Result<BTreeSet<String>, StorageError> {
     match directory.storage().list(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        names => Ok(names.map_err(StorageError::at("list", path))?.into_iter().collect()),
+        names => Ok(names.map_err(StorageError::at("list", path))?.into_iter().collect_tree()),
     }
 }
 

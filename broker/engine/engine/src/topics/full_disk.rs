@@ -8,10 +8,10 @@ use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_log::{OpenError, Storage, StorageError};
 use levada_model::Offset;
 use levada_partition::Partition;
+use levada_threads::join_all;
 use levada_topic_catalog::PartitionHandle;
 use tokio::sync::OwnedRwLockWriteGuard;
 

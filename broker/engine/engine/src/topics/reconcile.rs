@@ -13,7 +13,7 @@ use levada_engine_errors::OpenError;
 use levada_log::StorageError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, PartitionImage, Stage, TopicImage};
-use levada_model::{Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
+use levada_model::{CollectTree, Incarnation, NodeId, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopReason};
 use levada_replicas::Replicas;
 use levada_replication::{Nodes, RowView, TopicRules};
@@ -132,7 +132,7 @@ impl Reconciler {
             !matches
         });
         debug_assert!(!is_simulated() || self.all_others_match(&image, &checked.doubtful), "a difference was missed");
-        checked.doubtful.iter().chain(image.deletions.values()).cloned().collect()
+        checked.doubtful.iter().chain(image.deletions.values()).cloned().collect_tree()
     }
 
     /// Visits all topics. Only in a simulation is none changed meanwhile.

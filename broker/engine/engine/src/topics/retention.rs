@@ -6,14 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_log::RetentionLimits;
 use levada_metadata::{Command, Image, TierChange, TierEntry, TierRow};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 use levada_node_context::Context;
 use levada_object_store::Entry;
 use levada_partition::Partition;
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{boxed, join_all, run_blocking};
 use tokio::time::{Instant, timeout_at};
 
 use super::TopicChanges;

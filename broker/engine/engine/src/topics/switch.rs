@@ -11,13 +11,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_engine_errors::{QueryError, TopicError};
 use levada_log::ReadError;
 use levada_metadata::TopicImage;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_node_context::Context;
-use levada_threads::random_id;
+use levada_threads::{join_all, random_id};
 use levada_topic_catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;

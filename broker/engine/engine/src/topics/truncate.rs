@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use levada_engine_errors::TopicError;
 use levada_model::{Offset, PartitionIndex, TopicName};
 use levada_partition::{FenceError, PartitionError};
-use levada_threads::run_to_completion;
+use levada_threads::{join_all, run_to_completion};
 use levada_topic_catalog::{PartitionHandle, refresh_marks};
 
 use super::{PARTITIONS_AT_ONCE, TopicChanges, Truncated};

@@ -24,7 +24,7 @@ use levada_engine_errors::{GroupCommitted, GroupError, ProduceError, StoreError,
 use levada_extension::{Partitioner, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{
-    GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
+    CollectTree, GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
 };
 use levada_node_context::Context;
 use levada_partition::{FenceError, NewAppend, PartitionError};
@@ -337,7 +337,8 @@ fn portions(letters: Vec<Letter>) -> Vec<Vec<Letter>> {
 /// Builds the appends, one for each partition.
 fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timestamp) -> Vec<LettersAppend> {
     let mut appends: BTreeMap<(&TopicName, PartitionIndex), LettersAppend> = BTreeMap::new();
-    let states: BTreeMap<_, _> = topics.iter().map(|(source, target)| (source, target.topic().state_full())).collect();
+    let states: BTreeMap<_, _> =
+        topics.iter().map(|(source, target)| (source, target.topic().state_full())).collect_tree();
     for (i, letter) in letters.iter().enumerate() {
         let source = &letter.source.0;
         let topic = topics[source].topic();

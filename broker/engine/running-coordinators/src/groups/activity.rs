@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use levada_coordinator::{Coordinator, GroupState, GroupView, Reading, UncommittedPartition};
-use levada_model::{Feature, GroupName, Offset, PartitionIndex, TopicName, limits};
+use levada_model::{Feature, GroupName, Offset, PartitionIndex, TopicName, limits, ordered};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
 use levada_threads::boxed;
@@ -131,7 +131,7 @@ impl Groups {
         names.extend(ranking.highest.drain(..));
         let lags = self.read_groups(names).map(|(name, group)| (Reverse(group.lag()), name));
         let mut lags: Vec<_> = lags.collect();
-        lags.sort_unstable();
+        ordered::sort(&mut lags);
         ranking.highest.extend(lags.into_iter().take(limits::SAMPLE_ENTRIES_MAX).map(|(_, name)| name));
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use levada_coordinator::{Committed, Coordinator};
+use levada_coordinator::{Committed, Coordinator, split_vote};
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorPartition, AssignorTopic, ModuleConfigError,
@@ -81,7 +81,7 @@ impl Groups {
 
 pub(super) fn votes_of(machine: &Coordinator) -> Vec<AssignorVote> {
     let votes = machine.votes().filter_map(|(group, vote)| {
-        let (name, config) = AssignorName::of_vote(vote);
+        let (name, config) = split_vote(vote);
         let module = ModuleRef::in_setting(name)?;
         Some(AssignorVote { group: group.clone(), module, config: config.unwrap_or(NO_CONFIG).to_owned() })
     });
@@ -106,7 +106,7 @@ pub(super) async fn hold<'a>(
 /// Reads the name of an assignor from a Kafka client. It has no field for a config, so that follows the name of a
 /// module.
 pub(super) fn parse(text: &str) -> Result<AssignorName, UnknownAssignor> {
-    Ok(match AssignorName::of_vote(text.trim()) {
+    Ok(match split_vote(text.trim()) {
         // Kafka's name for an even assignment that moves few partitions.
         ("uniform" | "cooperative-sticky", None) => AssignorName::CooperativeSticky,
         ("sticky", None) => AssignorName::Sticky,
@@ -163,7 +163,7 @@ pub(super) async fn assign(
     vote: &str,
     input: AssignorInput,
 ) -> Result<Assignment, AssignorError> {
-    let (name, config) = AssignorName::of_vote(vote);
+    let (name, config) = split_vote(vote);
     if let Some(module) = ModuleRef::in_setting(name) {
         let extension = Arc::new(Extension::<dyn Assignor>::new(module, config.unwrap_or(NO_CONFIG)));
         let user = modules.user(who, input.topics.iter().map(|topic| topic.name.clone()).collect());

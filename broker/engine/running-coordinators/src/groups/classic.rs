@@ -1,11 +1,10 @@
 //! Whether a group of Kafka's classic protocol uses its assignor. Not here: how it does (`levada_coordinator`).
 
-use levada_coordinator::{ClassicView, MODULE_PROTOCOLS};
+use levada_coordinator::{ClassicView, MODULE_PROTOCOLS, split_vote};
 use levada_model::{Feature, ModuleRef, OlderNode};
 use thiserror::Error;
 
 use super::Groups;
-use super::types::AssignorName;
 
 /// A group whose members use Kafka's classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ impl Groups {
             Some(AssignorObstacle::Protocol { protocol_type: view.protocol_type, protocol: view.protocol.clone() })
         };
         let unused_assignor = view.setting.and_then(|setting| {
-            let (name, _) = AssignorName::of_vote(&setting);
+            let (name, _) = split_vote(&setting);
             let is_module = ModuleRef::in_setting(name).is_some();
             let obstacle = if is_module { module_obstacle.clone()? } else { AssignorObstacle::BuiltIn };
             Some(UnusedAssignor { assignor: name.to_owned(), obstacle })

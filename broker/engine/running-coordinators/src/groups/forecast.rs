@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_api::ForecastState;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading, ReadingOrigin};
 use levada_model::{Feature, GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
-use levada_threads::boxed;
+use levada_threads::{boxed, join_all};
 use tokio::time::timeout;
 
 use super::Groups;

@@ -10,7 +10,7 @@ use levada_coordinator::Committed;
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
-use levada_model::{GroupName, Offset, Principal, Timestamp, TopicName};
+use levada_model::{CollectTree, GroupName, Offset, Principal, Timestamp, TopicName, ordered};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
@@ -93,7 +93,7 @@ impl Groups {
     pub async fn positions(&self, group: &GroupName) -> Result<BTreeMap<TopicPartition, Committed>, GroupError> {
         let Some(coordinator) = self.coordinator(group).await? else { return Ok(BTreeMap::new()) };
         let committed = coordinator.committed(group.clone()).await?;
-        Ok(committed.unwrap_or_default().into_iter().collect())
+        Ok(committed.unwrap_or_default().into_iter().collect_tree())
     }
 
     /// Commits offsets of a group without members, durably, all in one batch.
@@ -184,7 +184,7 @@ impl Groups {
             Some((offset, topic.clone(), partition))
         });
         let mut offsets: Vec<_> = offsets.collect();
-        offsets.sort_by(|(a, ..), (b, ..)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        ordered::sort_by(&mut offsets, |(a, ..), (b, ..)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         offsets
     }
 

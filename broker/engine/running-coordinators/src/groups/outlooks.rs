@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_coordinator::{CatchUp, LogEnd, Outlook, Piece, Reading, Retention};
 use levada_log::{LogOptions, SegmentExtent};
 use levada_metadata::Stage;
@@ -14,7 +13,7 @@ use levada_model::{Offset, Timestamp, limits};
 use levada_object_store::Entry;
 use levada_partition::Partition;
 use levada_peers::PeerCall;
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{boxed, join_all, run_blocking};
 use levada_topic_catalog::PartitionHandle;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

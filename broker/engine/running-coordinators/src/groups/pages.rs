@@ -3,7 +3,7 @@
 
 use levada_coordinator::GroupSummary;
 use levada_engine_errors::GroupError;
-use levada_model::{Feature, GroupName, limits};
+use levada_model::{Feature, GroupName, limits, ordered};
 use levada_threads::boxed;
 
 use super::{GroupKind, Groups};
@@ -51,7 +51,7 @@ pub(crate) async fn page_of<T, F: Future<Output = Result<FirstEntries<T>, GroupE
         found.retain(|entry| {
             Some(name_of(entry)) > after.as_ref() && end.as_ref().is_none_or(|end| name_of(entry) <= end)
         });
-        found.sort_by(|a, b| name_of(a).cmp(name_of(b)));
+        ordered::sort_by(&mut found, |a, b| name_of(a).cmp(name_of(b)));
         page.extend(found.into_iter().filter(|entry| is_visible(name_of(entry))).take(limit - page.len()));
         if end.is_none() || page.len() == limit {
             return Ok(page);

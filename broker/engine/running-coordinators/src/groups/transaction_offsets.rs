@@ -5,12 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use levada_coordinator::{
-    AddOffsetsError, Committed, MarkerError, OffsetsMarker, Producer, Refusal, TransactionOutcome,
-};
+use levada_coordinator::{AddOffsetsError, Committed, MarkerError, OffsetsMarker, Producer, Refusal};
 use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, ProducerEpoch, ProducerId};
+use levada_model::GroupName;
 use levada_threads::boxed;
 use thiserror::Error;
 
@@ -64,16 +62,11 @@ impl Groups {
     pub(crate) async fn end_transaction(
         &self,
         group: &GroupName,
-        producer_id: ProducerId,
-        marker_epoch: ProducerEpoch,
-        coordinator_epoch: i32,
-        outcome: TransactionOutcome,
+        marker: OffsetsMarker,
     ) -> Result<(), EndTransactionError> {
         // The topic is created before the first group is added to a transaction. Without it, no group has offsets of
         // one.
         let Some(coordinator) = self.coordinator(group).await? else { return Ok(()) };
-        let producer = Producer { id: producer_id, epoch: marker_epoch };
-        let marker = OffsetsMarker { producer, coordinator_epoch, outcome };
         Ok(coordinator.end_transaction(marker).await??)
     }
 

@@ -125,11 +125,6 @@ impl AssignorName {
             Self::Module { module, config: Some(config) } => format!("module:{module} {config}").into(),
         }
     }
-
-    /// The name and the config in a vote.
-    pub fn of_vote(vote: &str) -> (&str, Option<&str>) {
-        vote.split_once(' ').map_or((vote, None), |(name, config)| (name, Some(config)))
-    }
 }
 
 /// A request to join. The timeouts are within the bounds of `limits`.

@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_coordinator::{PartitionStart, Reading, ReadingOrigin, UncommittedPartition};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
-use levada_model::{Feature, GroupName, Offset, PartitionIndex, Principal, Timestamp, TopicName};
+use levada_model::{Feature, GroupName, Offset, PartitionIndex, Principal, Timestamp, TopicName, ordered};
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
-use levada_threads::boxed;
+use levada_threads::{boxed, join_all};
 use tokio::time::{Instant, timeout_at};
 
 use super::Groups;
@@ -73,7 +72,7 @@ impl Groups {
         for (lag, lag_ms) in lags.iter_mut().zip(self.time_lags(positions).await) {
             lag.lag_ms = lag_ms;
         }
-        lags.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        ordered::sort_by(&mut lags, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         lags
     }
 

@@ -9,8 +9,8 @@ use levada_engine_errors::{FetchError, QueueError};
 use levada_extension::TopicPartition;
 use levada_metadata::{Command, StartPosition};
 use levada_model::{
-    DefinitionKind, DenialCause, Denied, Feature, GroupName, Operation, Principal, ProjectMember, QueueConfig,
-    QueueEpoch, Resource, TopicName, dead_letter,
+    CollectTree, DefinitionKind, DenialCause, Denied, Feature, GroupName, Operation, Principal, ProjectMember,
+    QueueConfig, QueueEpoch, Resource, TopicName, dead_letter,
 };
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
@@ -89,7 +89,7 @@ impl Queues {
         let view = self.authorize_change(who, Operation::Alter, queue).await?;
         self.authorize_topics_of(who, &view)?;
         let mut starts = Vec::new();
-        for topic in topics_of(&view).collect::<BTreeSet<_>>() {
+        for topic in topics_of(&view).collect_tree::<BTreeSet<_>>() {
             starts.extend(self.find_start(who, topic, start).await?);
         }
         queue_result(queue, self.route(queue).await?.reset_queue(queue.clone(), None, starts).await)?;

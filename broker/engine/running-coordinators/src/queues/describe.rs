@@ -7,7 +7,7 @@ use levada_api::{Queue, QueuePartition};
 use levada_coordinator::{QueueLimit, QueuePartitionView, QueueView};
 use levada_engine_errors::{GroupError, QueueError};
 use levada_extension::TopicPartition;
-use levada_model::{GroupName, Operation, Principal, QueueConfig, Resource, TopicName};
+use levada_model::{CollectTree, GroupName, Operation, Principal, QueueConfig, Resource, TopicName, ordered};
 use levada_partition::Isolation;
 use levada_threads::boxed;
 
@@ -104,7 +104,7 @@ impl Queues {
                 worker_wait.map(|_| "the webhook waits; to see why, you need describe on its topic".to_owned());
         }
         view.partitions.retain(|partition| self.sees(who, &partition.topic));
-        view.partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        ordered::sort_by(&mut view.partitions, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let mut config = view.config.effective();
         if view.config.dead_letter_topic.as_ref().is_some_and(|topic| !self.sees(who, topic)) {
             config.remove(QueueConfig::DEAD_LETTER_TOPIC);
@@ -131,7 +131,7 @@ impl Queues {
         Queue {
             name: view.name.to_string(),
             topic: view.topic.as_ref().map(ToString::to_string),
-            topics: topics_of(&view).collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect(),
+            topics: topics_of(&view).collect_tree::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect(),
             config,
             owner: view
                 .owner

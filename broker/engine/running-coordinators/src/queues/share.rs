@@ -8,7 +8,8 @@ use levada_engine_errors::{QueueError, SharePartitionError};
 use levada_extension::TopicPartition;
 use levada_log::Batch;
 use levada_model::{
-    GroupName, Offset, OffsetReset, Operation, Principal, Resource, Timestamp, TopicId, TopicName, limits,
+    CollectTree, GroupName, Offset, OffsetReset, Operation, Principal, Resource, Timestamp, TopicId, TopicName, limits,
+    ordered,
 };
 use levada_reads::{Content, RangeForm};
 use levada_threads::boxed;
@@ -147,7 +148,7 @@ impl Queues {
             lag: self.lag(&report.view.config, part),
         });
         let mut offsets: Vec<_> = offsets.collect();
-        offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        ordered::sort_by(&mut offsets, |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(offsets)
     }
 
@@ -202,7 +203,7 @@ impl Queues {
             return Ok(());
         }
         let Some(view) = self.find(queue).await?.filter(|view| view.topic.is_some()) else { return Ok(()) };
-        let known: BTreeSet<_> = topics_of(&view).collect();
+        let known: BTreeSet<_> = topics_of(&view).collect_tree();
         if topics.iter().all(|topic| known.contains(topic)) {
             return Ok(());
         }

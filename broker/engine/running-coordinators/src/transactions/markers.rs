@@ -6,7 +6,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use levada_coordinator::{MarkerError, Participants, WriteMarkers};
+use levada_coordinator::{MarkerError, OffsetsMarker, Participants, Producer, WriteMarkers};
 use levada_extension::TopicPartition;
 use levada_log::{AppendError, CoordinatorEpoch, Marker, SequenceCheck};
 use levada_metadata::Stage;
@@ -129,16 +129,13 @@ impl LeaderMarkers {
 
     /// Starts a task for each group.
     fn send_to_groups(&self, markers: &WriteMarkers) -> JoinSet<(GroupName, bool)> {
+        let producer = Producer { id: markers.transaction.producer_id, epoch: markers.producer_epoch };
+        let marker = OffsetsMarker { producer, coordinator_epoch: markers.coordinator_epoch, outcome: markers.outcome };
         let mut tasks = JoinSet::new();
         for group in markers.participants.groups.iter().cloned() {
             let groups = self.groups.clone();
-            let outcome = markers.outcome;
-            let producer_id = markers.transaction.producer_id;
-            let epoch = markers.producer_epoch;
-            let coordinator_epoch = markers.coordinator_epoch;
             tasks.spawn(async move {
-                let ended = groups.end_transaction(&group, producer_id, epoch, coordinator_epoch, outcome).await;
-                let has_ended = has_ended(&group, producer_id, &ended);
+                let has_ended = has_ended(&group, producer.id, &groups.end_transaction(&group, marker).await);
                 (group, has_ended)
             });
         }

@@ -7,7 +7,7 @@ use levada_model::{Operation, Resource, limits};
 
 use crate::call::Call;
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 
 /// What one entry of a request changes, or why it is invalid.
 pub(super) type Planned = Result<Vec<AccessChange>, Failure>;
@@ -51,8 +51,4 @@ pub(super) async fn store_changes(call: &Call<'_>, changes: &[AccessChange]) -> 
 pub(super) fn user(name: &str) -> Result<Subject, Failure> {
     let subject = Subject::new(name).map_err(invalid)?;
     if subject.is_principal() { Ok(subject) } else { Err(invalid(format!("{subject} is not the name of one user"))) }
-}
-
-pub(super) fn invalid(message: impl std::fmt::Display) -> Failure {
-    Failure::new(ErrorCode::INVALID_REQUEST, message)
 }

@@ -5,8 +5,7 @@ use std::ops::Range;
 use levada_engine::{Acknowledgement, DEFAULT_REJECT_REASON};
 use levada_model::Offset;
 
-use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 use crate::messages::share_fetch::AcknowledgementBatch;
 
 // The types of acknowledgements. With a gap, the client says that an offset has no record.
@@ -59,8 +58,4 @@ fn kind(number: i8, may_renew: bool) -> Result<Acknowledgement, Failure> {
             Err(invalid(format!("invalid type {number} of an acknowledgement: expected 0 to 3, or 4 with IsRenewAck")))
         }
     }
-}
-
-fn invalid(message: String) -> Failure {
-    Failure::new(ErrorCode::INVALID_REQUEST, message)
 }

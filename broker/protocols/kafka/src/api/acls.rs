@@ -9,9 +9,9 @@ use levada_access::{AccessChange, AccessImage, Grant, Pattern, Subject, SubjectK
 use levada_model::{Operation, ResourceKind};
 use tokio::task::coop::consume_budget;
 
-use super::access::{Planned, begin_change, describe_access, invalid, store, store_changes, user};
+use super::access::{Planned, begin_change, describe_access, store, store_changes, user};
 use crate::call::Call;
-use crate::failure::{Failure, code_and_message};
+use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::{create_acls, delete_acls, describe_acls};
 
 /// In a filter, for each of its numbers.

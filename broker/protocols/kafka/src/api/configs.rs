@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use levada_engine::{AlterTopic, TopicDescription};
-use levada_model::{GroupName, Operation, QueueConfig, Resource};
+use levada_model::{CollectTree, GroupName, Operation, QueueConfig, Resource};
 use serde_json::Value;
 
 use super::names::{code_of, group_name, once_each};
@@ -12,7 +12,7 @@ use super::settings::{self, ASSIGNOR, CLEANUP_POLICY, REPLICATION_FACTOR, SESSIO
 use super::topics::change_topic;
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
-use crate::failure::{Failure, code_and_message};
+use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::{
     alter_configs, describe_configs, incremental_alter_configs as incremental, list_config_resources,
 };
@@ -63,7 +63,7 @@ pub(super) async fn describe_configs(
         let result = if seen.insert((resource_type, resource_name.clone())) {
             describe(call, resource_type, &resource_name).await
         } else {
-            Err(Failure::new(ErrorCode::INVALID_REQUEST, "the request names this resource twice"))
+            Err(invalid("the request names this resource twice"))
         };
         let (error_code, error_message) = code_and_message(&result);
         let mut configs = result.unwrap_or_default();
@@ -187,12 +187,10 @@ async fn describe(
             ))
         }
         BROKER if name == node.to_string() => Ok(settings::of_broker(call)),
-        BROKER if !name.is_empty() => {
-            Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("this is node {node}, not {name}")))
-        }
+        BROKER if !name.is_empty() => Err(invalid(format!("this is node {node}, not {name}"))),
         // These have no settings here. A broker without a name stands for what clients have set for all brokers.
         BROKER | BROKER_LOGGER | CLIENT_METRICS => Ok(Vec::new()),
-        _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("unknown resource type {resource_type}"))),
+        _ => Err(invalid(format!("unknown resource type {resource_type}"))),
     }
 }
 
@@ -200,7 +198,7 @@ async fn alter(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failu
     let Alteration { resource_type, name, operations, validate_only, .. } = *alteration;
     let mut names = HashSet::new();
     if let Some(repeated) = operations.iter().find(|operation| !names.insert(&operation.name)) {
-        return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("{} is changed twice", repeated.name)));
+        return Err(invalid(format!("{} is changed twice", repeated.name)));
     }
     if resource_type == BROKER {
         call.authorize(Operation::Alter, Resource::Cluster)?;
@@ -219,7 +217,7 @@ async fn alter(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failu
 
 fn topic_change(topic: &TopicDescription, alteration: &Alteration<'_>) -> Result<AlterTopic, Failure> {
     let reset = topic.config.keys().filter(|name| alteration.resets_others && *name != REPLICATION_FACTOR);
-    let mut config: Changes = reset.map(|name| (name.clone(), None)).collect();
+    let mut config: Changes = reset.map(|name| (name.clone(), None)).collect_tree();
     for operation in alteration.operations {
         config.insert(operation.name.clone(), new_value(topic, operation)?);
     }
@@ -316,6 +314,6 @@ fn new_value(topic: &TopicDescription, config: &incremental::AlterableConfig) ->
         APPEND | SUBTRACT => {
             Err(Failure::new(ErrorCode::INVALID_CONFIG, format!("{name} is not a list; set its whole value")))
         }
-        other => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("unknown operation {other} for {name}"))),
+        other => Err(invalid(format!("unknown operation {other} for {name}"))),
     }
 }

@@ -10,7 +10,7 @@ use levada_model::{TopicId, limits};
 use super::names::{group_name, host, instance_id, member_id, per_topic};
 use crate::call::{Call, partition_index, topic_name};
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 use crate::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
 
 pub(super) async fn consumer_group_heartbeat(call: &Call<'_>, mut request: Request) -> Response {
@@ -51,7 +51,7 @@ async fn send(call: &Call<'_>, request: &Request) -> Result<Option<ConsumerAssig
 }
 
 fn heartbeat(call: &Call<'_>, request: &Request) -> Result<ConsumerHeartbeat, Failure> {
-    let action = action(request).map_err(|message| Failure::new(ErrorCode::INVALID_REQUEST, message))?;
+    let action = action(request).map_err(invalid)?;
     // A topic with an invalid name is like any other that does not exist.
     let topics = request
         .subscribed_topic_names

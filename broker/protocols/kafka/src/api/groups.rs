@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use levada_engine::{GroupError, GroupState, KafkaGroup, KafkaMember, KafkaSubscription, QueueError, TopicPartition};
-use levada_model::{Resource, TopicName};
+use levada_model::{CollectTree, Resource, TopicName};
 
 use super::brokers::{Brokers, CoordinatorKey};
 use super::names::{code_of, distinct, group_name};
@@ -146,7 +146,7 @@ pub(super) fn operations(call: &Call<'_>, group: &str, is_requested: bool) -> i3
 }
 
 fn lowercase(filter: &[String]) -> BTreeSet<String> {
-    filter.iter().map(|name| name.to_ascii_lowercase()).collect()
+    filter.iter().map(|name| name.to_ascii_lowercase()).collect_tree()
 }
 
 fn is_selected(filter: &BTreeSet<String>, name: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use levada_engine::{PartitionDescription, TopicDescription, TopicError};
-use levada_model::{Resource, limits};
+use levada_model::{CollectTree, Resource, limits};
 use uuid::Uuid;
 
 use super::brokers::{Brokers, broker_ids};
@@ -50,7 +50,7 @@ pub(super) async fn metadata(call: &Call<'_>, request: Request) -> Response {
 pub(super) async fn describe_topic_partitions(call: &Call<'_>, request: paged::Request) -> paged::Response {
     call.catch_up().await;
     let brokers = Brokers::new(call);
-    let mut names: BTreeSet<_> = request.topics.into_iter().map(|topic| topic.name).collect();
+    let mut names: BTreeSet<_> = request.topics.into_iter().map(|topic| topic.name).collect_tree();
     if names.is_empty() {
         names.extend(call.all_topics().into_iter().map(|topic| topic.name.into()));
     }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::call::{Call, partition_index};
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 
 pub(super) fn group_name(name: &str) -> Result<GroupName, Failure> {
     GroupName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_GROUP_ID, error))
@@ -33,7 +33,7 @@ pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
 /// Some clients send an empty text instead of null.
 pub(super) fn instance_id(id: Option<&str>) -> Result<Option<InstanceId>, Failure> {
     let id = id.filter(|id| !id.is_empty()).map(InstanceId::new);
-    id.transpose().map_err(|error| Failure::new(ErrorCode::INVALID_REQUEST, error))
+    id.transpose().map_err(invalid)
 }
 
 /// A negative generation becomes one that no group has.
@@ -51,7 +51,7 @@ pub(super) fn host(call: &Call<'_>) -> String {
 }
 
 pub(super) fn transactional_id(id: &str) -> Result<TransactionalId, Failure> {
-    TransactionalId::new(id).map_err(|error| Failure::new(ErrorCode::INVALID_REQUEST, error))
+    TransactionalId::new(id).map_err(invalid)
 }
 
 pub(super) fn transaction(id: &str, is_older: bool) -> Result<KafkaTransaction, Failure> {
@@ -129,7 +129,7 @@ pub(super) fn once_each<T, K: Ord>(changes: Vec<T>, subject: fn(&T) -> K) -> Vec
     let first = changes.into_iter().filter_map(|change| {
         let checked = match counts.remove(&subject(&change))? {
             1 => Ok(()),
-            count => Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("the request names it {count} times"))),
+            count => Err(invalid(format!("the request names it {count} times"))),
         };
         Some((change, checked))
     });

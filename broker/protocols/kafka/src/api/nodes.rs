@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use levada_model::{Operation, Resource};
+use levada_model::{Operation, Resource, ordered};
 
 use super::APIS;
 use super::brokers::{Brokers, CoordinatorKey};
@@ -10,7 +10,7 @@ use super::names::{group_name, transactional_id};
 use crate::call::Call;
 use crate::codec::{Api, ApiRequest};
 use crate::error_code::ErrorCode;
-use crate::failure::{Failure, code_and_message};
+use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use crate::messages::{api_versions, describe_cluster, describe_log_dirs, find_coordinator, produce};
 
@@ -26,7 +26,7 @@ pub(super) async fn api_versions(_: &Call<'_>, _: api_versions::Request) -> api_
     // Java ignores the features if their epoch is negative.
     let mut response = api_versions::Response { finalized_features_epoch: 0, ..Default::default() };
     response.api_keys.extend(APIS.iter().map(|api| offered(api)));
-    response.api_keys.sort_by_key(|api| api.api_key);
+    ordered::sort_by_key(&mut response.api_keys, |api| api.api_key);
     for (name, level) in FEATURES {
         let name = name.to_owned();
         response.supported_features.push(SupportedFeatureKey {
@@ -134,7 +134,7 @@ async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: Stri
         }
         other => {
             let message = format!("invalid key type {other}: expected 0 (group) or 1 (transaction)");
-            Err(Failure::new(ErrorCode::INVALID_REQUEST, message))
+            Err(invalid(message))
         }
     };
     let (error_code, error_message) = code_and_message(&found);

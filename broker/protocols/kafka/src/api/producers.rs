@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_engine::{TransactionOutcome, TransactionState, TransactionalIdView, select_by_pattern};
+use levada_model::CollectTree;
 use tokio::task::coop::consume_budget;
 
 use super::brokers::{Brokers, CoordinatorKey};
@@ -72,8 +73,8 @@ pub(super) async fn list_transactions(
 ) -> list_transactions::Response {
     let ids = list(call, request.duration_filter, request.transactional_id_pattern).await;
     let error_code = code_of(&ids);
-    let states: BTreeSet<_> = request.state_filters.into_iter().collect();
-    let producers: BTreeSet<_> = request.producer_id_filters.into_iter().collect();
+    let states: BTreeSet<_> = request.state_filters.into_iter().collect_tree();
+    let producers: BTreeSet<_> = request.producer_id_filters.into_iter().collect_tree();
     let transaction_states = ids
         .into_iter()
         .flatten()

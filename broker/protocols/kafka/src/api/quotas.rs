@@ -6,10 +6,10 @@ use std::num::NonZeroU64;
 use levada_access::{AccessChange, Quota, Subject, SubjectKind};
 use levada_model::limits::JSON_INTEGER_MAX;
 
-use super::access::{Planned, begin_change, describe_access, invalid, store, user};
+use super::access::{Planned, begin_change, describe_access, store, user};
 use crate::call::Call;
 use crate::codec::Float;
-use crate::failure::{Failure, code_and_message};
+use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::{alter_client_quotas as alter, describe_client_quotas as describe};
 
 const USER: &str = "user";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{ConfigKey, KafkaSetting, QueueConfig, limits};
+use levada_model::{ConfigKey, KafkaSetting, QueueConfig, limits, ordered};
 use serde_json::Value;
 
 use super::nodes::log_dir;
@@ -105,7 +105,7 @@ pub(super) fn of_topic(set: &BTreeMap<String, Value>, effective: &BTreeMap<Strin
             settings.push(Setting { documentation: Some(effect.to_owned()), ..setting(name, &values) });
         }
     }
-    settings.sort_by(|a, b| a.name.cmp(&b.name));
+    ordered::sort_by(&mut settings, |a, b| a.name.cmp(&b.name));
     settings
 }
 

@@ -16,7 +16,7 @@ use super::names::{group_name, member_id, per_topic};
 use crate::call::{Call, partition_index, wait_time};
 use crate::codec::Records;
 use crate::error_code::ErrorCode;
-use crate::failure::{Failure, code_and_message};
+use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::share_acknowledge as acknowledge;
 use crate::messages::share_fetch::{
     AcknowledgementBatch, AcquiredRecords, LeaderIdAndEpoch, PartitionData, Request, Response,
@@ -107,7 +107,7 @@ async fn serve(
     }
     let mode = request.share_acquire_mode;
     if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&mode) {
-        return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("invalid acquire mode {mode}: expected 0 or 1")));
+        return Err(invalid(format!("invalid acquire mode {mode}: expected 0 or 1")));
     }
     let member = member_id(request.member_id.as_deref().unwrap_or_default())
         .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?;

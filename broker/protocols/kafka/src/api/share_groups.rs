@@ -9,7 +9,7 @@ use super::groups::{by_topic, operations, share_state_name};
 use super::names::{distinct, group_name, host, member_id, per_topic};
 use crate::call::{Call, topic_name};
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, invalid};
 use crate::messages::{share_group_describe as describe, share_group_heartbeat as heartbeat};
 
 /// What tools show as the assignor: each member gets all partitions of its topics.
@@ -69,7 +69,7 @@ async fn send(call: &Call<'_>, request: &heartbeat::Request) -> Result<Option<Sh
     let heartbeat = ShareHeartbeat {
         member_id: member_id(&request.member_id)
             .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?,
-        action: action(request).map_err(|message| Failure::new(ErrorCode::INVALID_REQUEST, message))?,
+        action: action(request).map_err(invalid)?,
         client: call.client_id.clone(),
         host: host(call),
         principal: None,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{QueueError, ShareOffset, TopicPartition};
-use levada_model::{GroupName, Offset, Operation, Resource, TopicId, TopicName};
+use levada_model::{CollectTree, GroupName, Offset, Operation, Resource, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::names::{find_partition, group_name, learn_topic};
@@ -51,7 +51,7 @@ async fn describe_offsets(
         found => found?,
     };
     let topics = topics.unwrap_or_else(|| all_topics(&offsets));
-    let offsets: BTreeMap<_, _> = offsets.iter().map(|offset| (offset.partition, offset)).collect();
+    let offsets: BTreeMap<_, _> = offsets.iter().map(|offset| (offset.partition, offset)).collect_tree();
     let topics = topics.into_iter().map(|describe::RequestTopic { topic_name, partitions }| {
         let topic = call.topic(&topic_name, Uuid::nil());
         let partitions = partitions.into_iter().map(|partition_index| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_engine::{AlterTopic, CreateTopic, OffsetQuery, TopicDescription, TopicError};
-use levada_model::{NodeId, Offset, Operation, Principal, Resource, TopicName};
+use levada_model::{CollectTree, NodeId, Offset, Operation, Principal, Resource, TopicName};
 use tokio::task::coop::consume_budget;
 use uuid::Uuid;
 
@@ -186,7 +186,7 @@ fn layout(call: &Call<'_>, topic: &CreatableTopic) -> Result<Layout, Failure> {
         }),
         (-1, -1, all) => {
             let by_number: BTreeMap<_, _> =
-                all.iter().map(|assignment| (assignment.partition_index, &assignment.broker_ids)).collect();
+                all.iter().map(|assignment| (assignment.partition_index, &assignment.broker_ids)).collect_tree();
             let assignments: Vec<_> = by_number.range(0..all.len() as i32).map(|(_, ids)| node_ids(ids)).collect();
             let factor = all[0].broker_ids.len().max(1);
             check_replicas(call, &assignments, all.len(), factor)?;

@@ -9,8 +9,8 @@ use uuid::Uuid;
 use super::names::{code_of, find_partition, group_name, learn_topic, pair, transaction, transactional_id};
 use crate::call::Call;
 use crate::error_code::ErrorCode;
-use crate::failure::Failure;
 use crate::failure::transactions::TransactionCodes;
+use crate::failure::{Failure, invalid};
 use crate::messages::{add_offsets_to_txn, add_partitions_to_txn, end_txn, init_producer_id};
 
 /// From this version on, EndTxn follows KIP-890.
@@ -93,7 +93,7 @@ async fn init_transactional(
     let old = match (request.producer_id, request.producer_epoch) {
         (..0, _) => None,
         (id, epoch @ 0..) => Some(pair(id, epoch)),
-        _ => return Err(Failure::new(ErrorCode::INVALID_REQUEST, "a producer id needs an epoch")),
+        _ => return Err(invalid("a producer id needs an epoch")),
     };
     // Older admin clients fence producers with a timeout of 1 ms.
     let timeout_ms = u64::try_from(request.transaction_timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);

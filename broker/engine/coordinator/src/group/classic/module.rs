@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{Assignment, AssignorError, AssignorInput, AssignorMember, AssignorTopic, TopicPartition};
-use levada_model::{MemberId, ModuleRef, PartitionIndex, TopicName, limits};
+use levada_model::{CollectTree, MemberId, ModuleRef, PartitionIndex, TopicName, limits};
 
 use super::Phase;
 use super::consumer_protocol::{self, Partitions};
@@ -20,7 +20,7 @@ use crate::group::rebalance::{assignor_topic, checked};
 use crate::group::{Context, Group, Timer};
 use crate::records::ClassicMemberRecord;
 use crate::timers::after;
-use crate::{AssignTask, AssignorFallback, ClassicView, TopicsView};
+use crate::{AssignTask, AssignorFallback, ClassicView, TopicsView, split_vote};
 
 /// The protocols whose assignments a module replaces. Their members read exactly the partitions that they are given.
 /// Others, such as `stream` of Kafka Streams, repeat the assignment in their user data.
@@ -199,8 +199,7 @@ impl Group {
     /// The group's setting, if it names a module that replaces the leader's assignments.
     fn governing_module<'a>(&self, setting: Option<&'a Arc<str>>, topics: &dyn TopicsView) -> Option<&'a Arc<str>> {
         let setting = setting?;
-        // The config follows a space.
-        let is_module = setting.split(' ').next().and_then(ModuleRef::in_setting).is_some();
+        let is_module = ModuleRef::in_setting(split_vote(setting).0).is_some();
         let has_protocol = self.classic_view(None)?.has_module_protocol();
         (is_module && has_protocol && topics.has_classic_assignors()).then_some(setting)
     }
@@ -236,7 +235,9 @@ impl Group {
     /// The subscribed topics that exist. The broker's own topics do not exist for Kafka's clients.
     fn subscribed_classic_topics(&self, topics: &dyn TopicsView) -> BTreeMap<TopicName, AssignorTopic> {
         let names = self.classic_topics().unwrap_or_default().into_iter().filter(|name| !name.is_internal());
-        names.filter_map(|name| topics.topic(&name).map(|info| (name.clone(), assignor_topic(&name, &info)))).collect()
+        names
+            .filter_map(|name| topics.topic(&name).map(|info| (name.clone(), assignor_topic(&name, &info))))
+            .collect_tree()
     }
 
     /// Whether the assignment is the module's final one, but lacks a partition.
@@ -245,7 +246,7 @@ impl Group {
             return false;
         }
         let assigned: BTreeSet<_> =
-            self.classic.members.iter().flat_map(|(_, member)| flatten(stored_partitions(member))).collect();
+            self.classic.members.iter().flat_map(|(_, member)| flatten(stored_partitions(member))).collect_tree();
         self.subscribed_classic_topics(topics).into_iter().any(|(name, topic)| {
             topic.partitions.iter().any(|partition| !assigned.contains(&(name.clone(), partition.partition)))
         })
@@ -351,7 +352,7 @@ fn replace_assignments(
             }
         }
     }
-    let names: BTreeMap<_, _> = input.topics.iter().map(|topic| (topic.topic, &topic.name)).collect();
+    let names: BTreeMap<_, _> = input.topics.iter().map(|topic| (topic.topic, &topic.name)).collect_tree();
     let mut assignments = Assignments::new();
     for (AssignorMember { member_id, .. }, wanted) in input.members.iter().zip(&target.assignment) {
         let mut granted = Partitions::new();

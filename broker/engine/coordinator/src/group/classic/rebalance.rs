@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use levada_model::{InstanceId, MemberId, limits};
+use levada_model::{CollectTree, InstanceId, MemberId, limits};
 
 use super::module::Assignments;
 use super::{Phase, assert_bounded, respond_join, respond_sync};
@@ -79,7 +79,7 @@ impl Group {
         }
         let is_shared =
             join.protocols.iter().any(|protocol| others.iter().all(|member| member.metadata(&protocol.name).is_some()));
-        let distinct = join.protocols.iter().map(|protocol| &protocol.name).collect::<BTreeSet<_>>().len();
+        let distinct = join.protocols.iter().map(|protocol| &protocol.name).collect_tree::<BTreeSet<_>>().len();
         if of_this_kind && same_type && is_shared && distinct == join.protocols.len() {
             Ok(())
         } else {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
 use levada_engine_errors::ClusterError;
-use levada_model::{Feature, NodeId, TopicId};
+use levada_model::{CollectTree, Feature, NodeId, TopicId};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use levada_topic_catalog::Topic;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -41,7 +41,8 @@ pub(crate) async fn may_be_compacted(context: &Context, topic: &Topic) -> Result
         return Ok(image.is_compacted());
     }
     let replicas = image.rows().flat_map(|(_, row)| row.replicas.iter().copied());
-    let others: BTreeSet<NodeId> = replicas.filter(|node| *node != context.node() && nodes.is_live(*node)).collect();
+    let others: BTreeSet<NodeId> =
+        replicas.filter(|node| *node != context.node() && nodes.is_live(*node)).collect_tree();
     // An older node does not know the earlier passes of a restored log. A restore begins with an unclean election.
     let may_be_restored = image.is_compacted() && image.rows().any(|(_, row)| row.unclean.is_some());
     if may_be_restored && !others.is_empty() && !nodes.has(Feature::Removals) {

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_engine_errors::{ClusterError, TopicError};
-use levada_model::{NodeId, PartitionIndex, TopicName};
+use levada_model::{CollectTree, NodeId, PartitionIndex, TopicName, ordered};
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use levada_topic_catalog::{TopicState, refresh_marks};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -74,7 +74,7 @@ impl Compaction {
             all.partitions
                 .extend(compacted.partitions.into_iter().filter(|result| leads(&state, node, result.partition)));
         }
-        all.partitions.sort_by_key(|result| result.partition);
+        ordered::sort_by_key(&mut all.partitions, |result| result.partition);
         Ok(all)
     }
 
@@ -97,7 +97,7 @@ impl Compaction {
         for (node, states) in nodes.into_iter().zip(responses) {
             all.extend(states.into_iter().flatten().filter(|(index, _)| leads(&state, node, *index)));
         }
-        all.sort_by_key(|(index, _)| *index);
+        ordered::sort_by_key(&mut all, |(index, _)| *index);
         Ok(all)
     }
 
@@ -111,7 +111,7 @@ impl Compaction {
     }
 
     fn other_nodes(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
-        nodes.filter(|node| *node != self.context.node()).collect()
+        nodes.filter(|node| *node != self.context.node()).collect_tree()
     }
 }
 

@@ -7,13 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_metadata::Image;
 use levada_model::Offset;
 use levada_node_context::Context;
 use levada_object_store::StoreError;
 use levada_partition::Partition;
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{boxed, join_all, run_blocking};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use levada_metadata::Image;
 use levada_model::{Offset, PartitionIndex, TopicId};
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 

@@ -7,15 +7,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, Feature, LeaderEpoch, MemoryBudget, NodeId, Offset, PartitionIndex};
+use levada_model::{Backoff, Feature, LeaderEpoch, MemoryBudget, NodeId, Offset, PartitionIndex, ordered};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_threads::{WatchedValue, boxed, run_blocking};
+use levada_threads::{WatchedValue, boxed, join_all, run_blocking};
 use levada_topic_catalog::{Topic, Visits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -159,7 +158,7 @@ impl Uploader {
         let asked = nodes.into_iter().map(|node| self.context.ask(node, &ReadFailedUploads, ANSWER_WAIT_MAX));
         let mut failed: Vec<_> = join_all(asked).await.into_iter().flatten().flatten().collect();
         failed.extend(self.failed_here());
-        failed.sort_unstable();
+        ordered::sort(&mut failed);
         failed
     }
 

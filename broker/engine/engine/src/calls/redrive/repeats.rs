@@ -10,7 +10,7 @@ use levada_engine_errors::{RedriveError, TopicError};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Flaw, Image, ResultUpdate, SourcePosition, StartPosition};
 use levada_model::dead_letter::{is_whole_request, reset_epoch, was_never_stored};
-use levada_model::{Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
+use levada_model::{CollectTree, Feature, GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use levada_threads::boxed;
 
 use super::{Letter, NO_DIGEST, Original, Run};
@@ -121,7 +121,7 @@ impl Run<'_> {
         let has_missed = if is_new_topic { began_in_present_topic } else { began_after };
         let others =
             readers.iter().filter(|reader| Some(*reader) != rejecter && !has_missed(&image, reader, to, letter));
-        let others: BTreeSet<_> = others.cloned().collect();
+        let others: BTreeSet<_> = others.cloned().collect_tree();
         let cause = Cause { topic: to.clone(), rejecter: rejecter.cloned(), has_first_copy };
         Ok((has_first_copy || !others.is_empty()).then_some(Repeat { cause, others }))
     }
@@ -184,7 +184,7 @@ impl Run<'_> {
 
     fn describe_readers(&self, readers: &BTreeSet<KnownReader>) -> Vec<String> {
         let access = &self.engine.parts.context.access;
-        let names: BTreeSet<_> = readers.iter().map(|reader| reader.describe(access, self.who)).collect();
+        let names: BTreeSet<_> = readers.iter().map(|reader| reader.describe(access, self.who)).collect_tree();
         names.into_iter().collect()
     }
 

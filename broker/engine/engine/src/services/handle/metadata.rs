@@ -9,7 +9,7 @@ use levada_api::FailedUpload;
 use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
-use levada_model::{ClusterError, NodeId, PartitionIndex, Principal, TopicId};
+use levada_model::{ClusterError, CollectTree, NodeId, PartitionIndex, Principal, TopicId};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, EngineStore};
 use levada_partition::FenceError;
 use levada_threads::boxed;
@@ -149,7 +149,7 @@ impl EngineHandle {
         let here = timeout(wait, async { self.services.get()?.upgrade()?.follow_backup(step.clone()).await });
         let (here, others) = join(here, self.ask_others(&step, wait)).await;
         let answers = others.into_iter().map(|(node, answer)| (node, answer.ok())).chain([(self.node(), here.ok())]);
-        answers.filter_map(|(node, answer)| Some((node, answer??))).collect()
+        answers.filter_map(|(node, answer)| Some((node, answer??))).collect_tree()
     }
 
     /// Uploads records again from the disk of a replica, on whatever node.

@@ -14,7 +14,7 @@ use levada_access_control::Access;
 use levada_api::RedriveRange;
 use levada_metadata::{Image, StartPosition, Then};
 use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
-use levada_model::{InletName, Operation, Principal, Record, Resource, Timestamp, TopicName, limits};
+use levada_model::{CollectTree, InletName, Operation, Principal, Record, Resource, Timestamp, TopicName, limits};
 
 use crate::write::produce::ProduceRecord;
 
@@ -91,7 +91,7 @@ impl Origins {
         if named.is_none() && !access.needs_login() {
             return Self::Any;
         }
-        let mut origins: BTreeSet<_> = named.into_iter().collect();
+        let mut origins: BTreeSet<_> = named.into_iter().collect_tree();
         let rule = Then::DeadLetter(Some(topic.clone()));
         for processor in image.processors.values().filter(|processor| processor.spec.on_error.then == rule) {
             let owner = access.owner(&processor.owner);

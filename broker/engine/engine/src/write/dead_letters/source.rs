@@ -9,7 +9,7 @@ use bytes::Bytes;
 use levada_engine_errors::{FetchError, GroupError};
 use levada_model::{
     GroupName, Header, ModuleRef, Offset, PartitionIndex, Principal, Record, Timestamp, TopicId, TopicName,
-    dead_letter, limits,
+    dead_letter, limits, ordered,
 };
 use levada_node_context::Context;
 use levada_partition::Isolation;
@@ -56,7 +56,7 @@ pub(super) async fn read_letters(
     topics: &BTreeMap<TopicName, TopicId>,
 ) -> Result<Vec<Letter>, GroupError> {
     let mut order: Vec<_> = (0..reject.records.len()).collect();
-    order.sort_by_key(|i| &reject.records[*i]);
+    ordered::sort_by_key(&mut order, |i| &reject.records[*i]);
     let mut letters = BTreeMap::new();
     let mut missing = BTreeMap::new();
     let mut size_bytes = 0;

@@ -13,7 +13,7 @@ use levada_extension::{
 };
 use levada_log::{BatchBuf, RecordsError};
 use levada_metadata::ModuleUse;
-use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered};
 use levada_module_registry::{Emits, JudgedFront, ModuleUser};
 use levada_node_context::Context;
 use levada_reads::call_section;
@@ -139,7 +139,7 @@ pub(super) async fn validate(
         return Ok(());
     }
     context.counters.records_rejected.add(rejected.len() as u64);
-    rejected.sort_by_key(|(index, _)| *index);
+    ordered::sort_by_key(&mut rejected, |(index, _)| *index);
     Err(ProduceError::Records(rejected))
 }
 
