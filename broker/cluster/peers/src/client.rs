@@ -23,7 +23,7 @@ pub trait PeerCall: Serialize + DeserializeOwned {
     /// Whether the call may come from a node of another cluster.
     const BETWEEN_CLUSTERS: bool = false;
     /// What the other node returns; a `Result` if the call can fail there.
-    type Response: Serialize + DeserializeOwned;
+    type Response: Serialize + DeserializeOwned + Send;
 }
 
 /// A call that arrived and passed the checks.
