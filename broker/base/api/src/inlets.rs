@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::SecretText;
-use crate::strict::{object_if_there, secret_if_there, unique_names, whole_if_there};
+use crate::strict::{self, object_if_there, secret_if_there, unique_names, whole_if_there};
+use crate::{Problem, SecretText};
 
 /// The definition of an inlet: an ingest endpoint that verifies one sender's requests and stores their events in a
 /// topic. Several fields take a *location* in the request: `header:NAME`, `query:NAME`, `body:POINTER` or, for each
@@ -275,6 +275,14 @@ impl InletHealth {
 }
 
 impl PutInlet {
+    /// Reads a definition that a user has written.
+    ///
+    /// # Errors
+    /// As [`strict::from_json`].
+    pub fn from_body(body: &[u8]) -> Result<Self, Problem> {
+        strict::from_json(body)
+    }
+
     /// The definition as the broker stores and returns it.
     #[must_use]
     pub fn without_secret(&self) -> Self {

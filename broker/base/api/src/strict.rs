@@ -6,6 +6,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 
+use levada_model::CollectTree;
 use levada_model::limits::JSON_INTEGER_MAX;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, Visitor};
@@ -176,7 +177,7 @@ pub(crate) fn objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializ
 pub(crate) fn named_objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, T>, D::Error> {
-    Ok(unique_names(deserializer)?.into_iter().map(|(name, Object(item))| (name, item)).collect())
+    Ok(unique_names(deserializer)?.into_iter().map(|(name, Object(item))| (name, item)).collect_tree())
 }
 
 /// An integer that is read with [`whole`], for use as a type.

@@ -20,6 +20,9 @@ pub(crate) use records::{Item, LineRecord, RecordArgs};
 
 use crate::output::note;
 
+/// The pairs of quotes that a pasted text may have around it.
+pub(crate) const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
+
 /// The name of standard input where a file is expected.
 pub(crate) const STDIN: &str = "-";
 

@@ -35,7 +35,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 use self::modules::ModuleMetrics;
 use self::queues::QueueMetrics;
@@ -73,32 +73,21 @@ pub(crate) struct RecentSeries(Mutex<Option<(RequestLabels, Counter, Histogram)>
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RequestLabels {
-    method: MethodLabel,
+    method: &'static str,
     route: Route,
     status: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RouteLabels {
-    method: MethodLabel,
+    method: &'static str,
     route: Route,
 }
 
 /// A method with routes, or `other`: clients cannot create time series by inventing methods.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct MethodLabel(&'static str);
-
-impl From<&Method> for MethodLabel {
-    fn from(method: &Method) -> Self {
-        let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
-        Self(known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other"))
-    }
-}
-
-impl EncodeLabelValue for MethodLabel {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
-        self.0.encode(encoder)
-    }
+fn method_label(method: &Method) -> &'static str {
+    let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+    known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other")
 }
 
 /// The template of a route; none if no route matches.
@@ -157,6 +146,12 @@ impl Drop for GaugeGuard {
     }
 }
 
+fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
 fn histogram() -> Histogram {
     Histogram::new(BUCKETS)
 }
@@ -164,42 +159,28 @@ fn histogram() -> Histogram {
 impl Metrics {
     pub(crate) fn new(commit: Option<&'static str>) -> Self {
         let mut registry = Registry::with_prefix("levada");
-        let requests = Family::default();
+        let requests = register(&mut registry, "http_requests", "HTTP requests answered");
         let durations = Family::new_with_constructor(histogram as fn() -> Histogram);
-        let in_flight = Gauge::default();
-        let connections = Gauge::default();
-        let websockets = Gauge::default();
-        let subscriptions = Gauge::default();
-        registry.register("http_requests", "HTTP requests answered", requests.clone());
-        registry.register(
-            "http_request_duration_seconds",
-            "Time from receiving the request headers to sending the response headers",
-            durations.clone(),
-        );
-        registry.register(
-            "http_requests_in_flight",
-            "HTTP requests whose response has not started yet",
-            in_flight.clone(),
-        );
-        registry.register("http_connections", "Open HTTP connections", connections.clone());
-        let streams = Gauge::default();
-        registry.register("http_streams", "Open event streams, WebSockets and push queries", streams.clone());
-        let refused_streams = Counter::default();
+        let help = "Time from receiving the request headers to sending the response headers";
+        registry.register("http_request_duration_seconds", help, durations.clone());
+        let help = "HTTP requests whose response has not started yet";
+        let in_flight = register(&mut registry, "http_requests_in_flight", help);
+        let connections = register(&mut registry, "http_connections", "Open HTTP connections");
+        let streams = register(&mut registry, "http_streams", "Open event streams, WebSockets and push queries");
         let help = "Streams and long polls refused to keep connections available for other requests";
-        registry.register("http_refused_streams", help, refused_streams.clone());
-        registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
-        registry.register("websocket_subscriptions", "Open WebSocket subscriptions", subscriptions.clone());
-        let failed_logins = Counter::default();
-        let exceeded_quotas = Family::<QuotaLabels, Counter>::default();
-        registry.register("http_failed_logins", "Failed authentication attempts", failed_logins.clone());
-        registry.register("http_exceeded_quotas", "Requests rejected by a quota", exceeded_quotas.clone());
+        let refused_streams = register(&mut registry, "http_refused_streams", help);
+        let websockets =
+            register(&mut registry, "websockets", "Open WebSockets, which are also counted as connections");
+        let subscriptions = register(&mut registry, "websocket_subscriptions", "Open WebSocket subscriptions");
+        let failed_logins = register(&mut registry, "http_failed_logins", "Failed authentication attempts");
+        let exceeded_quotas: Family<QuotaLabels, Counter> =
+            register(&mut registry, "http_exceeded_quotas", "Requests rejected by a quota");
         for quota in Quota::ALL {
             // An alert sees the first increase only of a series that exists.
             exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc_by(0);
         }
-        let rejected_writes = Family::<CauseLabels, Counter>::default();
         let help = "Writes rejected in whole or in part, counted once for each error code";
-        registry.register("http_rejected_writes", help, rejected_writes.clone());
+        let rejected_writes: Family<CauseLabels, Counter> = register(&mut registry, "http_rejected_writes", help);
         rejected_writes.get_or_create(&CauseLabels { code: ErrorCode::InvalidRecord.as_str() }).inc_by(0);
         let build = [
             ("version".into(), env!("CARGO_PKG_VERSION").into()),
@@ -244,7 +225,7 @@ impl Metrics {
         status: StatusCode,
         took: Duration,
     ) {
-        let labels = RequestLabels { method: method.into(), route: Route(route), status: status.as_u16() };
+        let labels = RequestLabels { method: method_label(method), route: Route(route), status: status.as_u16() };
         let mut recent = recent.0.lock();
         recent.take_if(|(known, ..)| *known != labels);
         let (_, requests, durations) = recent.get_or_insert_with(|| {

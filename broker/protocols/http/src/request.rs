@@ -17,7 +17,7 @@ use crate::response::LAST_EVENT_ID;
 pub(crate) use body::{BodyBytes, BodyStream, ModuleBody, memory_full};
 pub(crate) use decompression::compression_of;
 pub(crate) use input::{InputMemory, running_now};
-pub(crate) use json::{JsonBody, LoginBody, OptionalJsonBody, is_json, is_utf16, read_json, with_cause};
+pub(crate) use json::{JsonBody, LoginBody, OptionalJsonBody, is_json, is_utf16, read_json, read_object, with_cause};
 pub(crate) use media::{AcceptsJson, accepts, content_type, require_json, unsupported_media_type};
 pub(crate) use page::{Page, PageParams, cut_page, next_cursor};
 pub(crate) use params::{NoParams, Params, TICKET_PARAMETER, digits, invalid_value, json_integer};

@@ -6,8 +6,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::strict::{secret_if_there, secret_text, unique_names, whole_if_there};
-use crate::{ProcessorStep, SecretText};
+use crate::strict::{self, secret_if_there, secret_text, unique_names, whole_if_there};
+use crate::{Problem, ProcessorStep, SecretText};
 
 /// The definition of a webhook, which posts the records of a queue to a URL.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -54,6 +54,16 @@ pub struct PutWebhook {
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     pub secret: Option<SecretText>,
+}
+
+impl PutWebhook {
+    /// Reads a definition that a user has written.
+    ///
+    /// # Errors
+    /// As [`strict::from_json`].
+    pub fn from_body(body: &[u8]) -> Result<Self, Problem> {
+        strict::from_json(body)
+    }
 }
 
 /// The body of a webhook's requests.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_model::{Compatibility, ProjectMember, SchemaReference, SchemaType};
+use levada_model::{CollectTree, Compatibility, ProjectMember, SchemaReference, SchemaType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -229,7 +229,7 @@ impl PlannedChange {
     /// difference, unless it is null.
     pub fn different_members<'a>(old: &'a Value, new: &'a Value) -> Vec<&'a str> {
         let objects = [old, new].into_iter().filter_map(Value::as_object);
-        let members: BTreeSet<_> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
+        let members: BTreeSet<_> = objects.flat_map(|object| object.keys().map(String::as_str)).collect_tree();
         members.into_iter().filter(|member| old[member] != new[member]).collect()
     }
 

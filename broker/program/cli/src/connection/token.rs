@@ -7,10 +7,10 @@ use levada_model::is_blank;
 
 use super::read_secret;
 use crate::failure::Usage;
+use crate::input::QUOTES;
 
 /// How a token and a JWT begin.
 const PREFIXES: [&str; 2] = ["lvd_", "eyJ"];
-const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
 
 /// The token in the file, else in `LEVADA_TOKEN`.
 pub(super) fn read(file: Option<&Path>) -> Result<Option<String>, Usage> {

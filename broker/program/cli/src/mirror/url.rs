@@ -10,10 +10,9 @@ use levada_api::SecretText;
 use levada_model::CollectTree;
 
 use crate::failure::Usage;
-use crate::input::read_text;
+use crate::input::{QUOTES, read_text};
 
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
-const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’')];
 
 /// The URL in the file of `@FILE`, in the variable of `env:VARIABLE`, or in the argument itself.
 pub(super) fn from_argument(argument: &str) -> Result<SecretText, Usage> {

@@ -14,7 +14,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
     for mut entry in context.manifest.entries("inlets") {
         entry.resolve_json("decoder")?;
         entry.resolve_secret("/secret", context.needs_secrets)?;
-        let put: PutInlet = entry.parse()?;
+        let put = entry.parse_with(PutInlet::from_body)?;
         context.check_topic(sql, &entry, "/topic")?;
         context.check_module(&entry, "/decoder/module")?;
         let old = inlets.iter().find(|inlet| inlet.name == entry.name).map(|inlet| json!(inlet.document));

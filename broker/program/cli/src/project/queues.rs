@@ -175,7 +175,7 @@ fn read_webhook(context: &Context<'_>, entry: &mut Entry<'_>, old: Option<&Webho
             entry.members["headers"][&name] = "".into();
         }
     }
-    let put: PutWebhook = entry.parse()?;
+    let put = entry.parse_with(PutWebhook::from_body)?;
     for index in 0..put.steps.len() {
         context.check_module(entry, &format!("/steps/{index}/transform/module"))?;
     }

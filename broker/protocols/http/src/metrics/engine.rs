@@ -1,9 +1,7 @@
 //! The gauges and counters of the engine and its services, which are read for each request of the page.
 
-use std::fmt;
-
 use levada_engine::{GroupStats, Health};
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -14,16 +12,7 @@ use crate::backend::Backend;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
-    state: StateLabel,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct StateLabel(&'static str);
-
-impl EncodeLabelValue for StateLabel {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
-        self.0.encode(encoder)
-    }
+    state: &'static str,
 }
 
 pub(super) fn registry(
@@ -167,7 +156,7 @@ fn groups(stats: &GroupStats) -> Family<GroupLabels, Gauge> {
         ("reconciling", stats.reconciling),
         ("stable", stats.stable),
     ] {
-        let labels = GroupLabels { state: StateLabel(state) };
+        let labels = GroupLabels { state };
         groups.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
     groups

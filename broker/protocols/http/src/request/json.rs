@@ -27,7 +27,10 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<AppState> for JsonBody<T>
     type Rejection = ProblemResponse;
 
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
-        let object = read_object(request, state, |body| Ok(Box::new(strict::from_json::<T>(body)?))).await?;
+        // All routes share the machine code that reads an object of this one type.
+        let object =
+            read_object::<Box<dyn Any + Send>>(request, state, |body| Ok(Box::new(strict::from_json::<T>(body)?)))
+                .await?;
         Ok(Self(*object.downcast().expect("the parser returns this type")))
     }
 }
@@ -75,14 +78,17 @@ fn check_media_type(request: &Request) -> Result<(), Problem> {
     if is_json(request.headers()) { Ok(()) } else { Err(unsupported_media_type(request.headers(), &[JSON])) }
 }
 
-/// Reads the body of a [`JsonBody`]. It is not generic, so that all routes share its machine code.
-async fn read_object(
+/// Reads a body as [`JsonBody`] does, but with the parser that its type has.
+///
+/// # Errors
+/// 415 if the media type is not JSON, and those of [`read_json`].
+pub(crate) async fn read_object<T: Send + 'static>(
     request: Request,
     state: &AppState,
-    parse: fn(&Bytes) -> Result<Box<dyn Any + Send>, Problem>,
-) -> Result<Box<dyn Any + Send>, Problem> {
+    parse: fn(&[u8]) -> Result<T, Problem>,
+) -> Result<T, Problem> {
     check_media_type(&request)?;
-    let (object, _held) = read_json(request, state, parse).await?;
+    let (object, _held) = read_json(request, state, move |body| parse(body)).await?;
     Ok(object)
 }
 

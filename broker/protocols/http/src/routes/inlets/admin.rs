@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{Request, State};
 use http::StatusCode;
 use levada_api::{Inlet, InletDeliveries, InletHealth, InletList, PutInlet};
 use levada_inlets::options_to_check;
@@ -13,7 +13,7 @@ use crate::backend::Backend;
 use crate::login::Origin;
 use crate::other_nodes::{ReadDeliveries, ReadForgottenIds, ReadInletHealth, ask_others};
 use crate::problems::invalid_field;
-use crate::request::{InletPath, JsonBody, NoParams, Params};
+use crate::request::{InletPath, NoParams, Params, read_object};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{AppState, BackendCall, Caller};
 
@@ -73,7 +73,7 @@ pub(super) async fn put(
 ) -> Result<(StatusCode, Json<Inlet>), ProblemResponse> {
     let is_dry_run = params.flag("dry_run")?;
     params.finish()?;
-    let JsonBody(document) = JsonBody::<PutInlet>::from_request(request, &state).await?;
+    let document = read_object(request, &state, PutInlet::from_body).await?;
     check_options(&options_to_check(&document)?, &state)
         .map_err(|problem| invalid_field("/options", problem.detail))?;
     let (inlet, is_new) = state.backend()?.inlets.put(&who, &name, document, is_dry_run).await?;

@@ -1,13 +1,14 @@
 //! The webhook of a queue. Not here: its checks and its requests (`levada_webhooks`).
 
+use axum::extract::{Request, State};
 use http::StatusCode;
 use levada_api::{PutWebhook, Webhook};
 
 use super::QueueParams;
 use crate::backend::Backend;
-use crate::request::{JsonBody, NoParams, QueuePath};
+use crate::request::{NoParams, QueuePath, read_object};
 use crate::response::{Json, ProblemResponse};
-use crate::state::BackendCall;
+use crate::state::{AppState, BackendCall};
 
 /// Create or replace the outgoing webhook of a queue
 ///
@@ -32,8 +33,10 @@ pub(super) async fn put(
     BackendCall(Backend { webhooks, .. }, who): BackendCall,
     QueuePath(name): QueuePath,
     _: NoParams,
-    JsonBody(document): JsonBody<PutWebhook>,
+    State(state): State<AppState>,
+    request: Request,
 ) -> Result<(StatusCode, Json<Webhook>), ProblemResponse> {
+    let document = read_object(request, &state, PutWebhook::from_body).await?;
     let (webhook, is_new) = webhooks.put_webhook(&who, &name, document).await?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(webhook)))
 }
