@@ -112,7 +112,7 @@ impl HolderLines {
             if line_type == SqlLineType::CaughtUp && has_no_warnings(line) {
                 shown.push_copy(line_type, line);
             } else if !matches!(line_type, SqlLineType::Row | SqlLineType::Delete) {
-                self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown);
+                self.rewrite_other(SqlLine::from_json(line).expect("a chunk has only valid lines"), shown);
             } else if self.shows_keys {
                 shown.push_copy(line_type, line);
             } else {
