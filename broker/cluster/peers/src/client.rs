@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{PeerError, PeerMessage, PeerRejection, PeerTls, Peers};
 
 /// A request to another node. It and its response travel as JSON, so keys of maps must be strings or numbers.
-pub trait PeerCall: Serialize + DeserializeOwned {
+pub trait PeerCall: Serialize + DeserializeOwned + Sync {
     /// The name on the wire: lowercase words with hyphens.
     const NAME: &'static str;
     /// Whether the call may come from, or go to, a node that has no cluster yet.
