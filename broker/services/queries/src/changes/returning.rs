@@ -100,7 +100,7 @@ impl Returning {
                     rows.push(row_of(line).to_owned());
                 } else if line_type == SqlLineType::Warning {
                     warnings.push(warning_of(line));
-                } else if let Ok(SqlLine::Columns(described)) = serde_json::from_slice(line) {
+                } else if let Ok(SqlLine::Columns(described)) = SqlLine::from_json(line) {
                     columns = described.columns;
                 }
             }
