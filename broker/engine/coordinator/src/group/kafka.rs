@@ -11,7 +11,7 @@ use super::{Context, Group};
 use crate::records::{MemberRecord, OffsetRecord, Ownership};
 use crate::{
     Committed, DeleteError, Generation, GroupState, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
-    KafkaMemberError, KafkaOffsets, KafkaSubscription, StandaloneError, TopicsView,
+    KafkaMemberError, KafkaOffsets, KafkaSubscription, StandaloneError, TopicsView, split_vote,
 };
 
 impl KafkaCommit {
@@ -116,7 +116,7 @@ impl Group {
             Some(classic) if state == GroupState::Stable => (&*classic.protocol_type, classic.protocol.as_deref()),
             Some(classic) => (&*classic.protocol_type, None),
             // Without the assignor's config.
-            None if is_native => ("consumer", self.head.assignor.as_ref().and_then(|vote| vote.split(' ').next())),
+            None if is_native => ("consumer", self.head.assignor.as_ref().map(|vote| split_vote(vote).0)),
             None if generation == Generation::default() => ("", None),
             None => ("consumer", None),
         };
