@@ -44,7 +44,7 @@ impl Context {
     }
 
     /// Calls all other live nodes at the same time.
-    pub async fn ask_others<C: PeerCall + Sync>(
+    pub async fn ask_others<C: PeerCall>(
         &self,
         call: &C,
         wait: Duration,
