@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use levada_api::ProcessorJoin;
 use levada_engine::{EngineHandle, ModuleUser};
-use levada_extension::{CallBatch, ModuleDigest, is_json_number};
+use levada_extension::{ModuleDigest, is_json_number};
 use levada_metadata::{OperatorSpec, ProcessorSpec, SinkFormat};
 use levada_model::{ModuleRef, Timestamp, WarningCode, span_text};
-use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
+use levada_streams::{KeyedRecord, Operator, OperatorOptions, Outcome, Role, SkipCause, WindowOptions, Windows};
 
 use crate::kinds::aggregate::window_options;
 use crate::kinds::join::stream_table_of;
