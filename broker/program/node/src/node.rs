@@ -102,6 +102,15 @@ pub async fn start_with(
     options: NodeOptions,
     prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
 ) -> Result<Node, StartError> {
+    start_node(options, Box::new(prepare)).await
+}
+
+/// Not generic, so that all callers share its machine code.
+#[boxed]
+async fn start_node(
+    options: NodeOptions,
+    prepare: Box<dyn FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send>,
+) -> Result<Node, StartError> {
     options.check()?;
     MemoryBudget::divide(options.memory_bytes);
     let store = options.store.open(&options.data_dir).map_err(StartError::Store)?;

@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn of_thousands_of_entries_the_highest_are_kept() {
         let mut entries: Vec<u32> = (0..5_000).collect();
-        assert_eq!(keep_highest(entries, |entry| *entry), 4_900);
+        assert_eq!(keep_highest(&mut entries, |entry| *entry), 4_900);
         assert!(entries.into_iter().eq((4_900..5_000).rev()));
     }
 }
