@@ -115,6 +115,8 @@ pub(crate) async fn compute(
         && prepared.is_materialized
         && warnings.is_empty()
         && has_rows_of_groups(&prepared.plan)
+        // Each update in a table gives all rows, and after only some of them the view would have to read its topic.
+        && prepared.plan.sources.iter().all(|source| !source.is_table)
     {
         kept.groups.give_only_changes();
     }
