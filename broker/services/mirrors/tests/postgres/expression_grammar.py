@@ -59,7 +59,6 @@ interval: {interval} <*¦/> {number}
 timestamp: {moment} AT TIME ZONE {zone}
 boolean: {E} {comparison} <ANY¦SOME¦ALL>({A})
 boolean: {A} {containment} {A}
-boolean: {range} {containment} {range}
 array: {A} || {A}
 array: {A} || {E}
 array: ARRAY[{T}, {T}]
@@ -169,9 +168,7 @@ integer: json_array_length({json})
 json: jsonb_concat({json}, {json})
 boolean: {moment} < <now()¦current_timestamp¦current_date>
 timestamp: to_timestamp({number})
-timestamp: to_timestamp({text}, 'YYYY-MM-DD')
 text: to_char({moment}, {format})
-text: to_char({any}, <'HH24:MI'¦'999D99'>)
 timestamp: date_trunc({unit}, {moment})
 timestamp: date_trunc({unit}, {moment}, {zone})
 number: extract({part} FROM {moment})
@@ -186,6 +183,13 @@ array: array_remove({A}, {E})
 json: <to_json¦to_jsonb>({any})
 json: <json_build_object¦jsonb_build_object>('k', {any}, <'a'¦{text}>, {any})
 json: <json_build_array¦jsonb_build_array>({any}, {any})
+"""
+
+# Levada lacks these signatures, and refuses them by name. So they are seldom the outermost form.
+LACKING = """
+boolean: {range} {containment} {range}
+timestamp: to_timestamp({text}, 'YYYY-MM-DD')
+text: to_char({any}, <'HH24:MI'¦'999D99'>)
 """
 
 AGGREGATES = """
@@ -308,15 +312,16 @@ def parse_forms(lines: str) -> list[Form]:
     return [Form(*line.split(": ", 1)) for line in lines.strip().splitlines()]
 
 
-SCALAR_FORMS = parse_forms(OPERATORS) + parse_forms(CASTS) + parse_forms(FUNCTIONS)
+SCALAR_FORMS = parse_forms(OPERATORS) + parse_forms(CASTS) + parse_forms(FUNCTIONS) + parse_forms(LACKING)
 AGGREGATE_FORMS = parse_forms(AGGREGATES)
 WINDOW_FORMS = parse_forms(WINDOWS)
 CLAUSE_FORMS = parse_forms(CLAUSES) + parse_forms(ROW_FUNCTIONS)
 # The outermost form of a query: the percentage of each kind, the forms, and the calls that stand in place of columns.
 # Within a kind, all forms are equally likely.
-KINDS: list[tuple[int, list[Form], list[Form]]] = [
+KINDS: list[tuple[float, list[Form], list[Form]]] = [
     (30, parse_forms(OPERATORS), []),
-    (30, parse_forms(FUNCTIONS), []),
+    (29.8, parse_forms(FUNCTIONS), []),
+    (0.2, parse_forms(LACKING), []),
     (8, parse_forms(CASTS), []),
     (15, parse_forms(CLAUSES), []),
     (1, parse_forms(ROW_FUNCTIONS), []),

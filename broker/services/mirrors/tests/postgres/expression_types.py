@@ -51,10 +51,10 @@ TIMESTAMP_BEYOND = "infinity | -infinity | 0044-03-15 12:00:00 BC | 10000-01-01 
 TIMESTAMP_SPELLINGS = "2026-01-31 | 2026-01-31T12:00:00Z | 2026-01-31 13:00+01 | 2026-01-31 12:00 | 2026-01-31 12:00:00.0001"
 DOCUMENTS = (
     '{"a": 1, "b": {"c": [1, 2.5, "x"]}, "flag": true} | {"a": "1", "b": null, "flag": false} | {"b": "Text", "a": 2.50}'
-    ' | [1, "a", null, [2], {"a": 1}] | {} | "ab" | 7 | true | null | {"a": "{\\"a\\": 1}", "A": 3, "0": "zero"}'
+    ' | [1, "a", null, [2], {"a": 1}] | {} | "ab" | 7 | true | {"a": "{\\"a\\": 1}", "A": 3, "0": "zero"}'
 )
 DOCUMENT_LIMITS = '{"a": 12345678901234567890123, "b": 1e-30} | {"a": 1, "a": 2} | "2026-01-31" | "7" | [] | {"a": "\\u00e9\\n"}'
-DOCUMENT_SPELLINGS = '1 | false | "1" | {"a":1} | [1] | 2.5 | {"flag": true}'
+DOCUMENT_SPELLINGS = '1 | false | "1" | {"a":1} | [1] | 2.5 | {"flag": true} | null'
 
 TYPES = [
     ColumnType("flag", "boolean", "boolean", COMMON, "true | false", spellings="t | f | yes | off | 1 | TRUE"),
@@ -114,8 +114,8 @@ TYPES = [
     ColumnType("code", "char(5)", "text", 1, "ab | Ab |  | abcde | b"),
     ColumnType("email", "citext", "text", 1, "ab | AB | b | Zoë | a"),
     ColumnType("blob", "bytea", "bytes", 1, "\\x | \\x6162 | \\x00ff5c | \\x61 | \\x80", spellings="ab | a\\000"),
-    ColumnType("raw", "json", "json", 1, DOCUMENTS, DOCUMENT_LIMITS, spellings=DOCUMENT_SPELLINGS),
-    ColumnType("doc", "jsonb", "json", COMMON, DOCUMENTS, DOCUMENT_LIMITS, spellings=DOCUMENT_SPELLINGS),
+    ColumnType("raw", "json", "json", 1, DOCUMENTS, DOCUMENT_LIMITS, "null", DOCUMENT_SPELLINGS),
+    ColumnType("doc", "jsonb", "json", COMMON, DOCUMENTS, DOCUMENT_LIMITS, "null", DOCUMENT_SPELLINGS),
     ColumnType(
         "day",
         "date",

@@ -5,12 +5,14 @@ from servers import until
 from test_dialect import compare
 
 BLOG = """
+CREATE EXTENSION citext;
 CREATE TABLE authors (id bigserial PRIMARY KEY, name varchar(50), email varchar(254), country char(2), last_ip inet, joined timestamp);
 CREATE TABLE posts (
     id bigserial PRIMARY KEY, author_id bigint, title text, meta jsonb, cents bigint, price numeric(9, 2), score int, rating real,
     day date, created timestamptz, edited timestamptz, took interval, days daterange, qty numeric(36, 18));
 CREATE TYPE pair AS (n int, name text);
 CREATE TABLE settings (id int PRIMARY KEY, body jsonb, couple pair, size bigint);
+CREATE TABLE samples (id int PRIMARY KEY, doc jsonb, uid uuid, f float8, n numeric, big bigint, note text, tags text[], email citext);
 CREATE TABLE countries (code char(5) PRIMARY KEY);
 CREATE TABLE cities (id int PRIMARY KEY, country varchar(5) REFERENCES countries);
 
@@ -21,6 +23,9 @@ INSERT INTO posts SELECT n, n % 4 + 1, 'Post ' || n || '%', jsonb_build_object('
     timestamptz '2026-02-01 00:00Z' + n * interval '61 h', n * interval '30 min', '[2025-01-01,2025-02-01)', n * 4e-11
     FROM generate_series(1, 12) n;
 INSERT INTO settings VALUES (1, 'null', '(,)', 0), (2, NULL, NULL, 5000000001), (3, '{"a": [1, 2], "b": "[x"}', '(1,a)', 7);
+INSERT INTO samples VALUES
+    (1, '{"a": "{\\"a\\": 1}", "b": null}', md5('1')::uuid, 0.1, 0.000001, 9007199254740993, 'a 12', '{x,y}', 'A 12'),
+    (2, '["a", 1, null]', NULL, 0.2, 1.0000001, 1, chr(160), '{}', 'b'), (3, '"7"', NULL, -0.3, 2, 2, NULL, NULL, NULL);
 INSERT INTO countries VALUES ('ab');
 INSERT INTO cities VALUES (1, 'ab')
 """
@@ -57,7 +62,7 @@ SELECT body ->> 'a' FROM settings -- warns: lacks the spaces
 SELECT id FROM settings WHERE couple IS NULL -- warns: a NULL field
 SELECT upper(name || 'ß') FROM authors -- warns: most locales
 SELECT power(0.001, score * 100.0) FROM posts -- warns: too small
-SELECT cos(exp(price * 2)) FROM posts -- warns: an angle
+SELECT cos(exp(price * 2)) FROM posts -- warns: last digits of its operand
 SELECT '{ab}' BETWEEN '{}' AND ARRAY[title] FROM posts -- warns: two literals
 SELECT stddev(size) FROM settings -- warns: PostgreSQL rounds it
 SELECT round(sum(cents) / 100, 2) FROM posts -- warns: CAST(SUM(cents) AS DECIMAL(28,13))
@@ -67,7 +72,42 @@ SELECT id FROM posts WHERE took = interval '1 hour' -- warns: took::INTERVAL
 SELECT id FROM posts WHERE lower(days) >= '2026-01-01' -- warns: daterange
 SELECT id FROM posts WHERE qty > 0 -- warns: rounded to 10 digits
 SELECT id FROM posts WHERE created > '2026-01-01 00:00:00.0001+00' -- warns: milliseconds
-SELECT id FROM posts WHERE rating = 0.1 -- warns: float4
+SELECT id FROM posts WHERE rating IN (0.1, 0.2) -- warns: float4
+SELECT id FROM posts WHERE 0.3 IN (atan(id), rating) -- warns: float4
+SELECT id, rating = 0.1 AS a, rating - 3.5 AS b, rating * price AS c, sqrt(rating) AS d, rating::float8 AS e FROM posts
+SELECT id, doc -> 'a' -> 'a' AS a, doc ->> 'b' AS b, doc -> 1 AS c, doc #>> '{0}' AS d, doc -> 'a' IS NULL AS e FROM samples
+SELECT id, doc - 'a' AS a, doc || doc AS b, doc || '[1]'::jsonb AS c FROM samples WHERE id < 3
+SELECT id, CASE doc WHEN '7' THEN 1 WHEN '"7"' THEN 2 END AS a, nullif(doc, '"7"') AS b, ARRAY[doc, '1'] AS c FROM samples
+SELECT id, tags[id - 2] AS a, substr(note, id - 2, 3) AS b, tags || note AS c, CASE WHEN 'on' THEN tags ELSE '{z}' END AS d FROM samples
+SELECT substring(note FROM '\d+') AS a, regexp_replace(note, '\s+', '$', 'g') AS b, email = note AS c, E'\\\t' AS d FROM samples WHERE id = 1
+SELECT encode(note::bytea, 'hex') AS a, encode(repeat(note, 20)::bytea, 'base64') AS b, initcap(note) AS c FROM samples WHERE id = 1
+SELECT id, n * 2.5 AS a, f::numeric AS b, json_build_object('half', id / 2.0) AS c FROM samples
+SELECT p.id FROM posts p JOIN posts q ON p.created = q.created
+SELECT id FROM samples WHERE '7' IN (SELECT doc FROM samples) -- warns: is JSON
+SELECT id FROM samples WHERE (doc, id) = ('"7"', 3) -- warns: is JSON
+SELECT doc -> 0 FROM samples -- warns: its own element
+SELECT doc -> 'b' @> '1' FROM samples -- warns: JSON's null
+SELECT id FROM (SELECT id, doc -> 'b' AS b FROM samples) s WHERE b IS NULL -- warns: JSON's null
+SELECT id FROM settings WHERE length(body ->> 'a') = 6 -- warns: lacks the spaces
+SELECT '[1]' || jsonb_concat(doc, doc) FROM samples -- warns: is JSON
+SELECT doc || coalesce(NULL, '[1]') FROM samples -- warns: is JSON
+SELECT uid FROM samples UNION ALL SELECT 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' FROM samples -- warns: not known
+SELECT power(19.0, -id * 2) FROM samples -- warns: too small
+SELECT ln(n) FROM samples -- warns: too small
+SELECT cos(stddev(cents)) FROM posts -- warns: last digits of its operand
+SELECT sum(f) FROM samples -- warns: smaller than its terms
+SELECT avg(n) - 1.00000037 FROM samples -- warns: smaller than its terms
+SELECT floor(1.7e308) % id FROM samples -- warns: too large
+SELECT round(avg(big)) FROM samples WHERE id = 1 -- warns: too large
+SELECT floor(big)::text FROM samples -- warns: not known
+SELECT json_build_array(stddev(id)) FROM samples -- warns: ROUND for a mean
+SELECT n * n FROM samples -- warns: rounded to 10 digits
+SELECT (f / 7)::numeric FROM samples -- warns: loses digits
+SELECT id::numeric / (id + 1453) FROM samples -- warns: too small for its type
+SELECT atan2(-(f - f), -1) FROM samples -- warns: whose sign can differ
+SELECT note ~ '\s' FROM samples -- warns: outside ASCII
+SELECT nullif(day, created) FROM posts -- warns: instead of a DATE
+SELECT '2026-01-31 13:00+01' - joined FROM authors -- warns: in UTC
 """
 
 

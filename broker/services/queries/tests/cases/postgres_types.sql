@@ -25,7 +25,7 @@ CREATE VIEW w AS SELECT id, COALESCE(days, days) AS d FROM t;
 SELECT id AS v FROM w WHERE LOWER(d) >= '2026-01-01'; -- rows: [1] -- warning: d has the type daterange
 WITH c AS (SELECT days AS d FROM t) SELECT d AS v FROM c WHERE d = '[2025-01-01,2025-01-31]'; -- rows: [] -- warning: d has the type daterange
 SELECT id AS v FROM t WHERE days IS NOT NULL AND days::TEXT LIKE '[2025%' AND r < 0.5 AND wide > 0; -- rows: [1]
-SELECT id AS v FROM t WHERE r = 0.1; -- rows: [1] -- warning: r has the type float4
+SELECT id AS v FROM t WHERE r IN (0.1, 0.2); -- rows: [1] -- warning: r has the type float4
 SELECT f::TEXT AS v FROM t; -- rows: ["1.0"] -- warning: is not known to give PostgreSQL's result
 SELECT INITCAP(s) AS v FROM t; -- rows: ["A-b"] -- warning: only whitespace begins a new word
 SELECT SUBSTRING(s, -1) AS v FROM t; -- rows: ["b"] -- warning: a negative position counts from the end
@@ -36,8 +36,9 @@ SELECT SPLIT_INDEX(s, '-', 1) || SUBSTRING(s FROM POSITION('-' IN s) + 1) AS v F
 -- table: t (id INT PRIMARY KEY, cents BIGINT, price DECIMAL(9, 2), day DATE)
 -- mirrored: id int4
 -- record: 1 {"cents":1454,"price":-2.50,"day":"2026-01-31"}
--- stream: own (cents BIGINT, price DECIMAL(9, 2))
--- value: {"cents":1454,"price":-2.50}
+-- stream: own (cents BIGINT, price DECIMAL(9, 2), fine DECIMAL(28, 10))
+-- value: {"cents":1454,"price":-2.50,"fine":1.00000000004}
+SELECT fine = 1 AS v FROM own; -- rows: [true] -- only: declared
 SELECT ROUND(SUM(cents) / 100, 2) AS v FROM t; -- rows: [14] -- warning: write CAST(SUM(cents) AS DECIMAL(28,13))
 SELECT ROUND(CAST(SUM(cents) AS DECIMAL(28, 13)) / 100, 2) AS v FROM t; -- rows: [14.54]
 SELECT n / 3 AS v FROM (SELECT SUM(cents) AS n FROM t); -- rows: [484] -- warning: n / 3 loses digits

@@ -2,11 +2,12 @@
 //! `VARCHAR`. Not here: which types may be cast to which (`rules`).
 
 use super::comparisons::{is_literal, unknown_time};
+use super::digits::SMALL_QUOTIENT;
 use super::json::FIELD_TEXT;
 use super::operations::{Check, Known};
 use super::roles::{
-    BOOLEAN, DOUBLE, EXACT, JSON, MOMENT, NATURAL, PRINTED, PostgresType, REAL, TEXT, TIME, narrowest, role_if,
-    truth_of, with_arrays,
+    BOOLEAN, DOUBLE, EXACT, INEXACT, JSON, MOMENT, NATURAL, PRINTED, PostgresType, REAL, TEXT, TIME, narrowest,
+    role_if, truth_of, with_arrays,
 };
 use super::{DatabaseMeaning, Meaning, rules, text_of};
 use crate::syntax::{Expr, ExprKind, Provenance, WrittenType};
@@ -70,7 +71,10 @@ impl Check<'_> {
         }
         known.roles |= role_if(name == "::INT", from.roles & NATURAL);
         if *to == Type::Double && from.is(DOUBLE) && !from.is(EXACT) {
-            known = PostgresType::new(DOUBLE);
+            if from.is(INEXACT) && self.scale(value).is_some() {
+                self.watch(expr.children_mut().pop()?, SMALL_QUOTIENT);
+            }
+            return Some(PostgresType::new(DOUBLE));
         }
         if from.is_array() {
             // A template cannot correct each element.

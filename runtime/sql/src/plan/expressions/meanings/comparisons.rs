@@ -178,7 +178,7 @@ pub(super) fn common_type(values: &[Value<'_>]) -> Option<PostgresType> {
             if known.roles & !unread & narrowest(leader.roles) == 0 || has_other_length {
                 common.roles = 0;
             }
-        } else if is_plain_constant(expr) && leader.roles & (DOUBLE | REAL | BOOLEAN) == 0 {
+        } else if is_plain_constant(expr) && leader.is(TYPES) && !leader.is(DOUBLE | REAL | BOOLEAN) {
             return None;
         } else {
             common = common.merged(known);

@@ -17,6 +17,10 @@ const OPERAND_PARTS_MAX: usize = 256;
 
 pub(super) const COMPOSITE: &str = "WARN_IF(x, x LIKE '(,%' OR x LIKE '(%,)' OR x LIKE '(%,,%' OR x = '()', \
     'a row with a NULL field, which IS NULL tests only in PostgreSQL')";
+/// Which of these characters are spaces, digits or parts of a word depends on the locale of the database.
+pub(super) const LOCAL_CLASSES: &str = "WARN_IF(x, \
+    REGEXP_LIKE(y, '[[\\s\\p{N}\\p{M}\\p{Pc}]&&[^[:ascii:]]]'), \
+    'of a string with a space, a digit or an accent outside ASCII, which PostgreSQL can put into another class')";
 
 impl Check<'_> {
     /// Where only the data show whether a result differs, the query checks its values as it runs. In the template, `x`
@@ -113,6 +117,12 @@ impl Check<'_> {
         substitute(&mut filled, operands, operands.first()?.span);
         Some(filled)
     }
+}
+
+/// Whether a literal in the pattern has a class such as `\s`.
+pub(super) fn has_class(pattern: &Expr) -> bool {
+    let classes = [r"\s", r"\S", r"\d", r"\D", r"\w", r"\W", "[:"];
+    pattern.parts().into_iter().filter_map(text_of).any(|text| classes.iter().any(|class| text.contains(class)))
 }
 
 pub(super) fn is_equality(expr: &Expr) -> bool {

@@ -22,6 +22,9 @@ const QUOTIENT_SCALE: u8 = 6;
 const FRACTIONS: &str = "CAST(y % 1 AS DECIMAL(14, 13)) * CAST(z % 1 AS DECIMAL(14, 13))";
 const SHORT_CAST: &str = "WARN_IF(x, CAST(x AS DOUBLE) <> CAST(y AS DOUBLE) OR ABS(x) >= 1e12, \
     'rounded, so it loses digits that PostgreSQL keeps: write DECIMAL(28,13) as its type')";
+/// A zero can have a sign in PostgreSQL.
+const ON_AXIS: &str = "WARN_IF(x, y = 0 AND z <= 0, 'of a computed zero, whose sign can differ')";
+pub(super) const SMALL_QUOTIENT: &str = "WARN_IF(x, ABS(x) < 0.1 AND x <> ROUND(x, 10), 'too small for its type: write CAST(… AS DOUBLE) around one operand')";
 /// A whole difference of smaller numbers has no rounding error.
 const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 0 OR ABS(y) > 1e14), \
     'so much smaller than its terms that their rounding errors show: write ROUND around it')";
@@ -49,6 +52,8 @@ impl Check<'_> {
             self.watch(expr, SMALL_DIFFERENCE);
         } else if !self.has_enough_digits(expr, &known, is_rounded) {
             return None;
+        } else if is_approximate && !is_exact_quotient && !is_rounded && self.has_implied_digits(expr) {
+            self.watch(expr, SMALL_QUOTIENT);
         }
         Some(if is_exact_quotient { PostgresType::new(known.roles | EXACT) } else { known })
     }
@@ -70,6 +75,8 @@ impl Check<'_> {
             self.watch_with(call, SMALL_SUM, &[self.vary(original, types, NUMERIC, "ABS(x)")]);
         } else if rules::amplifies_errors(name) && !all_have(types, EXACT) {
             self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
+        } else if name == "ATAN2" && trees::depth(call) > 2 && !all_have(types, NUMERIC) {
+            self.watch(call, ON_AXIS);
         }
     }
 
@@ -197,8 +204,15 @@ impl Check<'_> {
         Some(!adds_few_digits(right, spare))
     }
 
+    /// Whether it is a `DECIMAL` quotient whose digits the query has not asked for with the cast that a warning names.
+    fn has_implied_digits(&self, expr: &Expr) -> bool {
+        matches!(&expr.kind, ExprKind::Binary { operator: Operator::Divide, left, .. }
+            if !matches!(&left.kind, ExprKind::Cast { to, .. } if *to == WIDE))
+            && self.scale(expr).is_some()
+    }
+
     /// The digits after the point of an exact number.
-    fn scale(&self, expr: &Expr) -> Option<u8> {
+    pub(super) fn scale(&self, expr: &Expr) -> Option<u8> {
         Some(self.final_type(expr)?.digits()?.1)
     }
 }

@@ -7,10 +7,10 @@
 use levada_model::Feature;
 
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal};
-use super::corrections::{COMPOSITE, is_equality};
+use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
 use super::roles::{
-    ANY, BOOLEAN, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType, REAL, ROW, Roles,
-    SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    ANY, BOOLEAN, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType, REAL, ROW,
+    Roles, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
 use super::rules::{self, Applies, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -186,6 +186,10 @@ impl<'a> Check<'a> {
                 *expr = Expr::call("JSONB_CONCAT", vec![(**left).clone(), (**right).clone()], expr.span);
                 self.call(expr, types, is_rounded)
             }
+            ExprKind::Binary { operator: Operator::Subtract, .. } if has_misread_time(&values(expr, &types)) => {
+                self.warn_of_values(Usage::Order, &values(expr, &types));
+                None
+            }
             ExprKind::Binary { operator, .. } => {
                 let known = self.apply(operator.text(), expr, &types)?;
                 self.check_arithmetic(expr, known, &types, is_rounded)
@@ -282,13 +286,18 @@ impl<'a> Check<'a> {
         }
         types.truncate(count);
         let all: Vec<_> = (0..count).collect();
-        if CHOICES.contains(&function.name) {
+        if CHOICES.contains(&function.name) || function.name == "JSONB_CONCAT" {
             self.read_literals(expr, &mut types, &all);
         }
         self.compare_arguments(function, values(expr, &types));
         match function.name {
             _ if gives_rows => {
                 self.warn_of_result(expr, Some("it gives a BOOLEAN instead of rows, so write REGEXP_LIKE"));
+                None
+            }
+            "NULLIF" if matches!(&values(expr, &types)[..], [day, other] if day.is(DATE) && other.is(MOMENT) && !other.is(DATE)) =>
+            {
+                self.warn_of_result(expr, Some("it gives a TIMESTAMP instead of a DATE, so cast the result"));
                 None
             }
             name if CHOICES.contains(&name) => {
@@ -397,9 +406,13 @@ impl<'a> Check<'a> {
             self.names.planner.need(Feature::SqlPostgresForms);
         }
         let padded: Vec<_> = (0..roles.len()).filter(|index| !rule.accepts(*index, roles[*index])).collect();
+        let matched = (rule.takes_pattern() && has_class(operands[1].expr)).then(|| operands[0].expr.clone());
         if !self.correct(expr, &padded, rule.template) {
             self.warn_of_result(expr, None);
             return None;
+        }
+        if let Some(matched) = matched {
+            self.watch_with(expr, LOCAL_CLASSES, &[matched]);
         }
         let common = PostgresType { roles: roles.iter().fold(ANY, |all, roles| all & roles), origin: None };
         Some(match rule.gives {
@@ -419,7 +432,9 @@ impl<'a> Check<'a> {
     }
 
     fn unite(&self, choices: &[Value<'_>]) -> Known {
-        let common = common_type(choices)?;
+        let mut common = common_type(choices)?;
+        // A choice among literals is a `text`.
+        common.roles &= !role_if(common.is(TEXT), DOCUMENT | JSON);
         if common.roles & TYPES == 0 {
             self.warn_of_values(Usage::Equality, choices);
             return None;
@@ -437,6 +452,13 @@ impl<'a> Check<'a> {
 /// Whether it can have been written as a string literal. By now, one beside an array is the cast of its elements.
 fn was_string(expr: &Expr) -> bool {
     text_of(expr).is_some() || matches!(&expr.kind, ExprKind::Cast { value, to: Type::Array(_) } if is_literal(value))
+}
+
+/// PostgreSQL reads a literal as the type of the time beside it, and so can drop its offset or its time of day.
+fn has_misread_time(operands: &[Value<'_>]) -> bool {
+    operands.iter().any(|operand| is_literal(operand.expr))
+        && operands.iter().any(|operand| operand.is(MOMENT))
+        && common_type(operands).is_some_and(|common| common.roles == 0)
 }
 
 /// Whether `TO_CHAR` with these arguments asks for the zone of a local time.

@@ -62,7 +62,8 @@ const RULES: &[Rule] = &[
     right("ROUND", &[BIGINT, NATURAL], NUMERIC),
     corrected("ROUND", &[INEXACT, INT], INEXACT | EXACT, ROUND_AWAY_TO),
     right("ROUND TRUNC", &[DOUBLE, INT], DOUBLE | EXACT),
-    right(ROUNDINGS, &[BIGINT], DOUBLE | EXACT | PRINTED),
+    right(ROUNDINGS, &[INT], DOUBLE | EXACT | PRINTED),
+    right(ROUNDINGS, &[BIGINT], DOUBLE),
     corrected("ROUND", &[INEXACT], WHOLE, ROUND_AWAY),
     corrected("ROUND", &[DOUBLE], DOUBLE | EXACT, ROUND_TO_EVEN),
     right("TRUNC SIGN", &[INEXACT], WHOLE),
@@ -224,11 +225,7 @@ const WATCHED: [(&str, Roles, &str); 6] = [
     ("POWER", INEXACT, "WARN_IF(x, ABS(x) < 1e-4 AND y <> 0, 'too small to have the digits of PostgreSQL')"),
     ("LN LOG LOG10", INEXACT, "WARN_IF(x, ABS(x) < 1e-4 AND x <> 0, 'too small to have the digits of PostgreSQL')"),
     ("UPPER LOWER", TEXT, "WARN_IF(x, LEN(x) > LEN(y), 'longer than its string, unlike in most locales')"),
-    (
-        "JSONB_CONCAT",
-        JSON,
-        "WARN_IF(x, LEFT(TO_JSON_STRING(y), 1) = '\"' AND IS_JSON_STRING(CAST(y AS STRING)), 'of JSON in a string')",
-    ),
+    ("JSONB_CONCAT", JSON, r#"WARN_IF(x, LEFT(TO_JSON_STRING(y), 2) = '"{', 'of an object in a string')"#),
 ];
 
 pub(super) struct Rule {
@@ -270,6 +267,11 @@ impl Rule {
     /// Whether the operand at this position may have these roles.
     pub(super) fn accepts(&self, index: usize, roles: Roles) -> bool {
         self.takes.get(index).or(self.takes.last()).is_some_and(|wanted| roles & wanted != 0)
+    }
+
+    /// Whether it matches its first operand with a regular expression in the second.
+    pub(super) fn takes_pattern(&self) -> bool {
+        self.takes.get(1).is_some_and(|roles| [PATTERN, GREEDY].contains(roles))
     }
 }
 
