@@ -10,6 +10,7 @@ use levada_model::{ClusterId, NodeId};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
 
 use super::{PeerError, PeerMessage, PeerRejection, PeerTls, Peers};
@@ -80,7 +81,8 @@ impl PeerClient {
 
     /// Calls a node once, and waits for its response until the deadline.
     pub async fn call<C: PeerCall>(&self, node: NodeId, call: &C, deadline: Instant) -> Result<C::Response, PeerError> {
-        Ok(self.call_with_parts(node, call, Vec::new(), deadline).await?.0)
+        let request = self.request(Some(node), call, Vec::new());
+        Ok(read_response(self.send_to_node(node, C::NAME, request, deadline).await?)?.0)
     }
 
     /// As [`call`](Self::call), with raw bytes beside the request and beside the response.
@@ -91,9 +93,8 @@ impl PeerClient {
         parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<(C::Response, Vec<Bytes>), PeerError> {
-        let address = self.addresses.read().get(&node).cloned();
-        let address = address.ok_or_else(|| PeerError::NotSent(format!("the address of node {node} is not known")))?;
-        self.call_address(&address, Some(node), call, parts, deadline).await
+        let request = self.request(Some(node), call, parts);
+        read_response(self.send_to_node(node, C::NAME, request, deadline).await?)
     }
 
     /// Calls an address. If `node` is given, any other node at that address rejects the call.
@@ -105,10 +106,8 @@ impl PeerClient {
         parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<(C::Response, Vec<Bytes>), PeerError> {
-        let request = PeerMessage::new(&Envelope { from: self.identity.get().copied(), to: node, call }, parts);
-        let response = self.send(address, C::NAME, request, deadline).await?;
-        let head = response.read_head().map_err(|error| PeerError::MaybeSent(error.to_string()))?;
-        Ok((head, response.parts))
+        let request = self.request(node, call, parts);
+        read_response(self.send(address, C::NAME, request, deadline).await?)
     }
 
     /// Reads and checks a request, and returns the response of `handler`.
@@ -118,7 +117,7 @@ impl PeerClient {
         handler: impl FnOnce(C) -> F,
     ) -> Result<PeerMessage, PeerRejection> {
         // Boxed, so that the dispatch is not as large as its largest call.
-        let response = Box::pin(handler(self.accept(message)?.call));
+        let response = Box::pin(handler(self.accept(message)?));
         Ok(PeerMessage::new(&response.await, Vec::new()))
     }
 
@@ -128,9 +127,25 @@ impl PeerClient {
         message: PeerMessage,
         handler: impl FnOnce(PeerRequest<C>) -> F,
     ) -> Result<PeerMessage, PeerRejection> {
-        let response = Box::pin(handler(self.accept(message)?));
+        let response = Box::pin(handler(self.accept_with_parts(message)?));
         let (head, parts) = response.await;
         Ok(PeerMessage::new(&head, parts))
+    }
+
+    fn request(&self, to: Option<NodeId>, call: &impl Serialize, parts: Vec<Bytes>) -> PeerMessage {
+        PeerMessage::new(&Envelope { from: self.identity.get().copied(), to, call }, parts)
+    }
+
+    async fn send_to_node(
+        &self,
+        node: NodeId,
+        name: &'static str,
+        request: PeerMessage,
+        deadline: Instant,
+    ) -> Result<PeerMessage, PeerError> {
+        let address = self.addresses.read().get(&node).cloned();
+        let address = address.ok_or_else(|| PeerError::NotSent(format!("the address of node {node} is not known")))?;
+        self.send(&address, name, request, deadline).await
     }
 
     async fn send(
@@ -147,8 +162,17 @@ impl PeerClient {
         response.unwrap_or_else(|_| Err(PeerError::MaybeSent(format!("{address} did not answer in time"))))
     }
 
-    fn accept<C: PeerCall>(&self, message: PeerMessage) -> Result<PeerRequest<C>, PeerRejection> {
-        let Envelope { from, to, call } = message.read_head()?;
+    /// Reads the envelope and the call in two passes, so that all types of calls share the code for the envelope.
+    fn accept<C: PeerCall>(&self, message: PeerMessage) -> Result<C, PeerRejection> {
+        let Envelope { from, to, call } = read_envelope(&message.head)?;
+        let call = read_json(call.get().as_bytes())?;
+        self.check(if C::BETWEEN_CLUSTERS { None } else { from }, to, C::BEFORE_JOINING)?;
+        Ok(call)
+    }
+
+    /// Reads the head in one pass, because these calls carry records.
+    fn accept_with_parts<C: PeerCall>(&self, message: PeerMessage) -> Result<PeerRequest<C>, PeerRejection> {
+        let Envelope { from, to, call } = read_json(&message.head)?;
         let from = if C::BETWEEN_CLUSTERS { None } else { from };
         self.check(from, to, C::BEFORE_JOINING)?;
         Ok(PeerRequest { sender: from.map(|from| from.node), call, parts: message.parts })
@@ -171,4 +195,17 @@ impl PeerClient {
             _ => Ok(()),
         }
     }
+}
+
+fn read_envelope(head: &[u8]) -> Result<Envelope<&RawValue>, PeerRejection> {
+    read_json(head)
+}
+
+fn read_response<T: DeserializeOwned>(response: PeerMessage) -> Result<(T, Vec<Bytes>), PeerError> {
+    let head = read_json(&response.head).map_err(|error| PeerError::MaybeSent(error.to_string()))?;
+    Ok((head, response.parts))
+}
+
+fn read_json<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, PeerRejection> {
+    serde_json::from_slice(json).map_err(|error| PeerRejection::Malformed(error.to_string()))
 }

@@ -5,7 +5,6 @@ use std::iter::once;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::PeerRejection;
 
@@ -61,10 +60,6 @@ impl PeerMessage {
     pub(crate) fn new(head: &impl Serialize, parts: Vec<Bytes>) -> Self {
         let head = serde_json::to_vec(head).expect("the types of peer calls have a JSON form");
         Self { head: head.into(), parts }
-    }
-
-    pub(crate) fn read_head<T: DeserializeOwned>(&self) -> Result<T, PeerRejection> {
-        serde_json::from_slice(&self.head).map_err(|error| PeerRejection::Malformed(error.to_string()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use levada_engine_errors::ClusterError;
 use levada_model::NodeId;
 use levada_peers::PeerCall;
-use levada_threads::join_all;
+use levada_threads::{join_all, boxed};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -35,9 +35,7 @@ impl Context {
         let response = tokio::select! {
             biased;
             response = self.peers.call(node, call, Instant::now() + wait) => response.map_err(|error| error.at(node)),
-            () = self.wait_for_image(|image| !image.nodes.is_live(node)) => {
-                Err(ClusterError::unreachable(node, &"it is dead"))
-            }
+            error = self.until_dead(node) => Err(error),
         };
         // None of these calls stores anything.
         response.map_err(|error| ClusterError { possible: false, ..error })
@@ -56,5 +54,12 @@ impl Context {
     /// Returns when the image meets a condition, or the metadata are closed.
     pub async fn wait_for_image(&self, condition: impl Fn(&levada_metadata::Image) -> bool) {
         self.metadata.wait_until(|| condition(&self.metadata.image())).await;
+    }
+
+    /// Returns the error for a call to a node when the metadata say that the node is dead.
+    #[boxed]
+    async fn until_dead(&self, node: NodeId) -> ClusterError {
+        self.wait_for_image(|image| !image.nodes.is_live(node)).await;
+        ClusterError::unreachable(node, &"it is dead")
     }
 }
