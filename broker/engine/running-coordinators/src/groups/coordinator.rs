@@ -3,8 +3,8 @@
 //!
 //! The coordinator drops the offsets of topics that its node does not know. So it learns the topics of a call first.
 //!
-//! The table of calls also has those of queues, because they share the messages between nodes. Not here: what they do
-//! (`queues`).
+//! The table of calls also has those of queues, because they share the messages between nodes. Not here: the methods
+//! that run them (`queues`).
 
 mod kafka;
 
@@ -58,12 +58,15 @@ coordinator_calls! {
     Unconfirmed Principals = principals(group: GroupName, member: Option<MemberId>, instance: Option<InstanceId>)
         -> Vec<Arc<str>>;
 
-    Gathered Summaries = summaries() -> Vec<GroupSummary>;
-    Gathered SummariesAfter = summaries_after(after: Option<GroupName>, count: usize) -> Vec<GroupSummary>;
-    Gathered Votes = votes() -> Vec<AssignorVote>;
-    Gathered Saved = saved() -> Vec<SavedGroup>;
+    Gathered Summaries = summaries() -> Vec<GroupSummary> => read_durable(Coordinator::groups);
+    // This needs `Feature::GroupPages`.
+    Gathered SummariesAfter = summaries_after(after: Option<GroupName>, count: usize) -> Vec<GroupSummary>
+        => read_durable(|machine| machine.groups_after(after.as_ref(), count));
+    Gathered Votes = votes() -> Vec<AssignorVote> => read_durable(votes_of);
+    Gathered Saved = saved() -> Vec<SavedGroup> => read_durable(Coordinator::saved_groups);
     Repeatable View = view(group: GroupName) -> Option<(GroupView, LastFetches)>;
-    Repeatable Committed = committed(group: GroupName) -> Option<Offsets>;
+    Repeatable Committed = committed(group: GroupName) -> Option<Offsets>
+        => read_durable(|machine| machine.committed(&group));
     Unconfirmed Readings = readings(group: GroupName) -> Vec<Reading>;
     OncePerEpoch CommitStandalone = commit_standalone(group: GroupName, commits: Offsets, only_first: bool) -> ();
     OncePerEpoch Delete = delete(group: GroupName) -> ();
@@ -73,17 +76,20 @@ coordinator_calls! {
     OncePerEpoch AddPending = add_pending(
         group: GroupName, member: Option<MemberId>, producer: Producer, commits: Offsets, last: LastChange<u64>
     ) -> OrderedReply<Result<(), AddOffsetsError>, u64>;
-    Idempotent EndTransaction = end_transaction(marker: OffsetsMarker) -> Result<(), MarkerError>;
+    Idempotent EndTransaction = end_transaction(marker: OffsetsMarker) -> Result<(), MarkerError>
+        => step(|machine, now, _| machine.end_transaction(now, marker));
 
     Once ClassicJoin = classic_join(group: GroupName, join: ClassicJoin) -> KafkaResult<ClassicJoined>;
     Once ClassicSync = classic_sync(group: GroupName, caller: KafkaCaller, assignments: Vec<(MemberId, Base64Bytes)>)
         -> KafkaResult<Base64Bytes>;
-    Repeatable ClassicHeartbeat = classic_heartbeat(group: GroupName, caller: KafkaCaller) -> KafkaResult<()>;
+    Repeatable ClassicHeartbeat = classic_heartbeat(group: GroupName, caller: KafkaCaller) -> KafkaResult<()>
+        => step(|machine, now, _| machine.classic_heartbeat(now, &group, &caller));
     Once ConsumerHeartbeat = consumer_heartbeat(who: Principal, group: GroupName, heartbeat: ConsumerHeartbeat)
         -> Result<KafkaResult<Option<ConsumerAssignment>>, PatternError>;
     OncePerEpoch KafkaLeave = kafka_leave(group: GroupName, member: MemberId, instance: Option<InstanceId>)
-        -> KafkaResult<()>;
-    Repeatable MemberOfInstance = member_of_instance(group: GroupName, instance: InstanceId) -> Option<MemberId>;
+        -> KafkaResult<()> => step(|machine, now, _| machine.kafka_leave(now, &group, &member, instance.as_ref()));
+    Repeatable MemberOfInstance = member_of_instance(group: GroupName, instance: InstanceId) -> Option<MemberId>
+        => read_durable(|machine| machine.member_of_instance(&group, &instance));
     OncePerEpoch KafkaCommit = kafka_commit(group: GroupName, caller: Option<KafkaCaller>, commits: Vec<KafkaCommit>)
         -> KafkaResult<()>;
     OncePerEpoch AddKafkaPending = add_kafka_pending(
@@ -92,16 +98,22 @@ coordinator_calls! {
     Repeatable KafkaOffsets = kafka_offsets(group: GroupName) -> (Offsets, BTreeSet<TopicPartition>);
     OncePerEpoch DeleteOffsets = delete_offsets(group: GroupName, partitions: Vec<(TopicName, TopicPartition)>)
         -> Vec<bool>;
-    Repeatable KafkaGroup = kafka_group(group: GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)>;
-    Gathered KafkaGroups = kafka_groups() -> Vec<(GroupName, KafkaGroup)>;
+    Repeatable KafkaGroup = kafka_group(group: GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)>
+        => read_durable(|machine| machine.kafka_group(&group));
+    Gathered KafkaGroups = kafka_groups() -> Vec<(GroupName, KafkaGroup)> => read_durable(Coordinator::kafka_groups);
 
-    OncePerEpoch SetSessionTimeout = set_session_timeout(group: GroupName, timeout_ms: Option<u64>) -> bool;
-    Repeatable SessionTimeout = session_timeout(group: GroupName) -> Option<u64>;
-    Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName>;
+    // This returns false if too many groups have a time-out of their own.
+    OncePerEpoch SetSessionTimeout = set_session_timeout(group: GroupName, timeout_ms: Option<u64>) -> bool
+        => step(|machine, _, _| machine.set_session_timeout(&group, timeout_ms));
+    Repeatable SessionTimeout = session_timeout(group: GroupName) -> Option<u64>
+        => read_durable(|machine| machine.session_timeout(&group));
+    Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName> => read_durable(Coordinator::configured_groups);
 
-    // These need `Feature::GroupAssignors`.
-    OncePerEpoch SetAssignor = set_assignor(group: GroupName, assignor: Option<Arc<str>>) -> bool;
-    Repeatable Assignor = assignor(group: GroupName) -> Option<Arc<str>>;
+    // These need `Feature::GroupAssignors`. The first returns false if too many groups have settings.
+    OncePerEpoch SetAssignor = set_assignor(group: GroupName, assignor: Option<Arc<str>>) -> bool
+        => step(|machine, now, topics| machine.set_assignor(now, topics, &group, assignor));
+    Repeatable Assignor = assignor(group: GroupName) -> Option<Arc<str>>
+        => read_durable(|machine| machine.assignor(&group));
 
     // This needs `Feature::UncommittedLag`.
     Unconfirmed Uncommitted = uncommitted(group: GroupName) -> Vec<UncommittedPartition>;
@@ -115,24 +127,29 @@ coordinator_calls! {
     OncePerEpoch PauseQueue = pause_queue(queue: GroupName, is_paused: bool) -> QueueResult<()>;
     OncePerEpoch ResetQueue = reset_queue(queue: GroupName, new: Option<NewQueue>, starts: Vec<QueueStart>)
         -> QueueResult<()>;
-    OncePerEpoch DeleteQueueOffsets = delete_queue_offsets(queue: GroupName, topics: Vec<TopicId>) -> QueueResult<()>;
-    OncePerEpoch DeleteQueue = delete_queue(queue: GroupName) -> QueueResult<()>;
+    OncePerEpoch DeleteQueueOffsets = delete_queue_offsets(queue: GroupName, topics: Vec<TopicId>) -> QueueResult<()>
+        => step(|machine, now, _| machine.delete_queue_offsets(now, &queue, &topics));
+    OncePerEpoch DeleteQueue = delete_queue(queue: GroupName) -> QueueResult<()>
+        => step(|machine, now, _| machine.delete_queue(now, &queue));
     Repeatable Queue = queue(queue: GroupName) -> Option<Box<QueueReport>>;
     Gathered QueuesAfter = queues_after(after: Option<GroupName>, count: usize) -> Vec<QueueReport>;
     Unconfirmed QueueTopic = queue_topic(queue: GroupName) -> QueueResult<TopicName>;
-    Repeatable QueueConfig = queue_config(queue: GroupName) -> QueueConfig;
+    Repeatable QueueConfig = queue_config(queue: GroupName) -> QueueConfig
+        => read_durable(|machine| machine.queue_config(&queue).cloned().unwrap_or_default());
 
     OncePerEpoch Receive = receive(queue: GroupName, outcomes: Outcomes, request: QueueReceive, is_last: bool)
         -> QueueResult<ReceiveReply>;
     OncePerEpoch Acknowledge = acknowledge(queue: GroupName, outcomes: Outcomes) -> QueueResult<Refusals>;
     Unconfirmed WaitForRecords = wait_for_records(queue: GroupName, scope: QueueScope, most: u64) -> u64;
-    Idempotent ExpireLocks = expire_locks(queue: GroupName, lock: LockId) -> ();
+    Idempotent ExpireLocks = expire_locks(queue: GroupName, lock: LockId) -> ()
+        => step(|machine, now, _| machine.expire_locks(now, &queue, lock));
     Idempotent AcceptPending = accept_pending(queue: GroupName, producer: Producer, receipts: Vec<QueueReceipt>)
-        -> QueueResult<()>;
+        -> QueueResult<()> => step(|machine, _, _| machine.accept_in_transaction(&queue, producer, &receipts));
     Once ShareHeartbeat = share_heartbeat(
         queue: GroupName, new: NewQueue, heartbeat: ShareHeartbeat, starts: Vec<QueueStart>
     ) -> QueueResult<Option<ShareAssignment>>;
-    Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>;
+    Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>
+        => read_durable(|machine| machine.share_members(&queue));
 
     // This needs `Feature::WorkOwners`.
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
@@ -140,7 +157,8 @@ coordinator_calls! {
     ) -> QueueResult<bool>;
 
     // This needs `Feature::QueueRedrives`.
-    OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>;
+    OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>
+        => step(|machine, now, _| machine.return_record(now, &queue, &record));
 }
 
 impl GroupCoordinator {
@@ -226,23 +244,6 @@ impl GroupCoordinator {
         if found.is_empty() { Err(GroupError::NotFound(group)) } else { Ok(found) }
     }
 
-    async fn summaries(&self) -> Result<Vec<GroupSummary>, GroupError> {
-        Ok(self.read_durable(Coordinator::groups).await?)
-    }
-
-    /// Needs `Feature::GroupPages`.
-    async fn summaries_after(&self, after: Option<GroupName>, count: usize) -> Result<Vec<GroupSummary>, GroupError> {
-        Ok(self.read_durable(|machine| machine.groups_after(after.as_ref(), count)).await?)
-    }
-
-    async fn votes(&self) -> Result<Vec<AssignorVote>, GroupError> {
-        Ok(self.read_durable(votes_of).await?)
-    }
-
-    async fn saved(&self) -> Result<Vec<SavedGroup>, GroupError> {
-        Ok(self.read_durable(Coordinator::saved_groups).await?)
-    }
-
     async fn view(&self, group: GroupName) -> Result<Option<(GroupView, LastFetches)>, GroupError> {
         let read = self.read_durable(|machine| {
             let view = machine.group(&group)?;
@@ -255,10 +256,6 @@ impl GroupCoordinator {
             Some((view, last_fetches))
         });
         Ok(read.await?)
-    }
-
-    async fn committed(&self, group: GroupName) -> Result<Option<Offsets>, GroupError> {
-        Ok(self.read_durable(|machine| machine.committed(&group)).await?)
     }
 
     /// From feature level 8 on.
@@ -320,10 +317,6 @@ impl GroupCoordinator {
             machine.add_transaction_offsets(now, &group, member.as_ref(), producer, commits).map(OrderedReply::Done)
         });
         Ok(step.await?)
-    }
-
-    async fn end_transaction(&self, marker: OffsetsMarker) -> Result<Result<(), MarkerError>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.end_transaction(now, marker)).await?)
     }
 
     /// The partitions whose ends the next step stores, because their topics are new to the group. Older ends than those

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_coordinator::Committed;
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::TopicPartition;
@@ -14,7 +13,7 @@ use levada_model::{CollectTree, GroupName, Offset, Principal, Timestamp, TopicNa
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
-use levada_threads::boxed;
+use levada_threads::{boxed, join_all};
 use levada_topic_catalog::{PartitionHandle, Topic, refresh_marks};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};

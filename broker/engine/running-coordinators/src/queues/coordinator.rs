@@ -5,12 +5,9 @@ mod work;
 
 use std::sync::Arc;
 
-use levada_coordinator::{
-    NewQueue, Producer, QueueOwner, QueueRefusal, QueueStart, QueueView, ReturnedRecord, ShareAssignment,
-    ShareHeartbeat, ShareMember, Step,
-};
+use levada_coordinator::{NewQueue, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, Step};
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName, QueueConfig, QueueReceipt, TopicId, TopicName};
+use levada_model::{GroupName, QueueConfig, TopicName};
 
 use crate::groups::{GroupCoordinator, GroupKind};
 use crate::queue_types::{QueueReport, QueueResult};
@@ -99,35 +96,6 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, topics| machine.reset_queue(now, topics, &queue, new, &starts)).await?)
     }
 
-    pub(crate) async fn return_record(
-        &self,
-        queue: GroupName,
-        record: ReturnedRecord,
-    ) -> Result<QueueResult<bool>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.return_record(now, &queue, &record)).await?)
-    }
-
-    pub(crate) async fn delete_queue_offsets(
-        &self,
-        queue: GroupName,
-        topics: Vec<TopicId>,
-    ) -> Result<QueueResult<()>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.delete_queue_offsets(now, &queue, &topics)).await?)
-    }
-
-    pub(crate) async fn delete_queue(&self, queue: GroupName) -> Result<QueueResult<()>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.delete_queue(now, &queue)).await?)
-    }
-
-    pub(crate) async fn accept_pending(
-        &self,
-        queue: GroupName,
-        producer: Producer,
-        receipts: Vec<QueueReceipt>,
-    ) -> Result<QueueResult<()>, GroupError> {
-        Ok(self.step(|machine, _, _| machine.accept_in_transaction(&queue, producer, &receipts)).await?)
-    }
-
     pub(crate) async fn share_heartbeat(
         &self,
         queue: GroupName,
@@ -162,14 +130,6 @@ impl GroupCoordinator {
             Err(QueueRefusal::NotFound) => Err(GroupError::NotFound(queue)),
             topic => Ok(topic),
         }
-    }
-
-    pub(crate) async fn queue_config(&self, queue: GroupName) -> Result<QueueConfig, GroupError> {
-        Ok(self.read_durable(|machine| machine.queue_config(&queue).cloned().unwrap_or_default()).await?)
-    }
-
-    pub(crate) async fn share_members(&self, queue: GroupName) -> Result<Vec<ShareMember>, GroupError> {
-        Ok(self.read_durable(|machine| machine.share_members(&queue)).await?)
     }
 
     async fn learn_starts(&self, starts: &[QueueStart]) -> Result<(), GroupError> {

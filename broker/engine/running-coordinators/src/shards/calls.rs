@@ -43,9 +43,13 @@ pub enum Delivery {
 ///
 /// The method of [`CoordinatorHandle`] runs a call. A [`Route`](super::Route) gets a method of the same name that works
 /// on every node. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
+///
+/// A call that is one step or one read of the machine needs no such method. Its declaration ends with
+/// `=> step(closure)`, `=> read_durable(closure)` or `=> read_latest(closure)`, and the closure uses the arguments.
 macro_rules! coordinator_calls {
     ($kind:ty: $calls:ident -> $replies:ident;
-     $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty;)*) => {
+     $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty
+       $(=> $access:ident($closure:expr))?;)*) => {
         #[derive(Clone, serde::Serialize, serde::Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum $calls {
@@ -72,14 +76,21 @@ macro_rules! coordinator_calls {
                 coordinator: &$crate::shards::CoordinatorHandle<$kind>,
             ) -> futures_util::future::BoxFuture<'_, $crate::shards::CallResult<$kind>> {
                 match self {
-                    $(Self::$variant(($($name,)*)) => {
-                        Box::pin(async move { coordinator.$method($($name),*).await.map($replies::$variant) })
-                    })*
+                    $(Self::$variant(($($name,)*)) => Box::pin(async move {
+                        let result = coordinator_calls!(@run coordinator.$method($($name),*) $($access($closure))?);
+                        Ok($replies::$variant(result.await?))
+                    }),)*
                 }
             }
         }
 
         $(coordinator_calls!(@$delivery $kind, $calls, $replies, $variant, $method($($name: $type),*) -> $result);)*
+    };
+    (@run $coordinator:ident.$method:ident($($name:ident),*)) => {
+        $coordinator.$method($($name),*)
+    };
+    (@run $coordinator:ident.$method:ident($($name:ident),*) $access:ident($closure:expr)) => {
+        $coordinator.$access($closure)
     };
     (@Gathered $kind:ty, $calls:ident, $replies:ident, $variant:ident,
      $method:ident($($name:ident: $type:ty),*) -> $result:ty) => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use levada_engine_errors::ClusterError;
 use levada_metadata::TopicImage;
-use levada_model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use levada_model::{LeaderEpoch, NodeId, PartitionIndex, TopicName, ordered};
 use levada_node_context::Context;
 use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
@@ -58,6 +58,9 @@ impl LeaderEpochs {
 
 impl<K: Kind> ShardSet<K> {
     /// Runs a call of this node or of another one. Returns a result for each target.
+    ///
+    /// With `inline(never)`, other crates call the copy in this crate and do not compile their own.
+    #[inline(never)]
     pub(super) fn serve(
         self: &Arc<Self>,
         ShardCall { targets, call }: ShardCall<K>,
@@ -124,7 +127,7 @@ impl Witnesses<'_> {
         }
         let mut unconfirmed = row.replicas.clone();
         unconfirmed.retain(|node| *node != self.context.node());
-        unconfirmed.sort_by_key(|node| !row.isr.contains(node));
+        ordered::sort_by_key(&mut unconfirmed, |node| !row.isr.contains(node));
         let mut unasked = unconfirmed.clone().into_iter();
         // A later leader is one that has all committed records, and it commits only with the minimum of replicas.
         while unconfirmed.len() >= row.minimum(topic.rules()) && unconfirmed.iter().any(|node| row.has_committed(*node))

@@ -144,6 +144,9 @@ impl<K: Kind> Shard<K> {
     ///
     /// The reason for a reload may last, and a load reads much. So there is a wait before each further load without a
     /// stored batch in between, also for all requests that come meanwhile.
+    ///
+    /// With `inline(never)`, other crates call the copy in this crate and do not compile their own.
+    #[inline(never)]
     pub(super) fn begin_load(self: &Arc<Self>, set: &Arc<ShardSet<K>>, partition: &Arc<Partition>) -> Option<Loading> {
         self.unload_if_deposed();
         let mut state = self.state.lock();
@@ -322,7 +325,8 @@ impl<K: Kind> Shard<K> {
         }))
     }
 
-    /// The part of [`step`](Self::step) that is compiled once for all steps.
+    /// The part of [`step`](Self::step) that is compiled once for all steps and all crates.
+    #[inline(never)]
     fn run_step(
         self: &Arc<Self>,
         set: &Arc<ShardSet<K>>,

@@ -33,12 +33,14 @@ coordinator_calls! {
     TransactionKind: TransactionCall -> TransactionReply;
 
     OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply;
-    Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool;
+    Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool
+        => read_latest(|machine| machine.knows_producer(id));
     // A producer id never gets another transactional id.
     Unconfirmed IdOfProducer = id_of_producer(id: ProducerId) -> TransactionalId;
     Repeatable Begin = begin(producer: Producer) -> TransactionHandle;
     // Partitions and groups reject what arrives after the marker of its transaction.
-    Unconfirmed IsInternal = is_internal(id: ProducerId) -> bool;
+    // This was decided when the producer id was assigned, and never changes.
+    Unconfirmed IsInternal = is_internal(id: ProducerId) -> bool => read_latest(|machine| machine.is_internal(id));
     Unconfirmed AddPartitions = add_partitions(transaction: TransactionHandle, partitions: Vec<TopicPartition>) -> ();
     Unconfirmed AddGroup = add_group(transaction: TransactionHandle, group: GroupName) -> ();
     Idempotent End = end(transaction: TransactionHandle, outcome: TransactionOutcome, kept: Option<KeptResult>) -> Producer;
@@ -47,10 +49,12 @@ coordinator_calls! {
     Repeatable BeginExecution = begin_execution(id: TransactionalId, body: Option<BodyDigest>) -> Executing;
     Repeatable Executed = executed(id: TransactionalId, body: BodyDigest) -> Option<Base64Bytes>;
 
-    Gathered OpenIds = open_ids(after: Option<TransactionalId>, limit: usize) -> Vec<TransactionalId>;
+    Gathered OpenIds = open_ids(after: Option<TransactionalId>, limit: usize) -> Vec<TransactionalId>
+        => read_durable(|machine| machine.open_ids(after.as_ref(), limit));
     Repeatable Views = views(ids: Vec<TransactionalId>) -> Vec<TransactionView>;
-    Gathered ListIds = list_ids() -> Vec<TransactionalIdView>;
-    Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>;
+    Gathered ListIds = list_ids() -> Vec<TransactionalIdView> => read_durable(TransactionCoordinator::list_ids);
+    Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>
+        => read_durable(|machine| machine.describe_id(&id));
 
     OncePerEpoch StartKafkaProducer = start_kafka_producer(
         id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: LastChange<Producer>
@@ -71,10 +75,6 @@ impl TransactionsCoordinator {
         self.start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare)).await
     }
 
-    async fn knows_producer(&self, id: ProducerId) -> Result<bool, TransactionError> {
-        Ok(self.read_latest(|machine| machine.knows_producer(id)).await?)
-    }
-
     async fn id_of_producer(&self, id: ProducerId) -> Result<TransactionalId, TransactionError> {
         self.read_latest(|machine| machine.id_of_producer(id).cloned()).await?.ok_or(TransactionError::NotFound)
     }
@@ -86,11 +86,6 @@ impl TransactionsCoordinator {
             })
         })
         .await
-    }
-
-    async fn is_internal(&self, id: ProducerId) -> Result<bool, TransactionError> {
-        // This was decided when the producer id was assigned, and never changes.
-        Ok(self.read_latest(|machine| machine.is_internal(id)).await?)
     }
 
     async fn add_partitions(
@@ -162,27 +157,11 @@ impl TransactionsCoordinator {
         Ok(self.take_over(&id, request).await?.map(Base64Bytes))
     }
 
-    async fn open_ids(
-        &self,
-        after: Option<TransactionalId>,
-        limit: usize,
-    ) -> Result<Vec<TransactionalId>, TransactionError> {
-        Ok(self.read_durable(|machine| machine.open_ids(after.as_ref(), limit)).await?)
-    }
-
     async fn views(&self, ids: Vec<TransactionalId>) -> Result<Vec<TransactionView>, TransactionError> {
         let views = self.read_durable(|machine| {
             ids.iter().filter_map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX)).collect()
         });
         Ok(views.await?)
-    }
-
-    async fn list_ids(&self) -> Result<Vec<TransactionalIdView>, TransactionError> {
-        Ok(self.read_durable(TransactionCoordinator::list_ids).await?)
-    }
-
-    async fn describe_id(&self, id: TransactionalId) -> Result<Option<TransactionalIdView>, TransactionError> {
-        Ok(self.read_durable(|machine| machine.describe_id(&id)).await?)
     }
 
     async fn start_kafka_producer(

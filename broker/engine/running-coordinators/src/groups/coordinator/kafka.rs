@@ -1,16 +1,12 @@
 //! What a coordinator does for the requests of Kafka clients. Not here: their limits, and how joins and syncs wait.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use levada_coordinator::{
-    AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
-    Coordinator, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, MatchedTopics, Producer, Step, TopicsView,
-};
+use levada_coordinator::{AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, MatchedTopics, Producer, Step, TopicsView};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
-use levada_model::{Feature, GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
+use levada_model::{Feature, GroupName, MemberId, Operation, Principal, Resource, TopicName};
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::pattern::{PatternError, select_by_pattern};
@@ -54,14 +50,6 @@ impl GroupCoordinator {
         Ok(assignment.map(Base64Bytes))
     }
 
-    pub(super) async fn classic_heartbeat(
-        &self,
-        group: GroupName,
-        caller: KafkaCaller,
-    ) -> Result<KafkaResult<()>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.classic_heartbeat(now, &group, &caller)).await?)
-    }
-
     pub(super) async fn consumer_heartbeat(
         &self,
         who: Principal,
@@ -83,23 +71,6 @@ impl GroupCoordinator {
         Ok(Ok(self
             .step(|machine, now, topics| machine.consumer_heartbeat(now, topics, &group, heartbeat, matched))
             .await?))
-    }
-
-    pub(super) async fn kafka_leave(
-        &self,
-        group: GroupName,
-        member: MemberId,
-        instance: Option<InstanceId>,
-    ) -> Result<KafkaResult<()>, GroupError> {
-        Ok(self.step(|machine, now, _| machine.kafka_leave(now, &group, &member, instance.as_ref())).await?)
-    }
-
-    pub(super) async fn member_of_instance(
-        &self,
-        group: GroupName,
-        instance: InstanceId,
-    ) -> Result<Option<MemberId>, GroupError> {
-        Ok(self.read_durable(|machine| machine.member_of_instance(&group, &instance)).await?)
     }
 
     pub(super) async fn kafka_commit(
@@ -149,43 +120,6 @@ impl GroupCoordinator {
     ) -> Result<Vec<bool>, GroupError> {
         let deleted = self.step(|machine, now, _| machine.delete_offsets(now, &group, &partitions)).await?;
         deleted.map_err(|error| delete_error(&group, &error))
-    }
-
-    pub(super) async fn kafka_group(
-        &self,
-        group: GroupName,
-    ) -> Result<Option<(KafkaGroup, Vec<KafkaMember>)>, GroupError> {
-        Ok(self.read_durable(|machine| machine.kafka_group(&group)).await?)
-    }
-
-    pub(super) async fn kafka_groups(&self) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
-        Ok(self.read_durable(Coordinator::kafka_groups).await?)
-    }
-
-    /// Returns false if too many groups have a time-out of their own.
-    pub(super) async fn set_session_timeout(
-        &self,
-        group: GroupName,
-        timeout_ms: Option<u64>,
-    ) -> Result<bool, GroupError> {
-        Ok(self.step(|machine, _, _| machine.set_session_timeout(&group, timeout_ms)).await?)
-    }
-
-    pub(super) async fn session_timeout(&self, group: GroupName) -> Result<Option<u64>, GroupError> {
-        Ok(self.read_durable(|machine| machine.session_timeout(&group)).await?)
-    }
-
-    /// Returns false if too many groups have settings.
-    pub(super) async fn set_assignor(&self, group: GroupName, assignor: Option<Arc<str>>) -> Result<bool, GroupError> {
-        Ok(self.step(|machine, now, topics| machine.set_assignor(now, topics, &group, assignor)).await?)
-    }
-
-    pub(super) async fn assignor(&self, group: GroupName) -> Result<Option<Arc<str>>, GroupError> {
-        Ok(self.read_durable(|machine| machine.assignor(&group)).await?)
-    }
-
-    pub(super) async fn configured_groups(&self) -> Result<Vec<GroupName>, GroupError> {
-        Ok(self.read_durable(Coordinator::configured_groups).await?)
     }
 
     fn knows_skip_assignment(&self) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_coordinator::{Acknowledgement, Coordinator, Now, QueueReceive, QueueScope, RangeAcknowledgements, Step};
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName, LockId};
+use levada_model::{GroupName};
 use levada_reads::{IDLE_READS_MIN, isolation_of};
 use tokio::time::{Instant, timeout_at};
 
@@ -148,10 +148,6 @@ impl GroupCoordinator {
             }
         }
         Ok(0)
-    }
-
-    pub(crate) async fn expire_locks(&self, queue: GroupName, lock: LockId) -> Result<(), GroupError> {
-        Ok(self.step(|machine, now, _| machine.expire_locks(now, &queue, lock)).await?)
     }
 
     /// After a receive without records, whether another round may find some. Waits for the store, and once for the
