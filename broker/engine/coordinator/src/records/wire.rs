@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         Ok(TopicId(Uuid::from_u128(self.u128()?)))
     }
 
-    pub(super) fn partition(&mut self) -> Result<TopicPartition, String> {
+    pub(crate) fn partition(&mut self) -> Result<TopicPartition, String> {
         Ok(TopicPartition { topic: self.topic_id()?, partition: PartitionIndex(self.u32()?) })
     }
 
@@ -97,7 +97,7 @@ pub(crate) fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.put_slice(text.as_bytes());
 }
 
-pub(super) fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
+pub(crate) fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
     bytes.put_slice(partition.topic.0.as_bytes());
     bytes.put_u32(partition.partition.0);
 }

@@ -3,13 +3,9 @@
 //! The file is long because it has the encoder, the decoder and the tests of one stored format.
 
 use bytes::{BufMut, Bytes};
-use levada_extension::TopicPartition;
-use levada_model::{
-    GroupName, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TransactionalId,
-};
-use uuid::Uuid;
+use levada_model::{GroupName, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TransactionalId};
 
-use crate::records::wire::{Reader, put_text};
+use crate::records::wire::{Reader, put_partition, put_text};
 use crate::{BodyDigest, Participants, Producer, TransactionOutcome, UncleanElections};
 
 /// The last epoch in which a transaction may begin: its markers need the next one.
@@ -245,11 +241,6 @@ fn put_elections(bytes: &mut Vec<u8>, elections: &UncleanElections) {
     }
 }
 
-fn put_partition(bytes: &mut Vec<u8>, at: TopicPartition) {
-    bytes.put_slice(at.topic.0.as_bytes());
-    bytes.put_u32(at.partition.0);
-}
-
 fn producer_id(reader: &mut Reader<'_>) -> Result<ProducerId, String> {
     let id = reader.i64()?;
     if id < 0 { Err(format!("invalid producer id {id}")) } else { Ok(ProducerId(id)) }
@@ -301,7 +292,7 @@ fn contents(reader: &mut Reader<'_>, has_body: bool) -> Result<Box<Contents>, St
 fn participants(reader: &mut Reader<'_>) -> Result<Participants, String> {
     let mut participants = Participants::default();
     for _ in 0..reader.u32()? {
-        participants.partitions.insert(partition(reader)?);
+        participants.partitions.insert(reader.partition()?);
     }
     for _ in 0..reader.u16()? {
         participants.groups.insert(reader.name(GroupName::new)?);
@@ -310,17 +301,15 @@ fn participants(reader: &mut Reader<'_>) -> Result<Participants, String> {
 }
 
 fn elections(reader: &mut Reader<'_>) -> Result<UncleanElections, String> {
-    (0..reader.u32()?).map(|_| Ok((partition(reader)?, LeaderEpoch(reader.u32()?.cast_signed())))).collect()
-}
-
-fn partition(reader: &mut Reader<'_>) -> Result<TopicPartition, String> {
-    let topic = TopicId(Uuid::from_u128(reader.u128()?));
-    Ok(TopicPartition { topic, partition: PartitionIndex(reader.u32()?) })
+    (0..reader.u32()?).map(|_| Ok((reader.partition()?, LeaderEpoch(reader.u32()?.cast_signed())))).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use levada_extension::TopicPartition;
+    use levada_model::{PartitionIndex, TopicId};
     use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
+    use uuid::Uuid;
 
     use super::*;
 
