@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use levada_model::limits::TRANSACTIONAL_ID_CHARS_MAX;
-use levada_model::{DefinitionKind, Operation, ProjectMember, Resource, ResourceKind, TopicName};
+use levada_model::{CollectTree, DefinitionKind, Operation, ProjectMember, Resource, ResourceKind, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// Allows operations on the resources of one kind that match a name.
@@ -49,7 +49,7 @@ pub enum Preset {
 impl Grant {
     /// A grant of these operations.
     pub fn new(resource: ResourceKind, pattern: Pattern, name: &str, operations: &[Operation]) -> Self {
-        Self { resource, pattern, name: name.to_owned(), operations: operations.iter().copied().collect() }
+        Self { resource, pattern, name: name.to_owned(), operations: operations.iter().copied().collect_tree() }
     }
 
     /// A grant of these operations on the cluster.

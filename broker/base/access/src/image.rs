@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_model::{CredentialId, Login, Principal};
+use levada_model::{CollectTree, CredentialId, Login, Principal};
 use serde::{Deserialize, Serialize};
 
 use crate::subject::EVERYONE;
@@ -73,7 +73,7 @@ impl AccessImage {
     pub fn grants_of(&self, who: &Principal) -> Vec<(Subject, Grant)> {
         who.read_login(|login| {
             let own = self.subjects.get_key_value(who.as_str());
-            let groups: BTreeMap<_, _> = self.groups(who, own.map(|(_, row)| &**row), login).collect();
+            let groups: BTreeMap<_, _> = self.groups(who, own.map(|(_, row)| &**row), login).collect_tree();
             let rows = own.into_iter().chain(groups).chain(self.subjects.get_key_value(EVERYONE));
             rows.flat_map(|(subject, row)| row.grants.iter().map(|grant| (subject.clone(), grant.clone()))).collect()
         })

@@ -20,7 +20,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_metadata::Command;
-use levada_model::{ClusterId, DirectoryId, Feature, Incarnation, NodeId};
+use levada_model::{ClusterId, CollectTree, DirectoryId, Feature, Incarnation, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::PeerCall;
 use levada_threads::{WatchedValue, boxed, run_blocking};
@@ -192,7 +192,7 @@ impl Membership {
         }
         let call = ReachBack { directory: host.identity.lock().directory, address: host.options.advertise.clone() };
         let others = image.nodes.members().filter(|(id, _)| *id != node).map(|(_, other)| &other.details.address);
-        let addresses: BTreeSet<_> = others.chain(&host.options.join).collect();
+        let addresses: BTreeSet<_> = others.chain(&host.options.join).collect_tree();
         let deadline = self.after(REACH_BACK_TIMEOUTS + 1);
         let mut calls: FuturesUnordered<_> = addresses
             .iter()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_access::Secret;
 use levada_model::limits::{MIRROR_COMPACTION_LAG_MS, MIRROR_ROW_BYTES_MAX};
-use levada_model::{ClusterId, LeaderEpoch, MirrorName, Principal, TopicId, TopicName};
+use levada_model::{ClusterId, CollectTree, LeaderEpoch, MirrorName, Principal, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
@@ -152,7 +152,7 @@ impl MirrorImage {
     /// The settings of the topic of a new table. It has one partition.
     pub fn table_config() -> BTreeMap<String, Value> {
         let least = least_settings().map(|(setting, value)| (setting.to_owned(), value.into()));
-        least.into_iter().chain([("cleanup.policy".to_owned(), "compact".into())]).collect()
+        least.into_iter().chain([("cleanup.policy".to_owned(), "compact".into())]).collect_tree()
     }
 
     /// The name of its slot in PostgreSQL, which allows 63 characters of a-z 0-9 _. A restore keeps it.

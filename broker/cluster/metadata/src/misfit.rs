@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
-use levada_model::{ProcessorName, TopicName, WarningCode};
+use levada_model::{CollectTree, ProcessorName, TopicName, WarningCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{Image, OperatorSpec, ProcessorSpec, Restored};
@@ -138,7 +138,7 @@ impl Image {
     pub fn misfits_of(&self, name: &ProcessorName) -> BTreeSet<Misfit> {
         let stages = self.stages(name);
         let noted = stages.iter().filter_map(|stage| self.misfits.get(stage));
-        let mut misfits: BTreeSet<_> = noted.flat_map(|noted| noted.iter().cloned()).collect();
+        let mut misfits: BTreeSet<_> = noted.flat_map(|noted| noted.iter().cloned()).collect_tree();
         let states: Vec<_> = stages.iter().filter_map(|stage| self.states.get(stage)).collect();
         if states.iter().any(|state| state.restored == Some(Restored::WithoutFirstRecords)) {
             misfits.insert(Misfit::ForgetsRecords);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::iter;
 
-use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
+use levada_model::{CollectTree, JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
 use serde::{Deserialize, Serialize};
 
 use crate::operator::{KeyPointers, OperatorKind, OperatorSpec, StatefulSpec};
@@ -277,7 +277,7 @@ impl ProcessorSpec {
     /// The topics for its results, each once: its sink, and then the outputs of its modules.
     pub fn sinks(&self) -> impl Iterator<Item = &TopicName> {
         let outputs = self.named_outputs().map(|(_, topic)| topic);
-        let others: BTreeSet<_> = outputs.filter(|topic| **topic != self.sink).collect();
+        let others: BTreeSet<_> = outputs.filter(|topic| **topic != self.sink).collect_tree();
         iter::once(&self.sink).chain(others)
     }
 
@@ -326,7 +326,7 @@ impl ProcessorSpec {
     /// Its sinks, and the topics for its late records and its dead letters.
     pub fn outputs(&self) -> BTreeSet<TopicName> {
         let letters = self.sources.iter().filter_map(|source| self.dead_letter_topic(&source.topic));
-        letters.chain(self.sinks().chain(self.late_topic()).cloned()).collect()
+        letters.chain(self.sinks().chain(self.late_topic()).cloned()).collect_tree()
     }
 
     /// The configs of those steps that follow the active version of this module.
@@ -338,7 +338,7 @@ impl ProcessorSpec {
     /// The topics with the rules of its modules, each once.
     pub fn rules_topics(&self) -> BTreeSet<&TopicName> {
         let of_stateful = self.stateful().and_then(|stateful| stateful.rules_topic.as_ref());
-        self.all_steps().filter_map(ProcessorStep::rules_topic).chain(of_stateful).collect()
+        self.all_steps().filter_map(ProcessorStep::rules_topic).chain(of_stateful).collect_tree()
     }
 
     fn transforms(&self) -> impl Iterator<Item = (&ModuleRef, &str)> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{NodeId, PartitionIndex, TopicId, TopicName, limits};
+use levada_model::{CollectTree, NodeId, PartitionIndex, TopicId, TopicName, limits, ordered};
 use levada_replication::{PartitionLoad, balance};
 
 use crate::{Image, Move, Stage, StateLayout, TopicImage};
@@ -98,7 +98,7 @@ impl Image {
     fn node_loads(&self, moves: &[Move], sizes: PartitionSizes<'_>) -> Vec<(NodeId, [NodeLoad; 2])> {
         let mut loads: Vec<_> = self.nodes.working().map(|node| (node, [NodeLoad::default(); 2])).collect();
         let targets: BTreeMap<_, _> =
-            moves.iter().map(|planned| ((&planned.topic, planned.partition), &planned.to)).collect();
+            moves.iter().map(|planned| ((&planned.topic, planned.partition), &planned.to)).collect_tree();
         for (name, topic) in self.topics.iter() {
             for (partition, row) in topic.rows() {
                 let before: Vec<_> = row.target().collect();
@@ -118,7 +118,7 @@ impl Image {
 
 /// Small moves first, and the nodes that get a copy in turns: a move that waits for its node holds up all later ones.
 fn in_order(mut moves: Vec<Move>) -> Vec<Move> {
-    moves.sort_by_key(|planned| planned.bytes);
+    ordered::sort_by_key(&mut moves, |planned| planned.bytes);
     let mut turns = BTreeMap::<NodeId, usize>::new();
     let mut rounds = vec![Vec::new()];
     for planned in moves {

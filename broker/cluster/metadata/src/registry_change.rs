@@ -9,7 +9,7 @@ use std::sync::Arc;
 use levada_model::limits::{
     REGISTRY_BYTES_MAX, SCHEMA_IDS_SKIPPED, SCHEMA_REFERENCES_MAX, SUBJECT_BYTES_MAX, SUBJECT_VERSIONS_MAX,
 };
-use levada_model::{Compatibility, CompatibilityPolicy, RegistryMode, SchemaId, SchemaReference, Subject};
+use levada_model::{CollectTree, Compatibility, CompatibilityPolicy, RegistryMode, SchemaId, SchemaReference, Subject};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -314,7 +314,7 @@ impl RegistryImage {
     /// The schemas that a version has.
     pub fn used_ids(&self, with_deleted: bool) -> BTreeSet<SchemaId> {
         let versions = self.subjects.values().flat_map(|subject| subject.versions.values());
-        versions.filter(|version| with_deleted || !version.is_deleted).map(|version| version.id).collect()
+        versions.filter(|version| with_deleted || !version.is_deleted).map(|version| version.id).collect_tree()
     }
 
     fn set(&mut self, subject: Option<&Subject>, settings: RegistrySettings) {

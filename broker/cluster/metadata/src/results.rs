@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use levada_model::{Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
+use levada_model::{CollectTree, Feature, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, WarningCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{AcceptedWarnings, Applied, Command, Image};
@@ -376,7 +376,7 @@ impl Image {
             ResultUpdate::Rebuilt { lacks_records } => {
                 let counts_twice = result.has_redriven || result.flaws.contains(&Flaw::CountedTwice);
                 // The rows of the table keep their times, so the same join gives the same result again.
-                let flaws = result.flaws.take(&Flaw::MirrorLookUps).into_iter().collect();
+                let flaws = result.flaws.take(&Flaw::MirrorLookUps).into_iter().collect_tree();
                 let accepted = result.accepted.take();
                 result = ResultImage { flaws, rebuilds: result.rebuilds + 1, accepted, ..ResultImage::default() };
                 if counts_twice {

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_model::{
-    CleanupPolicy, GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName, limits,
+    CleanupPolicy, CollectTree, GroupName, LeaderEpoch, Offset, PartitionIndex, ProcessorName, TopicId, TopicName,
+    limits,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -144,8 +145,8 @@ impl StateImage {
         let (Some(old), Some(new)) = (&self.spec.operator, &next.operator) else {
             return Some(self.spec.operator.as_ref().map_or("/aggregate", |old| old.kind.field()).to_owned());
         };
-        let [old_sources, new_sources] =
-            [&*self.spec, next].map(|spec| spec.sources.iter().map(|source| &source.topic).collect::<BTreeSet<_>>());
+        let [old_sources, new_sources] = [&*self.spec, next]
+            .map(|spec| spec.sources.iter().map(|source| &source.topic).collect_tree::<BTreeSet<_>>());
         let is_same_module = match (self.spec.aggregator(), next.aggregator()) {
             (Some((old, old_config)), Some((new, config))) => {
                 old.name == new.name && (next.stateful().is_some() || is_same_json(old_config, config))

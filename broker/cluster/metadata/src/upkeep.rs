@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{NodeId, TopicName, limits};
+use levada_model::{CollectTree, NodeId, TopicName, limits};
 use serde_json::Value;
 
 use crate::image::{MIN_INSYNC_REPLICAS, REPLICATION_FACTOR};
@@ -104,7 +104,7 @@ fn follow_voters(name: &TopicName, topic: &TopicImage, factor: usize) -> Option<
     let wanted = [is_raised.then_some(factor), (is_raised && has_grown).then_some(majority)];
     let settings = REPLICA_SETTINGS.into_iter().zip(wanted.map(|number| number.map(Value::from)));
     let changed = settings.filter(|(setting, value)| topic.config.get(*setting) != value.as_ref());
-    let config: BTreeMap<_, _> = changed.map(|(setting, value)| (setting.to_owned(), value)).collect();
+    let config: BTreeMap<_, _> = changed.map(|(setting, value)| (setting.to_owned(), value)).collect_tree();
     (!config.is_empty()).then(|| Command::AlterTopic {
         name: name.clone(),
         if_version: Some(topic.version),

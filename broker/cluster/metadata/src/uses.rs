@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use levada_model::{GroupName, InletName, ModuleName, ModuleRef, ProcessorName, TopicName};
+use levada_model::{CollectTree, GroupName, InletName, ModuleName, ModuleRef, ProcessorName, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ pub fn module_uses(image: &Image) -> impl Iterator<Item = (ModuleRef, ModuleUse)
     });
     let of_processors = image.processors.iter().flat_map(|(processor, image)| {
         // Once, however many steps use it.
-        let modules: BTreeSet<_> = image.spec.modules().cloned().collect();
+        let modules: BTreeSet<_> = image.spec.modules().cloned().collect_tree();
         modules.into_iter().map(|module| (module, ModuleUse::Processor(processor.clone())))
     });
     let of_inlets = image.inlets.iter().filter_map(|(name, inlet)| {
@@ -94,7 +94,7 @@ pub fn module_uses(image: &Image) -> impl Iterator<Item = (ModuleRef, ModuleUse)
         Some((module.clone(), ModuleUse::Inlet(name.clone())))
     });
     let of_webhooks = image.webhooks.iter().flat_map(|(queue, webhook)| {
-        let modules: BTreeSet<_> = webhook.modules().map(|(module, _)| module.clone()).collect();
+        let modules: BTreeSet<_> = webhook.modules().map(|(module, _)| module.clone()).collect_tree();
         modules.into_iter().map(|module| (module, ModuleUse::Webhook(queue.clone())))
     });
     let pinned = image.pinned_versions().map(|(processor, module)| (module, ModuleUse::Processor(processor.clone())));
@@ -106,7 +106,7 @@ fn interpreter_uses(image: &Image) -> impl Iterator<Item = (ModuleRef, ModuleUse
     let interpreter = image.modules.get(&ModuleImage::interpreter_name());
     image.modules.iter().flat_map(move |(name, module)| {
         let numbers = module.versions.iter().filter_map(|version| interpreter?.number_of(version.interpreter?));
-        numbers.collect::<BTreeSet<_>>().into_iter().map(move |number| {
+        numbers.collect_tree::<BTreeSet<_>>().into_iter().map(move |number| {
             (
                 ModuleRef { name: ModuleImage::interpreter_name(), version: Some(number) },
                 ModuleUse::Script(name.clone()),

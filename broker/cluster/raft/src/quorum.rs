@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::NodeId;
+use levada_model::{CollectTree, NodeId};
 use levada_threads::run_to_completion;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt, StoredMembership};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -92,7 +92,7 @@ impl Quorum {
         machine.state = change(machine.state)?;
         let vote = Vote::new_committed(log.head.vote.unwrap_or_default().leader_id.term + 1, node.0);
         let last = Some(LogId::new(vote.leader_id, machine.progress.last.next_index()));
-        let nodes: BTreeSet<_> = machine.members().nodes().map(|(node, _)| *node).collect();
+        let nodes: BTreeSet<_> = machine.members().nodes().map(|(node, _)| *node).collect_tree();
         machine.progress.members = StoredMembership::new(last, Membership::new(vec![[node.0].into()], nodes));
         machine.progress.last = last;
         log.head = LogHead { vote: Some(vote), purged: last };
@@ -107,8 +107,8 @@ impl Quorum {
     /// and elect a leader as usual. The caller must [`flush`](Self::flush) it.
     pub fn begin(&self, state: Arc<dyn State>, nodes: &[NodeId], voters: usize) {
         let last = Some(LogId::new(Vote::new(1, nodes[0].0).leader_id, 0));
-        let voters: BTreeSet<_> = nodes[..voters].iter().map(|node| node.0).collect();
-        let nodes: BTreeSet<_> = nodes.iter().map(|node| node.0).collect();
+        let voters: BTreeSet<_> = nodes[..voters].iter().map(|node| node.0).collect_tree();
+        let nodes: BTreeSet<_> = nodes.iter().map(|node| node.0).collect_tree();
         let members = StoredMembership::new(last, Membership::new(vec![voters], nodes));
         self.begin_with(Machine { progress: Progress { last, members, ..Progress::default() }, state });
     }
@@ -208,8 +208,8 @@ impl Quorum {
         self.member.status.read(|status| {
             let members = status.machine.members();
             Members {
-                nodes: members.nodes().map(|(node, _)| NodeId(*node)).collect(),
-                voters: members.voter_ids().map(NodeId).collect(),
+                nodes: members.nodes().map(|(node, _)| NodeId(*node)).collect_tree(),
+                voters: members.voter_ids().map(NodeId).collect_tree(),
                 is_changing: members.get_joint_config().len() > 1,
             }
         })
@@ -227,7 +227,7 @@ impl Quorum {
             .iter()
             .flatten()
             .filter(|(node, last)| last.index() >= needed && contacts.has_link(**node, limit));
-        followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect()
+        followers.map(|(node, _)| *node).chain([metrics.id]).map(NodeId).collect_tree()
     }
 
     /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that
@@ -277,7 +277,7 @@ impl Quorum {
 
     /// At the leader: sets the nodes that get the log. They must include the voters.
     pub fn set_nodes(&self, nodes: &BTreeSet<NodeId>) -> Call<()> {
-        let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (node.0, EmptyNode {})).collect();
+        let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (node.0, EmptyNode {})).collect_tree();
         self.change_members(ChangeMembers::ReplaceAllNodes(nodes))
     }
 

@@ -13,7 +13,7 @@ mod leaders;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use levada_model::{NodeId, limits};
+use levada_model::{NodeId, limits, ordered};
 
 use crate::nodes::Nodes;
 
@@ -91,7 +91,7 @@ impl Search {
     fn new(nodes: &Nodes, ids: &[NodeId], full: &[NodeId], partitions: &[PartitionLoad]) -> Self {
         let mut parts: Vec<_> =
             partitions.iter().enumerate().filter_map(|(at, partition)| Part::new(at, partition, ids)).collect();
-        parts.sort_by_key(|part| part.bytes);
+        ordered::sort_by_key(&mut parts, |part| part.bytes);
         let topic_count = parts.iter().map(|part| part.topic + 1).max().unwrap_or(0);
         let racks = ids.iter().enumerate().map(|(node, id)| {
             let rack = nodes.rack(*id);
@@ -201,7 +201,7 @@ impl Search {
         find: &dyn Fn(usize, usize) -> Option<Step>,
     ) -> Option<Step> {
         let mut order: Vec<_> = (0..self.racks.len()).collect();
-        order.sort_by_key(|node| load(*node));
+        ordered::sort_by_key(&mut order, |node| load(*node));
         let pairs = (0..order.len()).rev().flat_map(|high| (0..high).map(move |low| (high, low)));
         pairs.take_while(|_| self.checks.take()).find_map(|(high, low)| find(order[high], order[low]))
     }

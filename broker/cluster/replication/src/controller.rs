@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{Incarnation, NodeId, PartitionIndex, Tick, TopicId, limits};
+use levada_model::{CollectTree, Incarnation, NodeId, PartitionIndex, Tick, TopicId, limits};
 
 use crate::loads::Loads;
 use crate::nodes::Nodes;
@@ -96,7 +96,7 @@ impl Controller {
             let known = self.dead_since.get(&id).filter(|(incarnation, _)| *incarnation == node.incarnation);
             (id, known.copied().unwrap_or((node.incarnation, now)))
         });
-        self.dead_since = dead.collect();
+        self.dead_since = dead.collect_tree();
         let lost = self.dead_since.iter().filter(|(_, (_, since))| now.0 - since.0 >= self.timing.replace_dead_ms);
         let draining = nodes.members().map(|(id, _)| id).filter(|id| nodes.is_draining(*id));
         lost.map(|(id, _)| *id).chain(draining).collect()

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_model::{NodeId, Tick};
+use levada_model::{CollectTree, NodeId, Tick};
 use serde::{Deserialize, Serialize};
 
 /// A link between other nodes must work this many times longer to be repaired than it must fail to break. A report
@@ -52,7 +52,7 @@ impl Links {
     pub fn note_ping(&mut self, other: NodeId, report: Option<LinkReport>, now: Tick) {
         self.observe((self.node, other), report.is_some(), now);
         if let Some(LinkReport { unreachable, majority }) = report {
-            let mut receivers: BTreeSet<_> = self.faults_of(other).map(|(receiver, _)| receiver).collect();
+            let mut receivers: BTreeSet<_> = self.faults_of(other).map(|(receiver, _)| receiver).collect_tree();
             receivers.extend(&unreachable);
             for receiver in receivers {
                 self.observe((other, receiver), !unreachable.contains(&receiver), now);

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::NodeId;
+use levada_model::{CollectTree, NodeId};
 
 use crate::loads::Loads;
 use crate::nodes::Nodes;
@@ -40,7 +40,7 @@ impl<'a> Placement<'a> {
         let loads = nodes.members().map(|(node, _)| {
             (node, Load { replicas: all.of(node).replicas, leaders: all.of(node).leaders, ..Load::default() })
         });
-        Self { nodes, loads: loads.collect(), successions: BTreeMap::new(), is_by_topic: false }
+        Self { nodes, loads: loads.collect_tree(), successions: BTreeMap::new(), is_by_topic: false }
     }
 
     /// The next calls are for the topic with these rows, and spread it.

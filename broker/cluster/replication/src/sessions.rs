@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{Incarnation, NodeId, Tick};
+use levada_model::{CollectTree, Incarnation, NodeId, Tick};
 
 use crate::nodes::Nodes;
 use crate::timing::ClusterTiming;
@@ -46,7 +46,8 @@ struct Session {
 impl Sessions {
     /// Begins at the controller's election.
     pub fn new(nodes: &Nodes, timing: ClusterTiming, now: Tick) -> Self {
-        let sessions = live(nodes).map(|key| (key, Session { is_inherited: true, ..Session::default() })).collect();
+        let sessions =
+            live(nodes).map(|key| (key, Session { is_inherited: true, ..Session::default() })).collect_tree();
         Self { timing, sessions, now }
     }
 
@@ -56,7 +57,8 @@ impl Sessions {
         let passed_ms = now.0.saturating_sub(self.now.0).min(MISSED_HEARTBEATS * self.timing.heartbeat_ms);
         self.now = now;
         self.sessions.values_mut().for_each(|session| session.silent_ms += passed_ms);
-        self.sessions = live(nodes).map(|key| (key, self.sessions.get(&key).copied().unwrap_or_default())).collect();
+        self.sessions =
+            live(nodes).map(|key| (key, self.sessions.get(&key).copied().unwrap_or_default())).collect_tree();
     }
 
     pub fn on_heartbeat(&mut self, node: NodeId, incarnation: Incarnation, is_fenced: bool) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use levada_engine_errors::ClusterError;
 use levada_model::NodeId;
 use levada_peers::PeerCall;
-use levada_threads::{join_all, boxed};
+use levada_threads::{boxed, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

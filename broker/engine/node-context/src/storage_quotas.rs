@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use levada_engine_errors::ProduceError;
 use levada_membership::Metadata;
 use levada_metadata::{Image, StateLayout};
 use levada_model::{ProcessorName, TopicName};
 use levada_partition::PartitionKey;
+use levada_threads::join_all;
 use levada_topic_catalog::{Catalog, PartitionHandle};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};

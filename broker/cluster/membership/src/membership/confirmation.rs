@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::join_all;
-use levada_model::{ClusterId, NodeId};
+use levada_model::{ClusterId, CollectTree, NodeId};
+use levada_threads::join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::Membership;
@@ -106,7 +106,7 @@ impl Membership {
         let options = &self.metadata.host.options;
         let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
         let addresses = members.map(|(_, node)| &node.details.address).chain(&options.join);
-        addresses.filter(|address| **address != options.advertise).cloned().collect()
+        addresses.filter(|address| **address != options.advertise).cloned().collect_tree()
     }
 
     async fn greet_all(&self) {

@@ -5,11 +5,10 @@
 //! Not here: how a directory that has forgotten writes is recognised (`metadata::identity`).
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use levada_metadata::{Command, Registration};
 use levada_model::{DirectoryId, Feature, NodeId, RegistrationId};
 use levada_peers::{PeerCall, PeerError, PeerRejection, PeerRequest};
-use levada_threads::random_id;
+use levada_threads::{join_all, random_id};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -8,10 +8,10 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use levada_model::{ClusterId, DirectoryId, Incarnation, NodeId};
 use levada_peers::{FOUNDING_CALL, PeerCall, PeerError, PeerRejection, PeerRequest};
 use levada_replication::{FIRST_NODE, PlantedFault};
+use levada_threads::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::calls::REACH_BACK_TIMEOUTS;

@@ -7,7 +7,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use levada_metadata::{Command, Image};
-use levada_model::NodeId;
+use levada_model::{CollectTree, NodeId};
 use levada_partition::LogDirectory;
 use levada_replication::RowChange;
 
@@ -23,7 +23,7 @@ pub fn resignation_of_lost(directory: &LogDirectory, image: &Image, node: NodeId
                 .list(&directory.topic_dir(topic.id))
                 .unwrap_or_default()
                 .into_iter()
-                .collect::<BTreeSet<_>>()
+                .collect_tree::<BTreeSet<_>>()
         });
         // The registration has changed each older row in which the node was in sync, so one with version 0 is new.
         let complete = topic.rows().filter(|(_, row)| row.version > 0 && row.has_committed(node));

@@ -4,10 +4,10 @@
 
 use std::cmp::Ordering;
 
-use futures_util::future::join_all;
 use levada_metadata::Image;
 use levada_model::{ClusterId, DirectoryId, NodeId, StoreId};
 use levada_peers::{PeerCall, PeerError, PeerRejection, STANDING_CALL};
+use levada_threads::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
 

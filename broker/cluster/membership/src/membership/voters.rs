@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use levada_model::NodeId;
+use levada_model::{CollectTree, NodeId};
 use levada_raft::{Members, QuorumError};
 use levada_replication::Nodes;
+use levada_threads::join_all;
 use tokio::time::{Instant, timeout};
 
 use crate::metadata::{Metadata, ReplicatedMetadata};
@@ -64,19 +64,24 @@ async fn change_members(
     let quorum = &metadata.quorum;
     let options = &metadata.host.options;
     let Members { nodes: members, voters, is_changing } = quorum.members();
-    let wanted = image.nodes.members().map(|(node, _)| node).chain(voters.iter().copied()).collect();
+    let wanted = image.nodes.members().map(|(node, _)| node).chain(voters.iter().copied()).collect_tree();
     if members != wanted && !is_changing {
         return quorum.set_nodes(&wanted).await;
     }
     let dead = voters.iter().filter(|voter| !image.nodes.is_live(**voter));
-    *dead_since = dead.map(|voter| (*voter, dead_since.get(voter).copied().unwrap_or_else(Instant::now))).collect();
+    *dead_since =
+        dead.map(|voter| (*voter, dead_since.get(voter).copied().unwrap_or_else(Instant::now))).collect_tree();
     let limit = Duration::from_millis(options.timing.replace_dead_ms);
     let mut candidates = Candidates {
         nodes: &image.nodes,
         controller: metadata.node(),
         voters: &voters,
         caught_up: quorum.caught_up(),
-        long_dead: dead_since.iter().filter(|(_, since)| since.elapsed() >= limit).map(|(node, _)| *node).collect(),
+        long_dead: dead_since
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= limit)
+            .map(|(node, _)| *node)
+            .collect_tree(),
     };
     let count = if is_changing { options.voters } else { options.voters.max(voters.len()) };
     while let Some(selected) = candidates.select(count).filter(|selected| is_changing || *selected != voters) {

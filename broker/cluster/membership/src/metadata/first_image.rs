@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_access::{Fingerprint, TrustChange};
 use levada_metadata::{Command, Image, Refusal};
-use levada_model::{ClusterId, DirectoryId};
+use levada_model::{ClusterId, CollectTree, DirectoryId};
 use levada_replication::NodeDetails;
 use levada_threads::random_id;
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,8 @@ impl ReplicatedMetadata {
         for node in nodes {
             image.apply(&Command::AddNode { directory: node.directory, details: node.details.clone() })?;
         }
-        let keys: BTreeMap<_, _> = nodes.iter().filter_map(|node| Some((node.directory, node.key.clone()?))).collect();
+        let keys: BTreeMap<_, _> =
+            nodes.iter().filter_map(|node| Some((node.directory, node.key.clone()?))).collect_tree();
         if !keys.is_empty() {
             image.apply(&Command::ChangeTrust(TrustChange::AddKeys(keys)))?;
             image.apply(&Command::ChangeTrust(TrustChange::RequireKeys))?;

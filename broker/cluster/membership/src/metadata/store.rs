@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use levada_log::{File, Storage, StorageError, is_out_of_space};
 use levada_metadata::{Image, Topics};
-use levada_model::ClusterId;
+use levada_model::{ClusterId, CollectTree};
 use levada_raft::{Write, WriteError};
 use redb::{Builder, Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
 use uuid::Uuid;
@@ -190,7 +190,7 @@ fn load(database: &Database) -> Result<Contents, String> {
     let read = database.begin_read().map_err(|error| error.to_string())?;
     let (image, is_old) = tables::load(&read)?;
     let image = Arc::new(image);
-    let mut node: BTreeMap<_, _> = tables::later_rows_of(&read, NODE)?.into_iter().collect();
+    let mut node: BTreeMap<_, _> = tables::later_rows_of(&read, NODE)?.into_iter().collect_tree();
     let (identity, has_journal) = node.get(IDENTITY_KEY).map(|row| rows::decode_identity(row)).transpose()?.unzip();
     Ok(Contents {
         identity,

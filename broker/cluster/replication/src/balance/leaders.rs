@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use levada_model::ordered;
+
 use super::{Checks, Part};
 
 struct Leaders<'a> {
@@ -63,7 +65,7 @@ impl Leaders<'_> {
     /// A chain from a node to one that leads at least two partitions fewer, its last link first.
     fn find_chain(&self, led: &[Vec<usize>], keeps_topics: bool) -> Option<Vec<Link>> {
         let mut order: Vec<_> = (0..led.len()).collect();
-        order.sort_by_key(|node| (led[*node].len(), self.totals[*node]));
+        ordered::sort_by_key(&mut order, |node| (led[*node].len(), self.totals[*node]));
         // A node that a failed search has reached leads to no success from a later start either.
         let mut is_reached = vec![false; led.len()];
         let mut links = vec![None; led.len()];

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use levada_api::{PartitionState, Tier};
 use levada_metadata::Image;
 use levada_model::{Feature, TopicId};
 use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_peers::PeerCall;
+use levada_threads::join_all;
 use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

@@ -5,7 +5,9 @@ mod work;
 
 use std::sync::Arc;
 
-use levada_coordinator::{NewQueue, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, Step};
+use levada_coordinator::{
+    NewQueue, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, Step,
+};
 use levada_engine_errors::GroupError;
 use levada_model::{GroupName, QueueConfig, TopicName};
 

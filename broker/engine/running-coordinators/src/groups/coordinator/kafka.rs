@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use levada_coordinator::{AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, MatchedTopics, Producer, Step, TopicsView};
+use levada_coordinator::{
+    AddOffsetsError, ClassicJoin, ClassicJoined, ClassicResult, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat,
+    KafkaCaller, KafkaCommit, MatchedTopics, Producer, Step, TopicsView,
+};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_coordinator::{Acknowledgement, Coordinator, Now, QueueReceive, QueueScope, RangeAcknowledgements, Step};
 use levada_engine_errors::GroupError;
-use levada_model::{GroupName};
+use levada_model::GroupName;
 use levada_reads::{IDLE_READS_MIN, isolation_of};
 use tokio::time::{Instant, timeout_at};
 
