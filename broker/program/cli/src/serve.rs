@@ -79,17 +79,17 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let _log = Log::start(log_filter, config.log_format)?;
     let mut signals = Signals::new().context("cannot listen for signals")?;
     let limits = Limits {
-        memory_bytes: config.modules_memory_bytes,
-        instance_memory_bytes: config.module_memory_bytes,
+        memory_bytes: config.modules_memory_bytes.0,
+        instance_memory_bytes: config.module_memory_bytes.0,
         time_max: levada_host::ModuleTimeLimits {
-            record_ms: config.module_record_ms_max,
-            start_ms: config.module_start_ms_max,
+            record_ms: config.module_record_ms_max.0,
+            start_ms: config.module_start_ms_max.0,
         },
         ..Limits::default()
     };
     limits.check()?;
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    crate::allocator::keep_below(config.memory_bytes).context("cannot start the thread that returns free memory")?;
+    crate::allocator::keep_below(config.memory_bytes.0).context("cannot start the thread that returns free memory")?;
     let modules = config.modules.then_some(limits);
     let mut options = NodeOptions { store, ..config.options() };
     (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);
@@ -126,7 +126,7 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
         );
     }
     ready::announce(&server, scheme, &config, printer);
-    let pace = Duration::from_millis(config.demo_pace_ms);
+    let pace = Duration::from(config.demo_pace_ms);
     let demo = demo.map(|(client, position)| tokio::spawn(demo::run(client, pace, position)).abort_handle());
 
     tokio::select! {
@@ -189,10 +189,10 @@ impl ServeConfig {
             endpoint: self.store_endpoint.clone(),
             region: self.store_region.clone(),
             credentials: self.store_credentials.as_deref().map(str::parse).transpose()?.unwrap_or_default(),
-            cache_bytes: self.store_cache_bytes,
+            cache_bytes: self.store_cache_bytes.0,
             backups: BackupOptions {
-                backup_interval: Duration::from_millis(self.backup_interval_ms),
-                backup_keep: Duration::from_millis(self.backup_keep_ms),
+                backup_interval: self.backup_interval_ms.into(),
+                backup_keep: self.backup_keep_ms.into(),
             },
         })
     }
@@ -201,15 +201,15 @@ impl ServeConfig {
     pub(crate) fn options(&self) -> NodeOptions {
         NodeOptions {
             data_dir: self.data_dir.clone(),
-            memory_bytes: self.memory_bytes,
-            shutdown_timeout: Duration::from_millis(self.shutdown_timeout_ms),
+            memory_bytes: self.memory_bytes.0,
+            shutdown_timeout: self.shutdown_timeout_ms.into(),
             auth: match self.auth {
                 Auth::Auto => levada_node::Auth::Auto,
                 Auth::On => levada_node::Auth::On,
                 Auth::Off => levada_node::Auth::Off,
             },
             jwt: None,
-            owner_groups_ms: self.owner_groups_ms,
+            owner_groups_ms: self.owner_groups_ms.map(|ms| ms.0),
             webhook_allow: self.webhook_allow.clone(),
             webhook_reply_allow: self.webhook_reply_allow.clone(),
             mirror_allow: self.mirror_allow.clone(),
@@ -223,21 +223,21 @@ impl ServeConfig {
             engine: EngineSettings {
                 auto_create_topics: self.auto_create_topics,
                 num_partitions: self.num_partitions,
-                default_retention_ms: Some(self.retention_ms)
+                default_retention_ms: Some(self.retention_ms.0)
                     .filter(|ms| *ms != levada_model::TopicConfig::RETENTION_MS_DEFAULT),
-                transaction_timeout_max: Duration::from_millis(self.transaction_max_timeout_ms),
-                producer_expiration: Duration::from_millis(self.producer_id_expiration_ms),
-                maintenance_interval: Duration::from_millis(self.maintenance_interval_ms),
-                compaction_memory_bytes: self.compaction_memory_bytes,
-                streams_memory_bytes: self.streams_memory_bytes,
-                sql_memory_bytes: self.sql_memory_bytes,
+                transaction_timeout_max: self.transaction_max_timeout_ms.into(),
+                producer_expiration: self.producer_id_expiration_ms.into(),
+                maintenance_interval: self.maintenance_interval_ms.into(),
+                compaction_memory_bytes: self.compaction_memory_bytes.0,
+                streams_memory_bytes: self.streams_memory_bytes.0,
+                sql_memory_bytes: self.sql_memory_bytes.0,
                 max_processors: self.max_processors,
-                linger: Duration::from_millis(self.linger_ms),
-                group_initial_rebalance_delay: Duration::from_millis(self.group_initial_rebalance_delay_ms),
-                offsets_retention: Duration::from_millis(self.offsets_retention_ms),
+                linger: self.linger_ms.into(),
+                group_initial_rebalance_delay: self.group_initial_rebalance_delay_ms.into(),
+                offsets_retention: self.offsets_retention_ms.into(),
                 watermarks: Watermarks {
-                    warn_free_bytes: self.disk_warn_free_bytes,
-                    min_free_bytes: self.disk_min_free_bytes,
+                    warn_free_bytes: self.disk_warn_free_bytes.map(|bytes| bytes.0),
+                    min_free_bytes: self.disk_min_free_bytes.map(|bytes| bytes.0),
                 },
             },
             cluster: ClusterSettings {
@@ -249,12 +249,12 @@ impl ServeConfig {
                 advertise: self.advertise.clone(),
                 rack: self.rack.clone(),
                 voters: self.voters,
-                catch_up_bytes_per_second: self.catch_up_bytes_per_second,
+                catch_up_bytes_per_second: self.catch_up_bytes_per_second.map(|bytes| bytes.0),
                 auto_rebalance: self.auto_rebalance,
                 hold_upgrade: self.hold_upgrade,
-                node_timeout: Duration::from_millis(self.node_timeout_ms),
-                replica_lag: Duration::from_millis(self.replica_lag_ms),
-                replace_dead_node: Duration::from_millis(self.replace_dead_node_ms),
+                node_timeout: self.node_timeout_ms.into(),
+                replica_lag: self.replica_lag_ms.into(),
+                replace_dead_node: self.replace_dead_node_ms.into(),
             },
             kafka: KafkaSettings {
                 listen: self.kafka_listen.clone().or(self.demo.then(|| DEMO_KAFKA_ADDRESS.to_owned())),
@@ -265,18 +265,18 @@ impl ServeConfig {
                 public_url: self.public_url.clone(),
                 allowed_hosts: self.allowed_hosts.clone(),
                 allowed_origins: self.allowed_origins.clone(),
-                max_body_bytes: self.max_body_bytes,
-                max_module_bytes: self.max_module_bytes,
+                max_body_bytes: self.max_body_bytes.0,
+                max_module_bytes: self.max_module_bytes.0,
                 max_connections: self.max_connections,
-                header_timeout: Duration::from_millis(self.header_timeout_ms),
-                body_timeout: Duration::from_millis(self.body_timeout_ms),
-                idle_timeout: Duration::from_millis(self.idle_timeout_ms),
-                write_timeout: Duration::from_millis(self.write_timeout_ms),
+                header_timeout: self.header_timeout_ms.into(),
+                body_timeout: self.body_timeout_ms.into(),
+                idle_timeout: self.idle_timeout_ms.into(),
+                write_timeout: self.write_timeout_ms.into(),
                 max_headers: self.max_headers,
-                max_header_bytes: self.max_header_bytes,
-                sse_heartbeat: Duration::from_millis(self.sse_heartbeat_ms),
-                ws_ping_interval: Duration::from_millis(self.ws_ping_interval_ms),
-                ws_slow_reader_timeout: Duration::from_millis(self.ws_slow_reader_timeout_ms),
+                max_header_bytes: self.max_header_bytes.0,
+                sse_heartbeat: self.sse_heartbeat_ms.into(),
+                ws_ping_interval: self.ws_ping_interval_ms.into(),
+                ws_slow_reader_timeout: self.ws_slow_reader_timeout_ms.into(),
                 #[cfg(feature = "dashboard")]
                 dashboard: levada_dashboard::FILES,
                 commit: crate::version::commit(),

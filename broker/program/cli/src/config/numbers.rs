@@ -1,43 +1,67 @@
-//! Reads the durations and sizes of `levada serve` into the integer types of their settings, from flags and from the
-//! file. Not here: the units (`crate::units`), and the range of each setting (`levada_node`).
+//! The durations and sizes of `levada serve`, which flags and the file can give with a unit. Not here: the units
+//! (`crate::units`), and the range of each setting (`levada_node`).
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::de::Error as _;
-use serde::{Deserialize as _, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use toml::Value;
 
 use crate::units::{milliseconds, size_bytes};
 
-type Parser<T> = fn(&str) -> Result<T, &'static str>;
+/// A number of milliseconds. Only a plain number, without a unit, can be negative.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Millis<T = u64>(pub(crate) T);
 
-/// Parses a number of milliseconds, or a duration with a unit. Only a plain number can be negative.
-pub(super) fn duration<T: FromStr + TryFrom<u64>>(text: &str) -> Result<T, &'static str> {
-    parse(text, milliseconds)
+/// A number of bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Size<T = usize>(pub(crate) T);
+
+impl From<Duration> for Millis {
+    fn from(duration: Duration) -> Self {
+        Self(u64::try_from(duration.as_millis()).expect("defaults are short"))
+    }
 }
 
-/// Parses a number of bytes, or a size with a unit.
-pub(super) fn size<T: FromStr + TryFrom<u64>>(text: &str) -> Result<T, &'static str> {
-    parse(text, size_bytes)
+impl From<Millis> for Duration {
+    fn from(millis: Millis) -> Self {
+        Self::from_millis(millis.0)
+    }
 }
 
-pub(super) fn read_duration<'de, D: Deserializer<'de>, T: FromStr + TryFrom<u64>>(input: D) -> Result<T, D::Error> {
-    read(input, duration::<T>)
+impl<T: FromStr + TryFrom<u64>> FromStr for Millis<T> {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        parse(text, milliseconds).map(Self)
+    }
 }
 
-pub(super) fn read_size<'de, D: Deserializer<'de>, T: FromStr + TryFrom<u64>>(input: D) -> Result<T, D::Error> {
-    read(input, size::<T>)
+impl<T: FromStr + TryFrom<u64>> FromStr for Size<T> {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        parse(text, size_bytes).map(Self)
+    }
 }
 
-pub(super) fn read_optional_duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
-    read(input, duration::<u64>).map(Some)
+impl<'de, T: FromStr + TryFrom<u64>> Deserialize<'de> for Millis<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        read_text(input)?.parse().map_err(D::Error::custom)
+    }
 }
 
-pub(super) fn read_optional_size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
-    read(input, size::<u64>).map(Some)
+impl<'de, T: FromStr + TryFrom<u64>> Deserialize<'de> for Size<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        read_text(input)?.parse().map_err(D::Error::custom)
+    }
 }
 
-fn parse<T: FromStr + TryFrom<u64>>(text: &str, with_unit: Parser<u64>) -> Result<T, &'static str> {
+fn parse<T: FromStr + TryFrom<u64>>(
+    text: &str,
+    with_unit: fn(&str) -> Result<u64, &'static str>,
+) -> Result<T, &'static str> {
     match text.parse::<T>() {
         Ok(number) => Ok(number),
         Err(_) => T::try_from(with_unit(text)?).map_err(|_| "the number is too large"),
@@ -45,10 +69,9 @@ fn parse<T: FromStr + TryFrom<u64>>(text: &str, with_unit: Parser<u64>) -> Resul
 }
 
 /// Reads an integer or a string of TOML. The parser rejects the text of any other value with its usual message.
-fn read<'de, D: Deserializer<'de>, T>(input: D, parser: Parser<T>) -> Result<T, D::Error> {
-    let text = match Value::deserialize(input)? {
+fn read_text<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    Ok(match Value::deserialize(input)? {
         Value::String(text) => text,
         other => other.to_string(),
-    };
-    parser(&text).map_err(D::Error::custom)
+    })
 }

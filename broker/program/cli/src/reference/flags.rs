@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, Command, CommandFactory as _};
+use levada_node::NodeOptions;
 use toml::Table;
 
 use super::{Page, assert_committed, code, escape, wrap};
@@ -52,7 +53,8 @@ fn the_page_of_flags_is_up_to_date() {
 
 #[test]
 fn the_commented_configuration_is_up_to_date() {
-    let defaults = Table::try_from(ServeConfig::default()).expect("it is TOML");
+    let default_config = ServeFlags::default().with_defaults(NodeOptions::default());
+    let defaults = Table::try_from(&default_config).expect("it is TOML");
     let mut text = wrap(
         "# ",
         "The options of `levada serve`. Flags and environment variables override this file. Restart the broker after \
@@ -76,8 +78,8 @@ fn the_commented_configuration_is_up_to_date() {
         };
         text += &format!("\n{}{line}\n", wrap("# ", &meaning.replace(", separated by commas", ", as a list")));
     }
-    let config: ServeConfig = toml::from_str(&text).expect("the broker accepts it");
-    assert_eq!(config, ServeConfig { data_dir: DATA_DIR.into(), ..ServeConfig::default() });
+    let given: ServeFlags = toml::from_str(&text).expect("the broker accepts it");
+    assert_eq!(given.with_defaults(NodeOptions::default()), ServeConfig { data_dir: DATA_DIR.into(), ..default_config });
     assert_committed("broker/program/deploy/levada.toml", &text);
 }
 
