@@ -39,11 +39,9 @@ pub struct PrincipalList {
 pub struct AlterPrincipal {
     /// The complete list of the principal's groups, as `NAME` or `group:NAME`. Null is the same as omitting the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = true)]
     pub groups: Option<Vec<String>>,
     /// Whether the principal is disabled. A disabled principal can neither authenticate nor run processors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub disabled: Option<bool>,
 }
 
@@ -208,23 +206,23 @@ pub struct QuotaList {
 pub struct AlterQuotas {
     /// Maximum bytes per second that the principal may send.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub bytes_in_per_second: Option<Option<u64>>,
     /// Maximum bytes per second that the principal may receive.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub bytes_out_per_second: Option<Option<u64>>,
     /// Maximum requests per second.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub requests_per_second: Option<Option<u64>>,
     /// Maximum milliseconds per second that modules may run on the principal's behalf.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub module_ms_per_second: Option<Option<u64>>,
     /// Maximum number of open connections.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub connections: Option<Option<u64>>,
     /// The names of the quotas to remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -15,12 +15,10 @@ pub struct Cluster {
     pub version: String,
     /// The git commit from which the responding node's binary was built; absent if git was not available to the build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub commit: Option<String>,
     /// The lowest feature level among all nodes. A node can be downgraded only to a version that supports at least this
     /// level. Absent if the responding node's version is below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub feature_level: Option<u32>,
     /// The id of the responding node.
     pub node: u32,
@@ -31,7 +29,6 @@ pub struct Cluster {
     pub controller: Option<u32>,
     /// Why this response may be out of date, and what to do; absent if the controller has confirmed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// Whether all traffic between the nodes uses TLS.
     #[serde(default)]
@@ -80,7 +77,6 @@ pub struct Node {
     pub address: String,
     /// The node's rack; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rack: Option<String>,
     /// Whether the node is running, as far as the controller knows.
     pub alive: bool,
@@ -91,12 +87,10 @@ pub struct Node {
     /// The feature level of the version that the node last started with, unless it is holding back an upgrade
     /// (`--hold-upgrade`). Absent if the responding node's version is below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub feature_level: Option<u32>,
     /// The higher feature level of the node's binary, while the node is holding back an upgrade (`--hold-upgrade`).
     /// Absent if the node does not respond, or if the responding node has not been upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub pending_level: Option<u32>,
     /// Number of partitions that the node leads.
     pub leaders: u64,
@@ -104,12 +98,10 @@ pub struct Node {
     pub replicas: u64,
     /// The disk that holds the node's data directory; absent if the node is down, or if a node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub disk: Option<NodeDisk>,
     /// The node's clock skew; absent if its clock is correct, if it does not respond, or if a node runs an older
     /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub clock_skew: Option<ClockSkew>,
 }
 
@@ -228,11 +220,9 @@ pub struct ReassignPartition {
 pub struct ElectLeaders {
     /// Limits the election to this topic. Defaults to all topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// Limits the election to this partition of the topic.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// If true, runs an unclean election instead: any live replica can become the leader of a leaderless partition.
     /// Acknowledged records that this replica does not have are lost.

@@ -21,21 +21,18 @@ pub struct PutInlet {
     /// A preset that supplies defaults for a known sender: `github`, `segment`, `shopify`, `slack`,
     /// `standard-webhooks`, `stripe`, `svix` or `twilio`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub preset: Option<String>,
     /// The sender's secret, which is never returned in a response. If absent, an existing inlet keeps its secret, and a
     /// new inlet accepts tokens instead.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<String>)]
+    #[schema(value_type = Option<String>)]
     pub secret: Option<SecretText>,
     /// How long the previous secret remains valid, counted from now. Defaults to one day. Without a new secret, this
     /// can only shorten the remaining time.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub old_secret_ms: Option<u64>,
     /// How the sender signs a request with the secret.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub signature: Option<InletSignature>,
     /// Where a request may present the plain secret: `authorization`, `path`, or a location such as `header:NAME`.
     /// Without a `signature`, the default is `authorization` and `path`.
@@ -44,31 +41,25 @@ pub struct PutInlet {
     /// The location of the delivery id, by which duplicates are detected and stored only once. Defaults to
     /// `header:idempotency-key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub id: Option<String>,
     /// The location of the event type, such as `header:NAME` or `body:POINTER`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub event_type: Option<String>,
     /// How to answer the challenge with which the sender verifies the URL.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub challenge: Option<InletChallenge>,
     /// A JSON pointer to an array of events in the body. Unlike with the option `values_pointer`, a body without that
     /// array is stored as one value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub batch_pointer: Option<String>,
     /// Query parameters of `POST /v1/topics/{topic}/values`, such as `{"key_pointer":"/id"}`.
     #[serde(default, deserialize_with = "unique_names", skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
     /// A module that converts a request into records.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub decoder: Option<InletDecoder>,
     /// A fixed plain-text body for successful responses. If absent, the response contains the counts as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub response: Option<String>,
 }
 
@@ -90,21 +81,17 @@ pub struct InletSignature {
     /// The encoding of the secret, after an optional `whsec_` prefix. If absent, the secret string itself is the HMAC
     /// key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub secret_encoding: Option<SignatureEncoding>,
     /// A template for the signed content. It can contain `{body}`, `{time}`, `{header:NAME}`, `{url}`, and `{fields}`
     /// for a form's sorted fields. Defaults to `{body}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub template: Option<String>,
     /// Where to find `{time}`: `header:NAME`, or `entry:PREFIX` within the signature header. The time counts from 1970,
     /// and its unit, such as seconds or milliseconds, is inferred from its magnitude.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub time: Option<String>,
     /// The maximum difference between the signed time and the broker's clock. Defaults to 300000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub max_age_ms: Option<u64>,
 }
 
@@ -153,7 +140,7 @@ pub struct InletDecoder {
     pub module: String,
     /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Value>,
 }
 
@@ -169,7 +156,6 @@ pub struct Inlet {
     pub owner: String,
     /// Why the owner is currently not allowed to write. The inlet responds with 503 in the meantime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub waiting: Option<String>,
     /// The inlet's definition, without `secret` and `old_secret_ms`.
     pub document: PutInlet,
@@ -179,16 +165,13 @@ pub struct Inlet {
     pub needs_secret: bool,
     /// When the previous secret stops being valid, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub old_secret_until: Option<i64>,
     /// Only in the response to a PUT: whether the request changed the inlet or, with `dry_run`, would change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub changed: Option<bool>,
     /// Only in a list: the outcome of the inlet's recent requests. Absent if no node has received a request for it
     /// since starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub health: Option<InletHealth>,
 }
 

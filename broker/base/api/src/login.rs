@@ -59,11 +59,11 @@ pub enum LoginWarningCode {
 pub struct CreateSession {
     /// A token or a JWT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub token: Option<SecretText>,
     /// The code of a one-time link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub code: Option<SecretText>,
 }
 
@@ -77,7 +77,6 @@ pub struct LoginCode {
     pub expires_at: i64,
     /// The broker's `--public-url`, if it has one. The link begins with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub public_url: Option<String>,
 }
 
@@ -103,7 +102,6 @@ pub struct Whoami {
     /// Until when the groups from the caller's last single sign-on (SSO) apply to the work that it owns. Absent if the
     /// broker remembers no such groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub owner_groups_expire_at: Option<i64>,
 }
 
@@ -116,11 +114,10 @@ pub struct CreateToken {
     pub principal: String,
     /// What the token is for, in at most 200 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub description: Option<String>,
     /// How long the token is valid. Defaults to one year. `null` has the same effect as `never_expires`.
     #[serde(default, deserialize_with = "whole_or_null", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>, nullable = false, minimum = 1)]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     pub lifetime_ms: Option<Option<u64>>,
     /// Whether the token stays valid until it is revoked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -137,7 +134,6 @@ pub struct CreateToken {
 pub struct RotateToken {
     /// How long the old token remains valid. Defaults to one hour.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub grace_ms: Option<u64>,
 }
 

@@ -20,16 +20,13 @@ pub struct PutMirror {
     pub url: SecretText,
     /// The publication that selects the tables, columns and rows. Defaults to `levada`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub publication: Option<String>,
     /// A prefix for the name of each table and its topic, such as `shop.`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub prefix: Option<String>,
     /// The certificate authorities that may sign the server's certificate, in PEM format. Defaults to the system's
     /// trusted authorities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub ca: Option<String>,
 }
 
@@ -50,7 +47,6 @@ pub struct Mirror {
     pub status: MirrorStatus,
     /// Only in the response to a PUT: whether the request changed the mirror or, with `dry_run`, would change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub changed: Option<bool>,
 }
 

@@ -114,12 +114,12 @@ pub struct ModuleTimeLimits {
 pub struct AlterModule {
     /// The CPU time allowed for each record, in milliseconds. A new module starts with 100.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 10, nullable = false)]
+    #[schema(minimum = 10)]
     pub record_ms: Option<u64>,
     /// The CPU time allowed for starting an instance, and for work that an instance does only once. A new module starts
     /// with 1000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 10, nullable = false)]
+    #[schema(minimum = 10)]
     pub start_ms: Option<u64>,
 }
 
@@ -171,7 +171,6 @@ pub struct ModuleVersion {
     pub created_at: i64,
     /// Only for a script: the digest of its interpreter, which is a version of the module `__javascript`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub interpreter: Option<String>,
 }
 

@@ -53,49 +53,38 @@ pub struct Problem {
 pub struct Members {
     /// The topic of the record on which a filter failed (`module-failed`, `module-timeout`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// The partition of the record on which a filter failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The offset of the record on which a filter failed. All records before it were delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The `from` or `cursor` value that resumes all partitions after the record on which a filter failed. Absent if
     /// the request reads only one partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub cursor: Option<String>,
     /// The first offset of the partition (`offset-out-of-range`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub log_start_offset: Option<u64>,
     /// The partition's high watermark (`offset-beyond-end`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub high_watermark: Option<u64>,
     /// The next offset of the partition (`offset-mismatch`), or the offset after the record on which a filter failed
     /// (`module-failed`, `module-timeout`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub next_offset: Option<u64>,
     /// The sequence number that the broker expected (`out-of-order-sequence`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub expected_sequence: Option<i32>,
     /// The name of the setting whose limit was exceeded, or a description of the limit if it is not configurable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub limit: Option<String>,
     /// The value of the exceeded limit, in bytes unless the name in `limit` says otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub limit_value: Option<u64>,
     /// How long to wait until the quota allows another request (`quota-exceeded`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub retry_after_ms: Option<u64>,
     /// Partitions whose commit was rejected (`illegal-generation`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -108,7 +97,6 @@ pub struct Members {
     pub findings: Vec<MirrorFinding>,
     /// The number of rows that the statement would change (`suspicious-change`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rows: Option<u64>,
     /// The warnings that have stopped the statement (`suspicious-change`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -118,15 +106,12 @@ pub struct Members {
     pub accepted: Vec<String>,
     /// The 1-based line number of the first error: in the body when producing values or NDJSON, or in the SQL text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub line: Option<u64>,
     /// The 1-based column at which the SQL error starts, in characters (Unicode code points).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub column: Option<u64>,
     /// The length of the invalid SQL, in characters; 0 if something is missing at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub length: Option<u64>,
     /// The result for each record, if a produce request with an `Idempotency-Key` stored only some of its records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -13,7 +13,7 @@ pub struct BeginRebalance {
     /// The replication throttle: the maximum bytes per second that one node copies for the rebalance. Defaults to 100
     /// MiB, or to the limit of the running rebalance.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub bytes_per_second: Option<u64>,
 }
 
@@ -29,7 +29,6 @@ pub struct Rebalance {
     pub bytes_per_second: u64,
     /// Why no further move can start, and what to do; absent if the rebalance is not blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub waits_for: Option<String>,
     /// The progress of the rebalance.
     pub progress: RebalanceProgress,

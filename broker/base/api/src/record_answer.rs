@@ -13,7 +13,6 @@ pub struct Placed {
     pub partition: u32,
     /// The record's offset; absent with `acks=none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The record's stored timestamp, in milliseconds since 1970.
     pub timestamp: i64,
@@ -52,7 +51,6 @@ pub struct RawAnswer {
     pub partition: u32,
     /// The record's offset; absent with `acks=none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The record's stored timestamp, in milliseconds since 1970.
     pub timestamp: i64,
@@ -81,7 +79,6 @@ pub enum LineAnswer {
         partition: u32,
         /// The record's offset; absent with `acks=none`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schema(nullable = false)]
         offset: Option<u64>,
     },
     /// A line was rejected.
@@ -103,7 +100,6 @@ pub enum LineAnswer {
         refused: u64,
         /// The error that ended the stream.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schema(nullable = false)]
         problem: Option<Box<Problem>>,
     },
 }

@@ -79,7 +79,6 @@ pub struct PartitionRecords {
     /// The records, in order.
     pub records: Vec<ReadRecord>,
     /// Offsets that were skipped; absent if there are none.
-    #[schema(nullable = false)]
     pub gaps: Option<Vec<Gap>>,
     /// The offset to read next.
     pub next_offset: u64,
@@ -97,7 +96,6 @@ pub struct TopicRecords {
     /// The records, in order within each partition.
     pub records: Vec<ReadRecord>,
     /// Offsets that were skipped; absent if there are none.
-    #[schema(nullable = false)]
     pub gaps: Option<Vec<Gap>>,
     /// The cursor to pass as `from` in the next request.
     pub cursor: String,

@@ -16,7 +16,6 @@ use crate::strict::{whole, whole_if_there};
 pub struct Redrive {
     /// The maximum number of dead letters to send. When you continue a run, subtract the number already sent.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "whole_if_there")]
-    #[schema(nullable = false)]
     pub max: Option<u64>,
     /// The maximum number of dead letters to send per second.
     #[serde(default, deserialize_with = "rate", skip_serializing_if = "Option::is_none")]
@@ -98,27 +97,21 @@ pub struct RedriveResult {
     pub to: Option<String>,
     /// The queue to which the dead letter returns, without being stored in the topic again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub queue: Option<String>,
     /// The inlet that processes the dead letter again, because the dead letter is a whole request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub inlet: Option<String>,
     /// The partition of the new record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub to_partition: Option<u32>,
     /// The offset of the new record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub to_offset: Option<u64>,
     /// The header `redrive_count` of the new record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub redrive_count: Option<u32>,
     /// Why the dead letter was skipped or refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub reason: Option<String>,
 }
 

@@ -57,7 +57,6 @@ pub struct SubjectSchema {
     pub content: SchemaContent,
     /// Whether the version is soft-deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub deleted: Option<bool>,
 }
 
@@ -67,11 +66,10 @@ pub struct SubjectSchema {
 pub struct SchemaContent {
     /// The schema's GUID, by which a serializer can identify the schema instead of by id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub guid: Option<String>,
     /// The schema type: `AVRO`, `PROTOBUF` or `JSON`. Defaults to `AVRO`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub schema_type: Option<SchemaType>,
     /// The other schemas that this schema references; absent if there are none.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
@@ -81,15 +79,12 @@ pub struct SchemaContent {
     /// For a lookup by id: a subject that contains the schema. It is the one in the `subject` parameter, or else the
     /// first one that the client may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub subject: Option<String>,
     /// The schema's version in `subject`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub version: Option<u32>,
     /// With `fetchMaxId`: the highest id that the registry has assigned or skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub max_id: Option<u32>,
 }
 
@@ -101,20 +96,17 @@ pub struct RegisteredSchema {
     pub id: u32,
     /// The schema's version in the subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub version: Option<u32>,
     /// The schema's GUID, by which a serializer can identify the schema instead of by id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub guid: Option<String>,
     /// For a Protobuf schema with maps: the stored text, if it differs from the submitted text. The Java serializer
     /// derives its message indexes from this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub schema: Option<String>,
     /// Present with `schema`, and always `PROTOBUF`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub schema_type: Option<SchemaType>,
     /// Present with `schema`: the other schemas that it references.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
@@ -140,7 +132,6 @@ pub struct CompatibilityCheck {
     pub is_compatible: bool,
     /// With `verbose`: each conflict, with its field and the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub messages: Option<Vec<String>>,
 }
 
@@ -151,20 +142,18 @@ pub struct RegistryConfig {
     /// The compatibility level that a new schema must meet: `NONE`, `BACKWARD`, `FORWARD` or `FULL`. The last three can
     /// have the suffix `_TRANSITIVE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub compatibility_level: Option<Compatibility>,
     /// `LENIENT` allows adding and removing an optional property of an open JSON object. Defaults to `STRICT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub compatibility_policy: Option<CompatibilityPolicy>,
     /// Whether a registration ignores the order of fields and properties. Defaults to false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub normalize: Option<bool>,
     /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid.
     /// Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub validate_new_schemas: Option<bool>,
 }
 

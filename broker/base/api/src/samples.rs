@@ -32,7 +32,6 @@ pub struct Sample {
     pub omitted: OmittedSamples,
     /// The `broker` and `topics` metrics of all nodes; absent in a single-node cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub cluster: Option<ClusterSample>,
 }
 

@@ -14,7 +14,7 @@ pub struct DryRunSchema {
     pub schema: String,
     /// The schema type: `AVRO` (the default), `PROTOBUF` or `JSON`.
     #[serde(default, alias = "schemaType", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<String>)]
+    #[schema(value_type = Option<String>)]
     pub schema_type: Option<levada_model::SchemaType>,
     /// The schema's references, each with `name`, `subject` and `version`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -23,12 +23,10 @@ pub struct DryRunSchema {
     /// The topic whose records are tested against the schema. Defaults to the subject's name without `-key` or
     /// `-value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// Where to begin in each partition: `tail:N`, `earliest`, `latest`, `time:MS` or `time:DATE`. The default is
     /// `tail:1000`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from: Option<String>,
 }
 

@@ -15,11 +15,9 @@ pub struct Store {
     pub state: StoreState,
     /// What is wrong with the object storage, and what to do; absent if it is healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub error: Option<String>,
     /// The newest backup; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub last_backup: Option<StoredBackup>,
     /// Missing or damaged objects that the cluster or its newest backup needs; at most 200. `POST /v1/store/verify`
     /// lists all.
@@ -33,16 +31,13 @@ pub struct Store {
     /// When all of object storage was last checked against the manifests, in milliseconds since 1970; absent if it
     /// never was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub checked_at: Option<i64>,
     /// When a sweep last succeeded, in milliseconds since 1970; absent if none has. A sweep is the garbage collection
     /// that deletes objects which neither the cluster nor a retained backup needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub swept_at: Option<i64>,
     /// Why the last sweep (garbage collection) failed; absent if it did not fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sweep_error: Option<String>,
     /// Topics without `remote.storage.enable`. A backup contains their settings, but none of their records.
     pub topics_without_tier: Vec<String>,
@@ -78,25 +73,20 @@ pub struct BadObject {
     pub kind: ObjectKind,
     /// The topic that the object belongs to, for records, a manifest or an Iceberg table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// The partition that the object belongs to, for records or a manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The first offset that cannot be read from object storage without this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub start_offset: Option<u64>,
     /// The offset after the last one that cannot be read without this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub end_offset: Option<u64>,
     /// What is wrong with the object.
     pub cause: String,
     /// Why this request could not repair the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub repair_error: Option<String>,
 }
 
@@ -301,11 +291,9 @@ pub struct IcebergTable {
     pub lag: u64,
     /// Why the table is not advancing; absent if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub error: Option<String>,
     /// With `iceberg.columns=subject`: a warning about fields that get no column, or do not match their column. Absent
     /// if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
 }

@@ -22,7 +22,6 @@ pub struct CreateTicket {
     /// Identifies the user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits,
     /// and its own idempotency keys. If absent, a ticket with queries or writes counts as its own subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub subject: Option<String>,
     /// Up to 100 queries that the bearer may run, by name. A name has 1 to 64 characters from `A-Z a-z 0-9 . _ -`.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]
@@ -32,7 +31,7 @@ pub struct CreateTicket {
     pub writes: BTreeMap<String, CreateTicketWrite>,
     /// How long the ticket is valid, at most one day. Defaults to 10 minutes.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 86400000)]
+    #[schema(minimum = 1, maximum = 86400000)]
     pub lifetime_ms: Option<u64>,
 }
 
@@ -51,11 +50,10 @@ pub struct CreateTicketQuery {
     pub page_params: Vec<u32>,
     /// Where the query begins to read streams, as in `POST /v1/sql`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from: Option<String>,
     /// After this long without records, stream time advances with the wall clock, so that windows close.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub idle_ms: Option<u64>,
 }
 
@@ -65,7 +63,6 @@ pub struct CreateTicketQuery {
 pub struct CreateTicketWrite {
     /// The key of each record. If it is absent, the records have no key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key: Option<String>,
     /// All headers of each record.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -94,7 +91,7 @@ pub struct TicketWarning {
     pub detail: String,
     /// The warning's stable code, as in `WarningDetail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub code: Option<WarningCode>,
 }
 

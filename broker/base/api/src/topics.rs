@@ -40,7 +40,7 @@ pub struct AlterTopic {
     /// The new number of active partitions. Partitions are added immediately. If you reduce the number, the surplus
     /// partitions stop accepting records, and are deleted once they are empty.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 10000)]
+    #[schema(minimum = 1, maximum = 10000)]
     pub partitions: Option<u32>,
     /// Settings to change. A `null` value resets a setting, like `reset`. Generated clients may not allow `null` here,
     /// because some of them would send it for every omitted setting.
@@ -157,13 +157,11 @@ pub struct Topic {
     /// How often the broker fell back from the topic's partitioner module to murmur2; absent if that has not happened
     /// since the broker started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partitioner_fallbacks: Option<PartitionerFallbacks>,
     /// Warnings about the topic; absent if none applies. They say how retiring partitions affect Kafka clients, how
     /// many records from Kafka producers have bypassed the partitioner module since the nodes started, and why that
     /// module does not suit the topic or its producers. A topic list includes only the first two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// For a topic that processors or queries write: messages about late, skipped, failed and lost records that are
     /// missing from the topic. Absent if there are none, and in a topic list.
@@ -182,11 +180,9 @@ pub struct Topic {
     pub rejected_writes: Vec<RejectedWrites>,
     /// The mirror (change data capture from PostgreSQL) that writes to the topic; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub mirror: Option<String>,
     /// The topic's Iceberg table; absent without `iceberg.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub table: Option<IcebergTable>,
 }
 
@@ -201,7 +197,6 @@ pub struct RejectedWrites {
     pub last_at: i64,
     /// The error's `detail`. It can quote a value, so it is absent unless you have permission to read the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub detail: Option<String>,
 }
 
@@ -240,15 +235,12 @@ pub struct Partition {
     pub state: PartitionState,
     /// Why the partition cannot be read or written; absent if it is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub unavailable: Option<String>,
     /// The partition's compaction status; absent if the topic is not compacted, and in a topic list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub compaction: Option<Compaction>,
     /// The part of the partition that is in tiered storage; absent without `remote.storage.enable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub tier: Option<Tier>,
 }
 
@@ -266,7 +258,6 @@ pub struct Compaction {
     pub uncompacted: Vec<Uncompacted>,
     /// The error of the last compaction; absent if it succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub error: Option<CompactionError>,
 }
 

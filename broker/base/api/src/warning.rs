@@ -14,11 +14,9 @@ pub struct WarningDetail {
     pub code: WarningCode,
     /// The stream or table that the warning is about; absent if it is about the query or the processor itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub result: Option<String>,
     /// The time of the last occurrence, in milliseconds since 1970; absent if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub last_at: Option<i64>,
     /// True if `ACCEPT WARNINGS` can clear this warning from a stored result; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -197,6 +197,10 @@ fn complete(document: &utoipa::openapi::OpenApi) -> Value {
         }
     }
     document["components"]["schemas"]["IcebergError"] = iceberg_error_schema();
+    for (name, schema) in document["components"]["schemas"].as_object_mut().expect("a document has schemas") {
+        let nullable = NULLABLE_FIELDS.iter().find(|(owner, _)| *owner == name.as_str());
+        forbid_null(schema, nullable.map(|(_, fields)| *fields).unwrap_or_default());
+    }
     add_security(&mut document);
     bound_integers(&mut document);
     open_free_objects(&mut document);
@@ -342,6 +346,65 @@ fn bound_integers(value: &mut Value) {
         }
         Value::Array(array) => array.iter_mut().for_each(bound_integers),
         _ => {}
+    }
+}
+
+/// The fields that can be both absent and null, by their schema. Any other `Option` is absent but never null, or has
+/// `#[schema(required = true)]` and is null but never absent.
+const NULLABLE_FIELDS: &[(&str, &[&str])] = &[
+    ("AlterPrincipal", &["groups"]),
+    ("AlterRegistryConfig", &["compatibility", "compatibilityLevel", "compatibilityPolicy", "normalize", "validateNewSchemas"]),
+    ("DryRunGroup", &["key"]),
+    ("DryRunMember", &["instance_id", "topics"]),
+    ("ExecuteBody", &["accept", "group_offsets"]),
+    ("ExecuteRecord", RECORD_NULLS),
+    ("GroupRecord", &["key"]),
+    ("JoinGroup", &["instance_id"]),
+    ("Module", &["time_limits", "trial"]),
+    ("OpenTransaction", &["partition_count"]),
+    ("PartitionOffset", &["timestamp"]),
+    ("ProduceRecord", RECORD_NULLS),
+    ("ProducerRequest", &["timeout_ms", "transactional_id"]),
+    ("ProxyHeader", &["value"]),
+    ("ProxyObject", &["headers", "key", "partition_id", "timestamp", "value"]),
+    ("ProxyOffset", &["error", "error_code", "offset", "partition"]),
+    ("ProxyOffsets", &["key_schema_id", "value_schema_id"]),
+    ("ProxyPart", &["schema", "schema_id", "schema_version", "subject", "subject_name_strategy", "type"]),
+    ("ProxyPartReport", &["schema_id", "schema_version", "subject"]),
+    ("ProxyRecord", &["partition"]),
+    ("ProxyRecords", &["key_schema", "key_schema_id", "value_schema", "value_schema_id"]),
+    ("ProxyReport", &["key", "value"]),
+    ("QueueRecord", &["key"]),
+    ("ReadRecord", &["key"]),
+    ("Reader", &["principal"]),
+    ("Redrive", &["from", "max_redrives", "rate", "remaining", "to", "wait_ms"]),
+    ("RejectRecords", &["attempts"]),
+    ("RestoreTopic", &["backup", "new_name"]),
+    ("SchemaBody", &["guid", "id", "schemaType", "version"]),
+    ("SqlLine", &["cursor"]),
+    ("TransactionList", &["unread_coordinators"]),
+    ("TransactionOffsets", &["member_id"]),
+];
+const RECORD_NULLS: &[&str] =
+    &["key", "key_message", "key_schema_id", "partition", "timestamp", "value_message", "value_schema_id"];
+
+/// Removes the null that utoipa gives each `Option` from the optional fields of a schema, except from `nullable`.
+fn forbid_null(schema: &mut Value, nullable: &[&str]) {
+    let required = schema["required"].as_array().cloned().unwrap_or_default();
+    for (name, field) in schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten() {
+        if required.contains(&json!(name)) || nullable.contains(&name.as_str()) {
+            continue;
+        }
+        if field["type"][1] == "null" {
+            field["type"] = field["type"][0].clone();
+        } else if field["oneOf"][1]["type"] == "null" {
+            *field = field["oneOf"][0].clone();
+        }
+    }
+    for keyword in ["allOf", "oneOf"] {
+        for part in schema.get_mut(keyword).and_then(Value::as_array_mut).into_iter().flatten() {
+            forbid_null(part, nullable);
+        }
     }
 }
 

@@ -31,11 +31,10 @@ pub(crate) struct CommitFields {
     /// The cursor from a fetch response. All records delivered up to the cursor are committed. Committed offsets never
     /// move backwards.
     #[serde(default)]
-    #[schema(nullable = false)]
     cursor: Option<String>,
     /// The next offset to read in each partition. Committed offsets may move backwards.
     #[serde(default)]
-    #[schema(nullable = false, value_type = Option<Vec<GroupPlace>>)]
+    #[schema(value_type = Option<Vec<GroupPlace>>)]
     offsets: Option<Vec<Object<GroupPlace>>>,
 }
 

@@ -94,20 +94,17 @@ pub struct GroupDescription {
     pub assignor: Option<String>,
     /// The config of the assignor; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
     /// Why the assignor that is set for the group is not used; absent if it is used, or if none is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub assignor_warning: Option<String>,
     /// Present if the members use Kafka's classic group protocol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub classic: Option<ClassicGroup>,
     /// Why the group fell back from the requested assignor to a built-in one, or in a classic group to the assignment
     /// of its leader; absent if it did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub fallback: Option<AssignorFallback>,
     /// The group's members, ordered by id.
     pub members: Vec<GroupMember>,
@@ -129,7 +126,6 @@ pub struct GroupDescription {
     pub loss_in_ms: Option<u64>,
     /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean; absent if the node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub forecast: Option<Forecast>,
 }
 
@@ -140,7 +136,6 @@ pub struct ClassicGroup {
     pub protocol: String,
     /// Why an assignor module cannot assign the group's partitions; absent if it can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub module_obstacle: Option<String>,
 }
 

@@ -31,7 +31,7 @@ pub struct JoinGroup {
     pub assignor: AssignorWord,
     /// The config for an assignor module. The same module with different configs counts as different assignors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
     /// The member is removed if it sends no request for this long. Defaults to 45000.
     #[serde(default = "session_timeout_ms", deserialize_with = "read_session_timeout_ms")]
@@ -97,7 +97,7 @@ pub struct SetGroupAssignor {
     pub assignor: AssignorWord,
     /// The config of the assignor, if it is a module.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub assignor_config: Option<AssignorConfig>,
 }
 

@@ -21,10 +21,8 @@ pub struct GroupRecords {
     /// The records, in order within each partition.
     pub records: Vec<GroupRecord>,
     /// Offsets that were skipped; absent if there are none.
-    #[schema(nullable = false)]
     pub gaps: Option<Vec<GroupGap>>,
     /// Partitions in which the member's position was reset; absent if there are none.
-    #[schema(nullable = false)]
     pub resets: Option<Vec<OffsetReset>>,
     /// The cursor after the returned records. Use it for the next fetch and to commit.
     pub cursor: String,

@@ -20,50 +20,45 @@ pub struct DryRunModule {
     pub world: WorldWord,
     /// The version to run. Defaults to the active version.
     #[serde(default, deserialize_with = "version", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub version: Option<u32>,
     /// The source code of a script to run instead of a stored version. The module need not exist, but you need
     /// permission to upload it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub script: Option<String>,
     /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// The input records, as in a produce request. Records without a timestamp get timestamp 0, so that repeating the
     /// dry run gives the same results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Vec<ProduceRecord>>)]
+    #[schema(value_type = Option<Vec<ProduceRecord>>)]
     pub records: Option<Box<RawValue>>,
     /// A topic from which to read the input records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// Where to begin in each partition of the topic: `earliest` (the default), `time:MS`, `time:DATE` or `tail:N`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from: Option<String>,
     /// Maximum number of records to read from the topic. The default and the maximum are 10000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub max_records: Option<u64>,
     /// Only for a partitioner: the number of partitions. Defaults to the topic's partition count, or to 12 without a
     /// topic.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub partition_count: Option<u32>,
     /// Only for an assignor: the members of the group. At most 1000, without duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub members: Option<Vec<DryRunMember>>,
     /// Only for an assignor: the topics that the members read, without duplicates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topics: Option<Vec<DryRunTopic>>,
     /// Another version to run on the same records, for comparison.
     #[serde(default, deserialize_with = "version", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub compare_with: Option<u32>,
 }
 
@@ -112,7 +107,6 @@ pub struct ModuleDryRun {
     pub outputs: Vec<DryRunOutput>,
     /// Only for a transform: its verdict for each record, in order, excluding records that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub verdicts: Option<Vec<DryRunVerdict>>,
     /// The error of the whole run, or of the first record in `failed`; null if there is none.
     #[schema(required = true)]
@@ -129,7 +123,6 @@ pub struct ModuleDryRun {
     pub elapsed_us: u64,
     /// The results of the `compare_with` version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub compared: Option<DryRunSide>,
     /// The records or members for which the two versions gave different results.
     pub differences: Vec<DryRunDifference>,
@@ -144,7 +137,6 @@ pub struct DryRunSide {
     pub outputs: Vec<DryRunOutput>,
     /// Only for a transform: its verdict for each record, in order, excluding records that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub verdicts: Option<Vec<DryRunVerdict>>,
     /// The error of the whole run, or of the first record in `failed`; null if there is none.
     #[schema(required = true)]
@@ -168,18 +160,15 @@ pub struct DryRunFault {
     pub input: u64,
     /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The error message of the module, or the reason why it was stopped.
     pub reason: String,
     /// Present only if the module was not called for this record, because an earlier call had exhausted its time or
     /// memory. It holds the error of that call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub stopped_by: Option<String>,
 }
 
@@ -188,32 +177,27 @@ pub struct DryRunFault {
 pub struct DryRunOutput {
     /// The index of the input record or member that this output belongs to; absent for an aggregator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub input: Option<u64>,
     /// Only for a transform: the output record, with the partition and offset of its input record. Records that were
     /// sent in the request are numbered in partition 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    #[schema(value_type = Option<ReadRecord>)]
     pub record: Option<Box<RawValue>>,
     /// Only for a transform: the named output to which the record is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub to: Option<String>,
     /// Only for a partitioner: the partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// Only for a partitioner that reads from a topic: the record's key and its current position.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub stored: Option<DryRunStoredRecord>,
     /// Only for an assignor: the partitions of the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub assignment: Option<Vec<GroupPartition>>,
     /// Only for an aggregator: the value for all records with the same key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<DryRunGroup>)]
+    #[schema(value_type = Option<DryRunGroup>)]
     pub group: Option<Box<RawValue>>,
 }
 
@@ -226,11 +210,9 @@ pub struct DryRunStoredRecord {
     pub offset: u64,
     /// The key, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key: Option<String>,
     /// The key in base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key_base64: Option<String>,
 }
 
@@ -240,15 +222,12 @@ pub struct DryRunGroup {
     /// The key, if it is UTF-8; null for records without a key.
     pub key: Option<String>,
     /// The key in base64, if it is not UTF-8.
-    #[schema(nullable = false)]
     pub key_base64: Option<String>,
     /// The value, if it is JSON; null if there is none.
     pub value: Option<serde_json::Value>,
     /// The value, if it is UTF-8 but not JSON.
-    #[schema(nullable = false)]
     pub value_text: Option<String>,
     /// The value in base64, if it is not UTF-8.
-    #[schema(nullable = false)]
     pub value_base64: Option<String>,
 }
 
@@ -259,17 +238,14 @@ pub struct DryRunVerdict {
     pub input: u64,
     /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// What the transform decided.
     pub verdict: VerdictWord,
     /// Why the record was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub reason: Option<String>,
 }
 
@@ -294,11 +270,9 @@ pub struct DryRunDifference {
     pub input: u64,
     /// The record's partition, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
 }
 

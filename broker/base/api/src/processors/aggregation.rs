@@ -40,7 +40,6 @@ pub struct JsonKey {
     /// The part of the record that the pointers refer to. Defaults to `value`. A tombstone gets a key only if this is
     /// `key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub of: Option<RecordPartWord>,
 }
 
@@ -70,19 +69,15 @@ pub enum Pointers {
 pub struct ProcessorWindow {
     /// Fixed-size windows that do not overlap.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub tumbling: Option<TumblingWindow>,
     /// Fixed-size windows that overlap.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub hopping: Option<HoppingWindow>,
     /// One window for each set of records that are close enough in time.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sliding: Option<SlidingWindow>,
     /// Windows that end after a gap of inactivity.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub session: Option<SessionWindow>,
 }
 
@@ -100,7 +95,6 @@ pub struct TumblingWindow {
     /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
     /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset_ms: Option<i64>,
 }
 
@@ -122,7 +116,6 @@ pub struct HoppingWindow {
     /// Shifts the start of each window later by this much, or earlier if it is negative. For example, -3600000 aligns
     /// daily windows with the time zone +01:00.
     #[serde(default, deserialize_with = "offset", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset_ms: Option<i64>,
 }
 
@@ -159,40 +152,33 @@ pub struct SessionWindow {
 pub struct ProcessorAggregate {
     /// The number of records.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub count: Option<CountAggregate>,
     /// The sum. A sum of integers is an integer.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sum: Option<JsonField>,
     /// The smallest number.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub min: Option<JsonField>,
     /// The largest number.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub max: Option<JsonField>,
     /// The mean.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub avg: Option<JsonField>,
     /// SQL aggregates. Each result row is a JSON object with their columns.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub sql: Option<SqlAggregate>,
     /// An `aggregator` module, as `NAME` (follows the active version) or `NAME@2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub module: Option<String>,
     /// The config of the module.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// The maximum size of the module's accumulator, at most 1048576. Defaults to 65536, or to the maximum for a module
     /// within `sql`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
+    #[schema(minimum = 1, maximum = 1_048_576)]
     pub state_bytes_max: Option<u64>,
 }
 

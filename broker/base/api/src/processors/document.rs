@@ -34,7 +34,6 @@ pub struct ProcessorDocument {
     pub sources: Vec<ProcessorSource>,
     /// Where a record's event time comes from: its timestamp (the default), or a field of its value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp: Option<ProcessorTime>,
     /// Inputs whose combined rows `row` reads, as with `UNION ALL`. If absent, `row` reads the source records directly.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
@@ -42,52 +41,42 @@ pub struct ProcessorDocument {
     /// How the `select` and `call` steps read records as rows. If absent, every column name refers to a field of the
     /// JSON value.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub row: Option<ProcessorRow>,
     /// Joins two sources before the steps run. A definition can have at most one of `join`, `table`, `aggregate`,
     /// `rank`, `over` and `stateful`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub join: Option<ProcessorJoin>,
     /// The steps that are applied to each record, in order.
     #[serde(default)]
     pub steps: Vec<ProcessorStep>,
     /// Keeps the latest row for each key, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub table: Option<ProcessorTable>,
     /// How records are grouped: by key (the default), or by fields of the value. Requires `aggregate` or `stateful`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub group_by: Option<GroupBy>,
     /// How records are windowed. If absent, each group has one running value. Requires `aggregate`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub window: Option<ProcessorWindow>,
     /// The aggregate to compute. If absent, records go to the sink with their key, value and headers.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub aggregate: Option<ProcessorAggregate>,
     /// Keeps the top-N rows of each `PARTITION BY` group, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rank: Option<ProcessorRank>,
     /// Adds columns that are computed from earlier rows of the same `PARTITION BY` group, after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub over: Option<ProcessorOver>,
     /// A stateful module, which keeps state and a timer for each group key. It runs after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub stateful: Option<ProcessorStateful>,
     /// When to emit results. Defaults to `changes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub emit: Option<EmitWord>,
     /// After this long without records, stream time advances with the wall clock, so that windows close and timers
     /// fire. Requires `window`, `over`, a stream-stream join, or `stateful` with the `event` clock.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub idle_ms: Option<u64>,
     /// Whether all tasks share one stream time, so that records with any key close the windows of all keys. It has the
     /// same requirements as `idle_ms`.
@@ -95,18 +84,15 @@ pub struct ProcessorDocument {
     pub shared_time: bool,
     /// Where late records go. If absent, they are only counted. Requires `window`, `over` or a stream-stream join.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub late: Option<LateRecords>,
     /// Steps that are applied to the results.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub after: Option<AfterSteps>,
     /// The topic for the results.
     #[serde(deserialize_with = "object")]
     pub sink: ProcessorSink,
     /// What happens to records that fail. By default, a record becomes a dead letter after three attempts.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub on_error: Option<OnError>,
     /// The delivery guarantee. Defaults to `exactly-once`.
     #[serde(default)]
@@ -114,7 +100,7 @@ pub struct ProcessorDocument {
     /// The interval between commits of output and state. The default adapts to the load: it is 100, or less on a node
     /// that makes few commits.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub commit_interval_ms: Option<u64>,
     /// Only in dry runs: where to begin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,15 +143,12 @@ pub struct ProcessorSource {
     pub start: String,
     /// The name under which a stateful module sees this source. Defaults to the topic name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub name: Option<String>,
     /// Overrides the processor's `group_by` for this source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub group_by: Option<GroupBy>,
     /// Overrides the processor's `timestamp` for this source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp: Option<ProcessorTime>,
 }
 
@@ -184,7 +167,7 @@ pub enum ProcessorTime {
         json: String,
         /// The unit of a numeric time. Defaults to `ms`, with a warning for numbers that appear to have another unit.
         #[serde(skip_serializing_if = "Option::is_none")]
-        #[schema(nullable = false, value_type = Option<TimeUnitWord>)]
+        #[schema(value_type = Option<TimeUnitWord>)]
         unit: Option<TimeUnit>,
     },
 }
@@ -284,12 +267,11 @@ pub struct TransformStep {
     pub module: String,
     /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// A compacted topic with at most 1 MiB of current rules. The module receives their keys and JSON values in the
     /// `rules` field of its config. Webhook steps do not support rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rules_topic: Option<String>,
     /// Named output topics in addition to the sink, for a stateless processor. A record that selects an output with
     /// `to` skips the remaining steps.
@@ -297,7 +279,7 @@ pub struct TransformStep {
     pub outputs: BTreeMap<String, ProcessorOutput>,
     /// The maximum number of records that the module may emit for one input record, at most 10000. Defaults to 100.
     #[serde(default, deserialize_with = "crate::strict::whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 10_000)]
+    #[schema(minimum = 1, maximum = 10_000)]
     pub records_max: Option<u64>,
 }
 
@@ -310,17 +292,14 @@ pub struct ProcessorSink {
     /// The record key of result rows. Defaults to `window` for a windowed aggregate, and to `group` otherwise. Requires
     /// `aggregate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key: Option<SinkKeyWord>,
     /// How rows are written as records. If absent, each row is written as a JSON object and keeps its key.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub row: Option<SinkRow>,
     /// The format of keys and values that have a schema in their source. It also applies to the named outputs. If
     /// absent, an unchanged key or value keeps its stored bytes and a changed one is written as JSON, so the sink can
     /// get both formats. Cannot be combined with `row`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub format: Option<SinkFormatWord>,
 }
 
@@ -341,7 +320,7 @@ pub enum SinkFormatWord {
 pub struct OnError {
     /// Maximum number of attempts for a record. Defaults to 3.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub attempts: Option<u32>,
     /// What happens after the last attempt.
     #[serde(default)]
@@ -349,7 +328,6 @@ pub struct OnError {
     /// The dead-letter topic. Defaults to `TOPIC.dead-letter` for records from `TOPIC`. It is created when the first
     /// dead letter is written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
 }
 

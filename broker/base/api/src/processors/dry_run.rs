@@ -15,28 +15,26 @@ pub struct DryRunProcessor {
     #[serde(flatten)]
     pub document: ProcessorDocument,
     /// Where to begin in each partition: `earliest` (the default), `latest`, `time:MS`, `time:DATE` or `tail:N`.
-    #[schema(nullable = false)]
     pub from: Option<String>,
     /// Maximum number of records to read, at most 10000. Defaults to 1000.
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub max_records: Option<u64>,
     /// Another definition to compare with, or `active` for the processor's current definition. Both run on the same
     /// records.
-    #[schema(nullable = false, value_type = Option<Value>)]
+    #[schema(value_type = Option<Value>)]
     pub compare_with: Option<Box<RawValue>>,
     /// The time to which stream time advances after the last record, so that windows close and timers fire. Give
     /// milliseconds since 1970, or a date string.
-    #[schema(nullable = false, value_type = Option<Value>)]
+    #[schema(value_type = Option<Value>)]
     pub until: Option<Box<RawValue>>,
     /// Rule changes to try, such as `{"fraud.rules":{"limit":500,"old":null}}`. For each `rules_topic`, give keys with
     /// their new values; `null` deletes a rule. The run is compared with one that uses the current rules, so you cannot
     /// also set `compare_with`.
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub rules: Option<Box<RawValue>>,
     /// The source code of a script to run instead of the module in `aggregate` or `stateful`. That module, the sink and
     /// the outputs need not exist, but you need permission to upload the module. Cannot be combined with `compare_with`
     /// or `rules`.
-    #[schema(nullable = false)]
     pub script: Option<String>,
 }
 
@@ -59,26 +57,22 @@ pub struct ProcessorDryRun {
     pub late: Vec<DryRunLateRecord>,
     /// The highest stream time of all tasks at the end, in milliseconds since 1970; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub stream_time: Option<i64>,
     /// Number of records that were skipped because they had no valid time or no group key.
     pub skipped: u64,
     /// Why records were skipped, ignored or late, as the running processor would report it; absent if there is no
     /// warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// Only with `compare_with` or `rules`: the rows that differ. For an aggregate, the last row of each key and window
     /// is compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub differences: Option<Vec<RowDifference>>,
     /// True if the dry run stopped early at a limit, such as 32 MiB of results or 100000 events for a stateful module.
     pub truncated: bool,
     /// Only for a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the
     /// dry run ended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub state: Option<Vec<StateEntry>>,
     /// The last lines that each module has logged; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -120,11 +114,11 @@ pub struct DryRunLogLine {
 pub struct RowDifference {
     /// The row from the definition under test; absent if it writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    #[schema(value_type = Option<ReadRecord>)]
     pub row: Option<Box<RawValue>>,
     /// The row from `compare_with`, or from the run with the current rules; absent if that run writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    #[schema(value_type = Option<ReadRecord>)]
     pub compared: Option<Box<RawValue>>,
 }
 
@@ -140,17 +134,14 @@ pub struct DryRunFailure {
     pub offset: u64,
     /// The group key; absent if the record failed in a step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key: Option<String>,
     /// Only if a timer failed: its time, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timer: Option<i64>,
     /// The error.
     pub reason: String,
     /// Present only if the module was not called for this record, because an earlier call had exhausted its time or
     /// memory. It holds the error of that call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub stopped_by: Option<String>,
 }

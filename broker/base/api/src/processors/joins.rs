@@ -24,20 +24,16 @@ pub struct ProcessorJoin {
     pub right: JoinSide,
     /// For a stream-stream join: how much earlier than the left row a matching right row may be.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub before_ms: Option<u64>,
     /// For a stream-stream join: how much later than the left row a matching right row may be.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub after_ms: Option<u64>,
     /// For a stream-stream join: how much longer a row waits for matches, in stream time, with a default of 60000. For
     /// a stream-table join: how long reading the stream is delayed, in wall-clock time, with a default of 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub grace_ms: Option<u64>,
     /// For a stream-table join: how long replaced table rows are kept, in stream time. Defaults to 60000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub history_ms: Option<u64>,
     /// For a foreign-key join: whether a result takes the time of its left row. Otherwise it takes the later of the two
     /// rows' times.
@@ -80,7 +76,6 @@ pub struct JoinSide {
     /// The join key, as comma-separated expressions over the row after the steps. Omit it for a table, which joins on
     /// its own key. The exception is the left side of a table-table join, where it specifies a foreign key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub on: Option<String>,
     /// For a windowed table that joins on its own key: the window bounds that follow the key columns in the join key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -38,13 +38,11 @@ pub struct StateEntry {
     pub value: Box<RawValue>,
     /// Only for a stateful module: the timer of the key, in milliseconds since 1970; absent without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timer: Option<i64>,
     /// Whether new records can still change the value.
     pub open: bool,
     /// Why the module could not compute the value; absent if it could.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub error: Option<String>,
 }
 

@@ -14,7 +14,6 @@ pub struct RebuildStatus {
     pub percent: u8,
     /// Why the rebuild is waiting or has failed. Visible only to the user who started it and to operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub message: Option<String>,
 }
 

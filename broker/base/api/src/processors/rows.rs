@@ -17,7 +17,6 @@ pub struct ProcessorRow {
     /// The columns, as in `CREATE STREAM`: `id STRING KEY, total DOUBLE`. If absent, every name refers to a field of
     /// type `JSON`. A table without key columns has the key `ROWKEY`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub columns: Option<String>,
     /// The formats of keys and values.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "is_default")]
@@ -27,11 +26,9 @@ pub struct ProcessorRow {
     pub windowed: bool,
     /// The name of the column that holds a row's event time. If absent, the record's timestamp is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp: Option<String>,
     /// The Java date-time pattern of the `timestamp` column's strings. Requires `timestamp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
     /// Whether the `payload` column is decoded with the `schema` next to it, as in messages from Kafka Connect and
     /// Debezium. Decimals are then read as numbers, and times in their declared units. A SQL statement sets this field
@@ -81,7 +78,7 @@ pub struct RowFormat {
     pub value: ValueFormatWord,
     /// The ASCII character that separates fields in the `delimited` format. Defaults to a comma.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<String>)]
+    #[schema(value_type = Option<String>)]
     pub delimiter: Option<char>,
     /// Whether a JSON value holds the only non-key column directly, without an enclosing object.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -141,11 +138,9 @@ pub enum ValueFormatWord {
 pub struct SelectStep {
     /// The condition, as in a `WHERE` clause. If absent, all rows pass.
     #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub condition: Option<String>,
     /// The result columns, as in a `SELECT` list. If absent, the row is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub columns: Option<String>,
 }
 
@@ -157,7 +152,7 @@ pub struct CallStep {
     pub module: String,
     /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// The arguments, as comma-separated expressions. The module receives a single argument as a record's JSON value,
     /// and several arguments as an array.
@@ -170,7 +165,6 @@ pub struct CallStep {
     /// A condition, which is allowed only in a step. The module is not called for rows that fail it, and their new
     /// column is NULL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub when: Option<String>,
 }
 
@@ -180,7 +174,7 @@ pub struct CallStep {
 pub struct FurtherCall {
     /// The config of the module for this call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// The arguments, as comma-separated expressions.
     pub arguments: String,
@@ -204,7 +198,6 @@ pub struct SqlAggregate {
     pub calls: String,
     /// An additional aggregate function, implemented by an `aggregator` module.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub module: Option<CallStep>,
     /// Additional calls of the module in `module`.
     #[serde(default, deserialize_with = "objects", skip_serializing_if = "Vec::is_empty")]
@@ -216,11 +209,9 @@ pub struct SqlAggregate {
     /// The condition that a group must meet to have a row, as in a `HAVING` clause. It can use the key columns, the
     /// names of the calls, `WINDOWSTART` and `WINDOWEND`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub having: Option<String>,
     /// The result columns, which can use the same names as `having`. Defaults to the key columns and the calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub columns: Option<String>,
 }
 
@@ -247,20 +238,16 @@ pub struct SinkRow {
     /// The column that supplies the record's timestamp. If absent, the record keeps the time of its input. A row is
     /// stored even if this column holds no time that the sink accepts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp: Option<String>,
     /// The date-time pattern of the `timestamp` column, if that column is a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub timestamp_format: Option<String>,
     /// The schema for keys. The formats `avro`, `protobuf` and `json_sr` require it, and other formats do not allow it.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub key_schema: Option<SinkSchema>,
     /// The schema for values. The formats `avro`, `protobuf` and `json_sr` require it, and other formats do not allow
     /// it.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub value_schema: Option<SinkSchema>,
 }
 
@@ -273,7 +260,6 @@ pub struct SinkSchema {
     pub id: u32,
     /// The full name of a Protobuf message. Defaults to the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub message: Option<String>,
     /// The names of the schema's fields, which may differ in case from the column names. A value includes a key column
     /// only if it is listed here.

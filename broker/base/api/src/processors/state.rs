@@ -34,31 +34,25 @@ pub struct Processor {
     pub document: Box<RawValue>,
     /// The persistent query of which this processor is a stage; absent if a user stored the definition directly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub query: Option<ProcessorQuery>,
     /// The running or failed rebuild of the processor's query; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rebuild: Option<RebuildStatus>,
     /// What the last rebuild changed, if the processor writes a table that you may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub last_rebuild: Option<RebuiltTable>,
     /// The processor's state.
     pub state: ProcessorState,
     /// Why the processor failed; absent in other states.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub failure: Option<ProcessorFailure>,
     /// What needs attention although the processor runs, such as skipped records with their cause, or state near the
     /// memory limit; absent if nothing does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// The part of `warning` that describes an inconsistency left by a restore, and its remedy; absent if there is
     /// none. Read it before you resume the processor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub restore_warning: Option<String>,
     /// True if a restore paused the processor, and no user has paused or resumed it since; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -86,7 +80,6 @@ pub struct Processor {
     pub loss_in_ms: Option<u64>,
     /// Whether `catch_up_ms` and `loss_in_ms` are known, and what they mean; absent if the node runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub forecast: Option<Forecast>,
 }
 
@@ -126,23 +119,19 @@ pub struct ProcessorFailure {
     pub reason: String,
     /// What the processor is waiting for. Present only if it will continue by itself, without being resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub waits_for: Option<AwaitedFix>,
     /// The topic of the record, if a record caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub topic: Option<String>,
     /// The partition of the record that caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partition: Option<u32>,
     /// The offset of the record that caused the error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// The record that caused the error, if it can be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<ReadRecord>)]
+    #[schema(value_type = Option<ReadRecord>)]
     pub record: Option<Box<RawValue>>,
 }
 
@@ -238,11 +227,9 @@ pub struct TaskWaiting {
     pub reason: String,
     /// The offset of the record that is being retried, if a record is the cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub offset: Option<u64>,
     /// Number of attempts so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub attempts: Option<u32>,
 }
 

@@ -19,12 +19,11 @@ pub struct ProcessorStateful {
     pub module: String,
     /// The module's config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
     /// A compacted topic with at most 1 MiB of current rules. The module receives their keys and JSON values in the
     /// `rules` field of its config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub rules_topic: Option<String>,
     /// The clock that drives the module's timers. Defaults to `event`.
     #[serde(default)]
@@ -40,12 +39,12 @@ pub struct ProcessorStateful {
     pub shared_time: bool,
     /// The maximum size of one key's state as JSON text, at most 1048576. Defaults to 65536.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
+    #[schema(minimum = 1, maximum = 1_048_576)]
     pub state_bytes_max: Option<u64>,
     /// A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key
     /// expires.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub ttl_ms: Option<u64>,
     /// Up to 8 named output topics in addition to the sink. The module selects one by setting `to` to its name.
     #[serde(default, deserialize_with = "named_objects", skip_serializing_if = "BTreeMap::is_empty")]

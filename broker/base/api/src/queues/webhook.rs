@@ -19,11 +19,11 @@ pub struct PutWebhook {
     pub url: String,
     /// Maximum number of concurrent requests, at most 256. Defaults to 8.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 256)]
+    #[schema(minimum = 1, maximum = 256)]
     pub concurrency: Option<u32>,
     /// The timeout of each request, at most 300000. Defaults to 15000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 300_000)]
+    #[schema(minimum = 1, maximum = 300_000)]
     pub timeout_ms: Option<u64>,
     /// The steps that are applied to each record, as in a processor. Each output record becomes one request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -34,7 +34,6 @@ pub struct PutWebhook {
     /// An existing topic that receives a reply for each successful request, in the same transaction that accepts the
     /// record. A reply has the record's key, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub reply_topic: Option<String>,
     /// Whether each reply also has a `record` field, which holds the record before the steps, as a read returns it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -47,12 +46,12 @@ pub struct PutWebhook {
     /// must then stay the same. `{}` removes the headers.
     // The schema is no map, because Java clients send `{}` for an absent map.
     #[serde(default, deserialize_with = "headers", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<Object>)]
+    #[schema(value_type = Option<Object>)]
     pub headers: Option<BTreeMap<String, SecretText>>,
     /// The signing secret: `whsec_` followed by Base64. If absent, a new webhook gets a random secret, and an existing
     /// webhook keeps its secret.
     #[serde(default, deserialize_with = "secret_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<String>)]
+    #[schema(value_type = Option<String>)]
     pub secret: Option<SecretText>,
 }
 
@@ -96,7 +95,6 @@ pub struct Webhook {
     pub body: WebhookBodyWord,
     /// The topic that receives the webhook's replies; absent if replies are not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub reply_topic: Option<String>,
     /// True if each reply also includes the record; absent otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -106,7 +104,6 @@ pub struct Webhook {
     pub reply_statuses: Vec<u16>,
     /// A warning that the replies flow back into the queue's own topic; absent if they do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub warning: Option<String>,
     /// Whether the webhook sends additional headers.
     pub has_headers: bool,
@@ -115,7 +112,7 @@ pub struct Webhook {
     pub header_names: Vec<String>,
     /// The signing secret. It is returned only in the response that generates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<String>)]
+    #[schema(value_type = Option<String>)]
     pub secret: Option<SecretText>,
     /// The last failure since the webhook's sender started; null if there was none.
     #[schema(required = true)]

@@ -14,25 +14,24 @@ use crate::strict::whole_if_there;
 pub struct Receive {
     /// Maximum number of records to return, at most 10000. Defaults to 1.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 10_000)]
+    #[schema(minimum = 1, maximum = 10_000)]
     pub max_records: Option<u64>,
     /// Maximum number of bytes to return, measured as stored, at most 64 MiB. Defaults to 1 MiB. The first record may
     /// exceed the limit.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 67_108_864)]
+    #[schema(minimum = 1, maximum = 67_108_864)]
     pub max_bytes: Option<u64>,
     /// How long to wait if no record is available, at most 60000. Defaults to 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 60_000)]
+    #[schema(maximum = 60_000)]
     pub wait_ms: Option<u64>,
     /// How long the records are locked, from 100 ms to 12 hours. Defaults to the queue's
     /// `share.record.lock.duration.ms`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
+    #[schema(minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,
     /// Return all values in this form: `text` or `base64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub format: Option<FormatWord>,
     /// Receipts of records to accept before receiving new ones, at most 10000.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -63,21 +62,21 @@ pub struct Acknowledge {
     pub release: Vec<String>,
     /// How long the records in `release` wait before redelivery, at most 7 days. Defaults to the queue's backoff.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, maximum = 604_800_000)]
+    #[schema(maximum = 604_800_000)]
     pub delay_ms: Option<u64>,
     /// Receipts of records whose lock is renewed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extend: Vec<String>,
     /// How long the records in `extend` are locked, from 100 ms to 12 hours. Defaults to their previous lock duration.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
+    #[schema(minimum = 100, maximum = 43_200_000)]
     pub lock_ms: Option<u64>,
     /// Receipts of records that become dead letters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reject: Vec<String>,
     /// Why the records in `reject` failed. It is stored in the `error` header of their dead letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, max_length = 4096)]
+    #[schema(max_length = 4096)]
     pub reason: Option<String>,
 }
 

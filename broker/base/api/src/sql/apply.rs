@@ -44,7 +44,6 @@ pub struct ApplySql {
     /// The name of the project. The broker tracks which definitions belong to it, and reports those that were removed
     /// from the files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub project: Option<String>,
     /// The project's definitions that the client creates itself, each with `kind` and `name`. Those that exist are
     /// added to the project.
@@ -105,7 +104,6 @@ pub struct AssumedTopic {
     /// Number of partitions. If absent, an existing topic keeps its count, and a new topic gets the count from its SQL
     /// statement, or 1.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub partitions: Option<u32>,
     /// Topic settings that override the defaults.
     #[serde(default, deserialize_with = "unique_names")]
@@ -130,7 +128,7 @@ pub struct AssumedSchema {
     pub references: Vec<SchemaReference>,
     /// The compatibility level to set on the subject before the schema is registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     pub compatibility: Option<Compatibility>,
 }
 

@@ -189,93 +189,68 @@ pub struct SqlLineFields {
     #[serde(rename = "type")]
     line_type: SqlLineType,
     /// `done`: the statement's leading keywords, such as `CREATE TABLE`.
-    #[schema(nullable = false)]
     statement: Option<String>,
     /// `done`: the name of the stream, table, function or query.
-    #[schema(nullable = false)]
     name: Option<String>,
     /// `done`: the topic of this stream or table.
-    #[schema(nullable = false)]
     topic: Option<String>,
     /// `done`: the processors that were created, changed or deleted.
-    #[schema(nullable = false)]
     processors: Option<Vec<String>>,
     /// `done`, after `CREATE` or `INSERT … SELECT`: what happened to the definition.
-    #[schema(nullable = false)]
     change: Option<SqlChange>,
     /// `done`, after a completed `REBUILD`: what it changed in each table.
-    #[schema(nullable = false)]
     rebuilt_tables: Option<Vec<RebuiltTable>>,
     /// `columns`: whether the result is a stream, or a table whose rows have keys.
-    #[schema(nullable = false)]
     kind: Option<SqlKind>,
     /// `columns`: the columns, in order. With `*` on a topic without declared columns, rows can have additional fields.
-    #[schema(nullable = false)]
     columns: Option<Vec<SqlColumn>>,
     /// `columns`: whether the query keeps running after it has read the stored records.
-    #[schema(nullable = false)]
     push: Option<bool>,
     /// `columns`: whether the query resumed from a cursor. If not, discard the rows of any earlier attempt.
-    #[schema(nullable = false)]
     resumed: Option<bool>,
     /// `columns`: true for a live query. Display its rows only at each `caught_up` line. Another `columns` line
     /// discards all rows.
-    #[schema(nullable = false)]
     live: Option<bool>,
     /// `caught_up` of a live query: the value of `NOW()` in this version, in milliseconds since 1970.
-    #[schema(nullable = false)]
     as_of: Option<i64>,
     /// `caught_up` of a live query: all warnings of this version.
-    #[schema(nullable = false)]
     warnings: Option<Vec<String>>,
     /// `caught_up` of a live query: the same warnings with their codes; absent if there are none.
-    #[schema(nullable = false)]
     warning_details: Option<Vec<WarningDetail>>,
     /// `caught_up` of a live query with `ORDER BY`: the keys of all rows, in order. Absent if the order has not
     /// changed.
-    #[schema(nullable = false)]
     order: Option<Vec<String>>,
     /// `progress` of a live query: how long the next version has been overdue; 0 if the rows are up to date.
-    #[schema(nullable = false)]
     age_ms: Option<u64>,
     /// `row`, `delete`: the key, if the result is a table. A row replaces the one with the same key.
-    #[schema(nullable = false)]
     key: Option<String>,
     /// `row`: an object with one field per column.
-    #[schema(value_type = Option<Value>, nullable = false)]
+    #[schema(value_type = Option<Value>)]
     row: Option<Box<RawValue>>,
     /// `progress`, `end`: number of records that were read. Queries that run with a ticket omit `read`, `lag` and
     /// `skipped`.
-    #[schema(nullable = false)]
     read: Option<u64>,
     /// `progress`: number of offsets that are still to be read.
-    #[schema(nullable = false)]
     lag: Option<u64>,
     /// `progress`: the position after all earlier lines; null if the query cannot be continued.
     cursor: Option<String>,
     /// `warning`: what needs attention, and why.
-    #[schema(nullable = false)]
     detail: Option<String>,
     /// `warning`: the warning's stable code, as in `WarningDetail`.
-    #[schema(value_type = Option<String>, nullable = false)]
+    #[schema(value_type = Option<String>)]
     code: Option<WarningCode>,
     /// `warning`: the stream or table that the warning is about; absent if it is about the query itself.
-    #[schema(nullable = false)]
     result: Option<String>,
     /// `warning`: when the warning last occurred, in milliseconds since 1970; absent if unknown.
-    #[schema(nullable = false)]
     last_at: Option<i64>,
     /// `warning`: true if `ACCEPT WARNINGS` can clear the warning.
-    #[schema(nullable = false)]
     acceptable: Option<bool>,
     /// `end`: number of `row` lines. `done`: number of records that were written.
-    #[schema(nullable = false)]
     rows: Option<u64>,
     /// `end`: number of records that were skipped. A warning names each cause.
-    #[schema(nullable = false)]
     skipped: Option<u64>,
     /// `problem`: the error.
-    #[schema(value_type = Option<Problem>, nullable = false)]
+    #[schema(value_type = Option<Problem>)]
     problem: Option<Box<Problem>>,
 }
 

@@ -21,26 +21,22 @@ pub struct SqlRequest {
     /// `latest` for a push query whose result is a stream, and to `earliest` for all other queries. A statement that
     /// changes rows always reads whole streams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub from: Option<String>,
     /// After this long without records, a push query's stream time advances with the wall clock, so that windows close.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1)]
+    #[schema(minimum = 1)]
     pub idle_ms: Option<u64>,
     /// How long a query first waits for the processors that write its sources, so that it sees the effect of all
     /// earlier writes. After this time, it continues with a warning. The default is 5000, and the maximum is 60000.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub wait_ms: Option<u64>,
     /// Throttles the output. A push query whose result is a table sends at most one change per key in this interval,
     /// and a live query pauses this long between versions. Other queries send every row, and warn. Defaults to 0.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub interval_ms: Option<u64>,
     /// The `cursor` from a `progress` line, to resume a push query. The query may only filter, project and union
     /// streams, and look up rows in tables. Cannot be combined with `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub cursor: Option<String>,
     /// Makes an `UPDATE` or a `DELETE` with any warning fail with `suspicious-change` before it changes a row. By
     /// default, the statement runs, and the warning follows its `done` line.

@@ -54,7 +54,6 @@ pub struct RunningQuery {
     pub advice: Option<String>,
     /// The costs of a live query; absent for other queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     pub live: Option<LiveCosts>,
 }
 

@@ -50,24 +50,18 @@ struct ProxyReport {
     error_code: u32,
     /// Why the record is not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     message: Option<String>,
     /// The cluster id from the request's path.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     cluster_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     topic_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     partition_id: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     offset: Option<u64>,
     /// The stored timestamp, like `2026-01-31T12:00:00Z`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
     timestamp: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<ProxyPartReport>,
