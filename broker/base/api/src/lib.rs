@@ -47,6 +47,7 @@ mod topics;
 mod traffic;
 mod transactions;
 mod warning;
+mod word;
 mod ws;
 
 pub use access::{

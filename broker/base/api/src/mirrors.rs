@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::SecretText;
+use crate::word::words;
 
 /// The definition of a mirror: change data capture (CDC) from PostgreSQL into tables in the broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -96,21 +97,22 @@ pub struct MirrorStatus {
     pub findings: Vec<MirrorFinding>,
 }
 
-/// The state of a mirror.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum MirrorState {
-    /// The mirror is connecting to the database, or no node has picked it up yet.
-    #[default]
-    Starting,
-    /// A copy (snapshot) is running or has been requested. Readers still see the last commit.
-    Copying,
-    /// The mirror is streaming the database's changes.
-    Following,
-    /// The mirror cannot continue, and is retrying. `reason` gives the cause.
-    Waiting,
-    /// A user has paused the mirror.
-    Paused,
+words! {
+    /// The state of a mirror.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum MirrorState {
+        /// The mirror is connecting to the database, or no node has picked it up yet.
+        #[default]
+        Starting = "starting",
+        /// A copy (snapshot) is running or has been requested. Readers still see the last commit.
+        Copying = "copying",
+        /// The mirror is streaming the database's changes.
+        Following = "following",
+        /// The mirror cannot continue, and is retrying. `reason` gives the cause.
+        Waiting = "waiting",
+        /// A user has paused the mirror.
+        Paused = "paused",
+    }
 }
 
 /// A copy: a snapshot that reads every row of the database's tables, and writes the rows that differ from those in the
@@ -181,19 +183,20 @@ pub struct MirrorColumn {
     pub is_enum: bool,
 }
 
-/// The state of a table of a mirror.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum MirrorTableState {
-    /// The table needs a copy (snapshot), or its copy is not committed yet.
-    #[default]
-    Pending,
-    /// The copy is reading the table.
-    Copying,
-    /// The table is consistent with the database as of the mirror's last commit.
-    Ready,
-    /// Queries on the table fail. `reason` gives the cause.
-    Failed,
+words! {
+    /// The state of a table of a mirror.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum MirrorTableState {
+        /// The table needs a copy (snapshot), or its copy is not committed yet.
+        #[default]
+        Pending = "pending",
+        /// The copy is reading the table.
+        Copying = "copying",
+        /// The table is consistent with the database as of the mirror's last commit.
+        Ready = "ready",
+        /// Queries on the table fail. `reason` gives the cause.
+        Failed = "failed",
+    }
 }
 
 /// A problem that a check of the database found.
@@ -221,27 +224,4 @@ pub enum FindingSeverity {
 impl MirrorState {
     /// All states.
     pub const ALL: [Self; 5] = [Self::Starting, Self::Copying, Self::Following, Self::Waiting, Self::Paused];
-
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Starting => "starting",
-            Self::Copying => "copying",
-            Self::Following => "following",
-            Self::Waiting => "waiting",
-            Self::Paused => "paused",
-        }
-    }
-}
-
-impl MirrorTableState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Copying => "copying",
-            Self::Ready => "ready",
-            Self::Failed => "failed",
-        }
-    }
 }

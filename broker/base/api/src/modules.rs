@@ -11,6 +11,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::strict::whole_if_there;
+use crate::word::words;
 
 pub use dry_run::{
     DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,
@@ -19,20 +20,21 @@ pub use dry_run::{
 pub use statistics::{ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats};
 pub use templates::{ModuleTemplate, ModuleTemplateList};
 
-/// The kind of a module, which the API calls its world.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum WorldWord {
-    /// Selects the partition of records that do not name one.
-    Partitioner,
-    /// Assigns partitions to the members of a group.
-    Assignor,
-    /// Filters, changes or checks records.
-    Transform,
-    /// Computes one value from the records of each group key.
-    Aggregator,
-    /// Handles records and timers, and keeps state for each key.
-    Stateful,
+words! {
+    /// The kind of a module, which the API calls its world.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum WorldWord {
+        /// Selects the partition of records that do not name one.
+        Partitioner = "partitioner",
+        /// Assigns partitions to the members of a group.
+        Assignor = "assignor",
+        /// Filters, changes or checks records.
+        Transform = "transform",
+        /// Computes one value from the records of each group key.
+        Aggregator = "aggregator",
+        /// Handles records and timers, and keeps state for each key.
+        Stateful = "stateful",
+    }
 }
 
 /// The result of a module upload.
@@ -141,16 +143,17 @@ pub struct ModuleTrial {
     pub reason: Option<String>,
 }
 
-/// The state of a trial (canary release).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum TrialState {
-    /// Failed calls are retried with the previous version.
-    Running,
-    /// The trial period is over, and the version stays active.
-    Passed,
-    /// The version failed on a call that the previous version handled, so the previous version is active again.
-    RolledBack,
+words! {
+    /// The state of a trial (canary release).
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum TrialState {
+        /// Failed calls are retried with the previous version.
+        Running = "running",
+        /// The trial period is over, and the version stays active.
+        Passed = "passed",
+        /// The version failed on a call that the previous version handled, so the previous version is active again.
+        RolledBack = "rolled-back",
+    }
 }
 
 /// One version of a module.
@@ -183,24 +186,25 @@ pub struct ModuleUse {
     pub name: String,
 }
 
-/// How a module is used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ModuleUseKind {
-    /// A topic's `partitioner`.
-    Partitioner,
-    /// A topic's `validator`.
-    Validator,
-    /// A step of a processor.
-    Processor,
-    /// The assignor of a consumer group's members.
-    Assignor,
-    /// A step of a queue's webhook.
-    Webhook,
-    /// A module with scripts that run in this interpreter.
-    Script,
-    /// The decoder of an inlet.
-    Inlet,
+words! {
+    /// How a module is used.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum ModuleUseKind {
+        /// A topic's `partitioner`.
+        Partitioner = "partitioner",
+        /// A topic's `validator`.
+        Validator = "validator",
+        /// A step of a processor.
+        Processor = "processor",
+        /// The assignor of a consumer group's members.
+        Assignor = "assignor",
+        /// A step of a queue's webhook.
+        Webhook = "webhook",
+        /// A module with scripts that run in this interpreter.
+        Script = "script",
+        /// The decoder of an inlet.
+        Inlet = "inlet",
+    }
 }
 
 /// The WIT package that defines the interface between the broker and modules.
@@ -234,43 +238,6 @@ pub struct WitFile {
 impl WorldWord {
     /// All kinds.
     pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
-
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Partitioner => "partitioner",
-            Self::Assignor => "assignor",
-            Self::Transform => "transform",
-            Self::Aggregator => "aggregator",
-            Self::Stateful => "stateful",
-        }
-    }
-}
-
-impl TrialState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Passed => "passed",
-            Self::RolledBack => "rolled-back",
-        }
-    }
-}
-
-impl ModuleUseKind {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Partitioner => "partitioner",
-            Self::Validator => "validator",
-            Self::Processor => "processor",
-            Self::Assignor => "assignor",
-            Self::Webhook => "webhook",
-            Self::Script => "script",
-            Self::Inlet => "inlet",
-        }
-    }
 }
 
 #[cfg(test)]

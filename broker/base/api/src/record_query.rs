@@ -5,6 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::word::words;
+
 /// An unknown value. Its text lists the allowed ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownWord(&'static str);
@@ -15,29 +17,21 @@ impl fmt::Display for UnknownWord {
     }
 }
 
-/// When the broker acknowledges a produce request (`acks`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum AcksWord {
-    /// After all in-sync replicas have stored the records.
-    #[default]
-    All,
-    /// After the leader has stored the records.
-    Leader,
-    /// Immediately.
-    None,
+words! {
+    /// When the broker acknowledges a produce request (`acks`).
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum AcksWord {
+        /// After all in-sync replicas have stored the records.
+        #[default]
+        All = "all",
+        /// After the leader has stored the records.
+        Leader = "leader",
+        /// Immediately.
+        None = "none",
+    }
 }
 
 impl AcksWord {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Leader => "leader",
-            Self::None => "none",
-        }
-    }
-
     /// # Errors
     /// When the value is unknown.
     pub fn read(text: &str) -> Result<Self, UnknownWord> {

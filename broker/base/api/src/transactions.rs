@@ -10,6 +10,7 @@ use crate::groups::{GroupPartition, GroupPlace};
 use crate::queues::TransactionAccept;
 use crate::record_in::RecordIn;
 use crate::strict::{objects, whole, whole_within};
+use crate::word::words;
 
 /// A request to begin a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -98,26 +99,16 @@ pub struct OpenTransaction {
     pub unfinished: Option<u64>,
 }
 
-/// The state of a transaction that has not ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum TransactionState {
-    /// The transaction is open.
-    Ongoing,
-    /// The transaction is being committed.
-    Committing,
-    /// The transaction is being aborted.
-    Aborting,
-}
-
-impl TransactionState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ongoing => "ongoing",
-            Self::Committing => "committing",
-            Self::Aborting => "aborting",
-        }
+words! {
+    /// The state of a transaction that has not ended.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum TransactionState {
+        /// The transaction is open.
+        Ongoing = "ongoing",
+        /// The transaction is being committed.
+        Committing = "committing",
+        /// The transaction is being aborted.
+        Aborting = "aborting",
     }
 }
 

@@ -353,7 +353,10 @@ fn bound_integers(value: &mut Value) {
 /// `#[schema(required = true)]` and is null but never absent.
 const NULLABLE_FIELDS: &[(&str, &[&str])] = &[
     ("AlterPrincipal", &["groups"]),
-    ("AlterRegistryConfig", &["compatibility", "compatibilityLevel", "compatibilityPolicy", "normalize", "validateNewSchemas"]),
+    (
+        "AlterRegistryConfig",
+        &["compatibility", "compatibilityLevel", "compatibilityPolicy", "normalize", "validateNewSchemas"],
+    ),
     ("DryRunGroup", &["key"]),
     ("DryRunMember", &["instance_id", "topics"]),
     ("ExecuteBody", &["accept", "group_offsets"]),

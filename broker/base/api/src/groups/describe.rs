@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use super::{AssignorConfig, GroupPartition};
 use crate::forecast::Forecast;
+use crate::word::words;
 
 /// A page of consumer groups, ordered by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -28,55 +29,33 @@ pub struct GroupSummary {
     pub members: usize,
 }
 
-/// The state of a consumer group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum GroupState {
-    /// The group has no members. Its offsets are kept for a while.
-    Empty,
-    /// A new assignment will be computed.
-    Assigning,
-    /// Members are giving up partitions for others.
-    Reconciling,
-    /// Every member owns its assigned partitions.
-    Stable,
-}
-
-impl GroupState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Empty => "empty",
-            Self::Assigning => "assigning",
-            Self::Reconciling => "reconciling",
-            Self::Stable => "stable",
-        }
+words! {
+    /// The state of a consumer group.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+    pub enum GroupState {
+        /// The group has no members. Its offsets are kept for a while.
+        Empty = "empty",
+        /// A new assignment will be computed.
+        Assigning = "assigning",
+        /// Members are giving up partitions for others.
+        Reconciling = "reconciling",
+        /// Every member owns its assigned partitions.
+        Stable = "stable",
     }
 }
 
-/// The state of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum MemberState {
-    /// The member waits for a new assignment.
-    Assigning,
-    /// The member must give up partitions, or is waiting for other members to give up theirs.
-    Reconciling,
-    /// The member has all its partitions.
-    Stable,
-    /// The assignor gives the member no partitions, for example because there are more members than partitions.
-    Idle,
-}
-
-impl MemberState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Assigning => "assigning",
-            Self::Reconciling => "reconciling",
-            Self::Stable => "stable",
-            Self::Idle => "idle",
-        }
+words! {
+    /// The state of a member.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+    pub enum MemberState {
+        /// The member waits for a new assignment.
+        Assigning = "assigning",
+        /// The member must give up partitions, or is waiting for other members to give up theirs.
+        Reconciling = "reconciling",
+        /// The member has all its partitions.
+        Stable = "stable",
+        /// The assignor gives the member no partitions, for example because there are more members than partitions.
+        Idle = "idle",
     }
 }
 

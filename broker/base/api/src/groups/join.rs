@@ -158,11 +158,11 @@ impl<'de> Deserialize<'de> for AssignorConfig {
 #[error("expected range, round-robin, sticky, cooperative-sticky or module:NAME")]
 pub struct UnknownAssignor;
 
-impl TryFrom<String> for AssignorWord {
-    type Error = UnknownAssignor;
+impl std::str::FromStr for AssignorWord {
+    type Err = UnknownAssignor;
 
-    fn try_from(text: String) -> Result<Self, UnknownAssignor> {
-        match (text.as_str(), text.strip_prefix("module:")) {
+    fn from_str(text: &str) -> Result<Self, UnknownAssignor> {
+        match (text, text.strip_prefix("module:")) {
             ("range", _) => Ok(Self::Range),
             ("round-robin", _) => Ok(Self::RoundRobin),
             ("sticky", _) => Ok(Self::Sticky),
@@ -170,14 +170,6 @@ impl TryFrom<String> for AssignorWord {
             (_, Some(name)) if !name.is_empty() => Ok(Self::Module(name.to_owned())),
             _ => Err(UnknownAssignor),
         }
-    }
-}
-
-impl std::str::FromStr for AssignorWord {
-    type Err = UnknownAssignor;
-
-    fn from_str(text: &str) -> Result<Self, UnknownAssignor> {
-        Self::try_from(text.to_owned())
     }
 }
 
@@ -193,11 +185,7 @@ impl fmt::Display for AssignorWord {
     }
 }
 
-impl From<AssignorWord> for String {
-    fn from(assignor: AssignorWord) -> Self {
-        assignor.to_string()
-    }
-}
+levada_model::string_form!(AssignorWord);
 
 /// The response to a join request. A join never waits, so the member gets its partitions with its first fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

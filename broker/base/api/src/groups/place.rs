@@ -81,16 +81,4 @@ impl fmt::Display for GroupStart {
     }
 }
 
-impl TryFrom<String> for GroupStart {
-    type Error = UnknownStart;
-
-    fn try_from(text: String) -> Result<Self, UnknownStart> {
-        text.parse()
-    }
-}
-
-impl From<GroupStart> for String {
-    fn from(start: GroupStart) -> Self {
-        start.to_string()
-    }
-}
+levada_model::string_form!(GroupStart);

@@ -9,6 +9,7 @@ use super::{ModuleLogLine, WorldWord};
 use crate::groups::GroupPartition;
 use crate::record_schema::{ProduceRecord, ReadRecord};
 use crate::strict::{whole_if_there, whole_within};
+use crate::word::words;
 
 /// A request to dry-run a module. It needs either `records` or `topic`. An assignor needs `members` and `topics`
 /// instead.
@@ -249,18 +250,19 @@ pub struct DryRunVerdict {
     pub reason: Option<String>,
 }
 
-/// What a transform decided to do with a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum VerdictWord {
-    /// Keep the record unchanged.
-    Pass,
-    /// Remove the record.
-    Drop,
-    /// Replace the record with others.
-    Emit,
-    /// The record is invalid.
-    Reject,
+words! {
+    /// What a transform decided to do with a record.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum VerdictWord {
+        /// Keep the record unchanged.
+        Pass = "pass",
+        /// Remove the record.
+        Drop = "drop",
+        /// Replace the record with others.
+        Emit = "emit",
+        /// The record is invalid.
+        Reject = "reject",
+    }
 }
 
 /// A record for which two versions have different results.
@@ -274,18 +276,6 @@ pub struct DryRunDifference {
     /// The record's offset, if it comes from a topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-}
-
-impl VerdictWord {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pass => "pass",
-            Self::Drop => "drop",
-            Self::Emit => "emit",
-            Self::Reject => "reject",
-        }
-    }
 }
 
 fn partitions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {

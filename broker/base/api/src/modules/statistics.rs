@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::word::words;
+
 /// A page of the log of one module version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleLog {
@@ -33,29 +35,18 @@ pub struct ModuleLogLine {
     pub message: String,
 }
 
-/// The level of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ModuleLogLevel {
-    /// Details for the module's author.
-    Debug,
-    /// Information; also standard output.
-    Info,
-    /// A warning; also standard error.
-    Warn,
-    /// An error.
-    Error,
-}
-
-impl ModuleLogLevel {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Info => "info",
-            Self::Warn => "warn",
-            Self::Error => "error",
-        }
+words! {
+    /// The level of a log line.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum ModuleLogLevel {
+        /// Details for the module's author.
+        Debug = "debug",
+        /// Information; also standard output.
+        Info = "info",
+        /// A warning; also standard error.
+        Warn = "warn",
+        /// An error.
+        Error = "error",
     }
 }
 

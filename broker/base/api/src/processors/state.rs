@@ -9,6 +9,7 @@ use super::{RebuildStatus, RebuiltTable};
 use crate::WarningDetail;
 use crate::forecast::Forecast;
 use crate::record_schema::ReadRecord;
+use crate::word::words;
 
 /// A page of processors, ordered by name.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -100,16 +101,17 @@ pub struct ProcessorQuery {
     pub materialized: bool,
 }
 
-/// The state of a processor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ProcessorState {
-    /// The processor is running.
-    Running,
-    /// A user paused the processor.
-    Paused,
-    /// The processor stopped because of an error.
-    Failed,
+words! {
+    /// The state of a processor.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum ProcessorState {
+        /// The processor is running.
+        Running = "running",
+        /// A user paused the processor.
+        Paused = "paused",
+        /// The processor stopped because of an error.
+        Failed = "failed",
+    }
 }
 
 /// Why a processor stopped.
@@ -257,15 +259,4 @@ pub struct ProcessorReset {
     pub warnings: Vec<String>,
     /// The tasks with their new positions. `lag` says how much they will read.
     pub tasks: Vec<ProcessorTask>,
-}
-
-impl ProcessorState {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Failed => "failed",
-        }
-    }
 }

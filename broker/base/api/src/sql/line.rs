@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use crate::word::words;
 use crate::{Problem, RebuiltTable, WarningDetail};
 
 /// A line of a response to SQL. A query's last line is `End` or `Problem`.
@@ -91,16 +92,17 @@ pub struct SqlDone {
     pub rebuilt_tables: Vec<RebuiltTable>,
 }
 
-/// What a statement has done with a definition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum SqlChange {
-    /// The definition is new.
-    Created,
-    /// The stored definition was kept.
-    Unchanged,
-    /// The definition replaced an existing one.
-    Replaced,
+words! {
+    /// What a statement has done with a definition.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+    pub enum SqlChange {
+        /// The definition is new.
+        Created = "created",
+        /// The stored definition was kept.
+        Unchanged = "unchanged",
+        /// The definition replaced an existing one.
+        Replaced = "replaced",
+    }
 }
 
 /// The shape of a result.
@@ -328,17 +330,6 @@ impl SqlVersion {
     pub fn new(as_of: i64, warnings: &[Warning], order: Option<Vec<String>>) -> Self {
         let warning_details = warnings.iter().map(WarningDetail::from).collect();
         Self { as_of, warnings: warnings.iter().map(Warning::to_string).collect(), warning_details, order }
-    }
-}
-
-impl SqlChange {
-    /// The value as a string.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Created => "created",
-            Self::Unchanged => "unchanged",
-            Self::Replaced => "replaced",
-        }
     }
 }
 

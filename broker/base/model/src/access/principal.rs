@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::encoding::string_form::string_form;
 use crate::{TicketQuery, TicketRights, TicketSubject, TicketWrite, Timestamp, TopicName};
 
 const ANONYMOUS: &str = "anonymous";
@@ -251,19 +252,7 @@ impl FromStr for CredentialId {
     }
 }
 
-impl TryFrom<String> for CredentialId {
-    type Error = CredentialIdError;
-
-    fn try_from(text: String) -> Result<Self, CredentialIdError> {
-        text.parse()
-    }
-}
-
-impl From<CredentialId> for String {
-    fn from(id: CredentialId) -> Self {
-        id.to_string()
-    }
-}
+string_form!(CredentialId);
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use uuid::Uuid;
 
+use crate::encoding::string_form::string_form;
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
@@ -172,19 +174,7 @@ impl FromStr for BackupId {
     }
 }
 
-impl TryFrom<String> for BackupId {
-    type Error = BackupIdError;
-
-    fn try_from(text: String) -> Result<Self, BackupIdError> {
-        text.parse()
-    }
-}
-
-impl From<BackupId> for String {
-    fn from(id: BackupId) -> Self {
-        id.to_string()
-    }
-}
+string_form!(BackupId);
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
+use crate::encoding::string_form::string_form;
+
 /// The SHA-256 of a module's bytes, as they were uploaded. As text, `sha256:` and 64 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -70,19 +72,7 @@ fn hex_digit(digit: u8) -> Option<u8> {
     char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
 }
 
-impl TryFrom<String> for ModuleDigest {
-    type Error = ModuleDigestError;
-
-    fn try_from(text: String) -> Result<Self, ModuleDigestError> {
-        text.parse()
-    }
-}
-
-impl From<ModuleDigest> for String {
-    fn from(digest: ModuleDigest) -> Self {
-        digest.to_string()
-    }
-}
+string_form!(ModuleDigest);
 
 impl ModuleWorld {
     /// Its name in the API and in the WIT package.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::encoding::string_form::string_form;
 use crate::{LockId, Offset, PartitionIndex, QueueEpoch};
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -95,19 +96,7 @@ impl FromStr for QueueReceipt {
     }
 }
 
-impl TryFrom<String> for QueueReceipt {
-    type Error = ReceiptError;
-
-    fn try_from(text: String) -> Result<Self, ReceiptError> {
-        text.parse()
-    }
-}
-
-impl From<QueueReceipt> for String {
-    fn from(receipt: QueueReceipt) -> Self {
-        receipt.to_string()
-    }
-}
+string_form!(QueueReceipt);
 
 /// Appends a number and a hyphen.
 fn write_number<const RADIX: u64>(out: &mut Vec<u8>, mut number: u64) {

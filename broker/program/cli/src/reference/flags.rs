@@ -79,7 +79,10 @@ fn the_commented_configuration_is_up_to_date() {
         text += &format!("\n{}{line}\n", wrap("# ", &meaning.replace(", separated by commas", ", as a list")));
     }
     let given: ServeFlags = toml::from_str(&text).expect("the broker accepts it");
-    assert_eq!(given.with_defaults(NodeOptions::default()), ServeConfig { data_dir: DATA_DIR.into(), ..default_config });
+    assert_eq!(
+        given.with_defaults(NodeOptions::default()),
+        ServeConfig { data_dir: DATA_DIR.into(), ..default_config }
+    );
     assert_committed("broker/program/deploy/levada.toml", &text);
 }
 

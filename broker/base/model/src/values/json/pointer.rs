@@ -6,6 +6,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::encoding::string_form::string_form;
+
 /// The path to a value in a JSON document. The empty pointer is the whole document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -111,19 +113,7 @@ impl fmt::Display for JsonPointer {
     }
 }
 
-impl TryFrom<String> for JsonPointer {
-    type Error = JsonPointerError;
-
-    fn try_from(pointer: String) -> Result<Self, JsonPointerError> {
-        pointer.parse()
-    }
-}
-
-impl From<JsonPointer> for String {
-    fn from(pointer: JsonPointer) -> Self {
-        pointer.to_string()
-    }
-}
+string_form!(JsonPointer);
 
 impl Token {
     /// The member or the element that it names in valid JSON.

@@ -24,7 +24,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/base/model/src",
         parent: &[],
-        modules: &["limits", "identifiers", "work", "encoding", "values", "records", "settings", "access", "cluster"],
+        modules: &["limits", "encoding", "identifiers", "work", "values", "records", "settings", "access", "cluster"],
     },
     Order {
         folder: "broker/engine/engine/src",
