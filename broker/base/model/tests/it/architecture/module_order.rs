@@ -246,7 +246,6 @@ const ORDERS: &[Order] = &[
         modules: &[
             "double_counts",
             "description",
-            "forecast",
             "writers",
             "lost_rows",
             "repeated_records",
