@@ -65,7 +65,7 @@ pub use changes::flaws::{flaw_warnings, statement_updates};
 pub use changes::migrated_sources::migrated_source;
 pub use changes::plans::{gives_same_rows, is_same_plan};
 pub use changes::sources::{has_had_records, shortened_warnings};
-pub use changes::statements::StatementChange;
+pub use changes::statements::{StatementChange, create_command};
 pub use document::permissions::owner_absence;
 pub use document::{START_RULE, decodes_connect_types, named_start, reads_stored, to_spec, to_steps};
 pub use dry_runs::{

@@ -16,14 +16,17 @@ use levada_model::{
     DecodedSchemas, Feature, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource,
     SchemaId, SchemaType, Subject, TopicConfig, TopicName,
 };
-use levada_processors::{CatalogEntry, StoredView, fine_times, type_of};
+use levada_processors::{CatalogEntry, StoredView, fine_times, may_have_views, type_of};
 use levada_sql::plan::{
     self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
 };
 use levada_sql::syntax::{Statement, differs_only_by_case};
 use levada_sql::{Span, SqlError};
+use levada_threads::boxed;
 
 use crate::error::QueryCause;
+use crate::sample::sample_if_readable;
+use crate::service::QueryService;
 
 /// A plan, and the metadata with which it was made.
 pub(crate) struct Planned {
@@ -48,22 +51,12 @@ pub(crate) struct Catalog<'a> {
     used_names: RefCell<BTreeSet<String>>,
 }
 
-/// Plans a statement with the metadata that this node has now.
+/// Plans a statement with these metadata, which may be imagined.
 ///
 /// # Errors
 /// Those of the planner. For a topic that `who` may not see, it is the missing permission, whether the topic exists or
 /// not.
 pub(crate) fn plan(
-    engine: &EngineHandle,
-    who: &Principal,
-    statement: &Statement,
-    settings: &Settings<'_>,
-) -> Result<Planned, QueryCause> {
-    plan_with(engine, who, &engine.image(), statement, settings)
-}
-
-/// The same with these metadata, which may be imagined.
-pub(crate) fn plan_with(
     engine: &EngineHandle,
     who: &Principal,
     image: &Arc<Image>,
@@ -123,6 +116,42 @@ fn is_materialized(image: &Image, name: &str) -> bool {
 
 pub(crate) fn describe_unreadable(name: &str) -> String {
     format!("this node cannot read the definition of {name}: upgrade the node to the release that has stored it")
+}
+
+impl QueryService {
+    /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
+    #[boxed]
+    pub(crate) async fn sampled_fields(
+        &self,
+        who: &Principal,
+        image: Arc<Image>,
+        statement: Arc<Statement>,
+    ) -> Vec<(String, Vec<String>)> {
+        // The search may have to compile a schema, or to parse views.
+        let topics = if !image.registry.schemas.is_empty() || may_have_views(&image) {
+            self.read_catalog(who, image, move |catalog| plan::topics_to_sample(&statement, catalog)).await
+        } else {
+            plan::topics_to_sample(&statement, &Catalog::new(&self.engine, who, &image))
+        };
+        let mut fields = Vec::new();
+        for topic in topics {
+            let names = sample_if_readable(self, who, &topic).await.unwrap_or_default().names;
+            fields.push((topic, names));
+        }
+        fields
+    }
+
+    /// Runs work on a principal's catalog in a slice, because the declarations can have many megabytes.
+    pub(crate) async fn read_catalog<T: Send + 'static>(
+        &self,
+        who: &Principal,
+        image: Arc<Image>,
+        read: impl FnOnce(&Catalog<'_>) -> T + Send + 'static,
+    ) -> T {
+        let engine = self.engine.clone();
+        let principal = who.clone();
+        self.processors.slices(who).run(move || read(&Catalog::new(&engine, &principal, &image))).await
+    }
 }
 
 impl<'a> Catalog<'a> {

@@ -13,7 +13,6 @@ use levada_model::{Principal, RecordPart, SchemaId, SchemaType, Subject, TopicNa
 use levada_processors::{ReadSize, START_RULE, StoredRecords, named_start};
 use levada_sql::limits::SQL_SCHEMA_DRY_RUN_RECORDS_MAX;
 
-use crate::catalog::Catalog;
 use crate::error::QueryCause;
 use crate::service::QueryService;
 
@@ -56,11 +55,8 @@ pub(crate) async fn run(
     let trial = Trial { schema, part: subject.part(), report, work_bytes: 0 };
     let Trial { schema, mut report, .. } = trial.read(service, who, &topic, from).await?;
 
-    let own = engine.clone();
-    let principal = who.clone();
     let subject = subject.clone();
-    let find = move || breaks::find(&Catalog::new(&own, &principal, &own.image()), &topic, &subject, &schema);
-    report.breaks = service.processors.slices(who).run(find).await;
+    report.breaks = service.read_catalog(who, engine.image(), move |catalog| breaks::find(catalog, &topic, &subject, &schema)).await;
     // No result outlives the permission.
     engine.readable_topic(who, &name).await?;
     Ok(report)
@@ -108,15 +104,7 @@ impl Trial {
                 let topic = topic.to_string();
                 let partition = record.partition.0;
                 let offset = record.offset.0;
-                self.report.failed.push(DryRunFailure {
-                    topic,
-                    partition,
-                    offset,
-                    key: None,
-                    timer: None,
-                    reason,
-                    stopped_by: None,
-                });
+                self.report.failed.push(DryRunFailure { topic, partition, offset, key: None, timer: None, reason, stopped_by: None });
             }
             self.work_bytes += decoder.as_ref().map_or(0, Decoder::work_bytes) - decoded_before;
         }

@@ -220,7 +220,8 @@ impl StatementChange {
     }
 }
 
-pub(crate) fn create_command(known: &Image, CreateTopic { name, partitions, config }: CreateTopic) -> Command {
+/// The command that creates a topic with a new id, on the nodes that the metadata choose.
+pub fn create_command(known: &Image, CreateTopic { name, partitions, config }: CreateTopic) -> Command {
     let follows_confluent = known.new_topics_follow_confluent();
     Command::CreateTopic {
         name,

@@ -27,15 +27,14 @@ pub(super) enum DropScope {
 
 impl Attempt<'_> {
     pub(super) async fn create(&self, plan: CreatePlan) -> Attempted {
-        let CreatePlan { mut declaration, span, if_exists, topic: new_topic, mut query, mut schemas } = plan;
+        let CreatePlan { ref declaration, ref query, span, if_exists, .. } = plan;
         let name = user_topic(&declaration.name, span)?;
         let topic = user_topic(&declaration.topic, span)?;
         let old = stored_declaration(&self.image, &name);
         let replaces = old.is_some() && matches!(if_exists, IfExists::Replace);
         self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
-        let is_view = query.as_ref().is_some_and(|query| query.view.is_some());
         let kind = match declaration.is_table() {
-            true if is_view => ObjectKind::MaterializedView,
+            true if query.as_ref().is_some_and(|query| query.view.is_some()) => ObjectKind::MaterializedView,
             true => ObjectKind::Table,
             false => ObjectKind::Stream,
         };
@@ -46,45 +45,51 @@ impl Attempt<'_> {
         if let Some(old) = &old {
             if !replaces {
                 let is_same = (&old.topic, &old.row) == (&declaration.topic, &declaration.row)
-                    && self.runs_already(&name, query, span);
+                    && self.runs_already(&name, plan.query, span);
                 return Ok(Some(kept(done, is_same)));
             }
-            self.check_replacement(&name, [old, &declaration], query.is_some(), span)?;
+            self.check_replacement(&name, [old, declaration], query.is_some(), span)?;
         } else {
             self.check_case(&name, span)?;
             self.check_hidden_topics(&name, &topic, span)?;
         }
-        if is_view {
+        let is_table = declaration.is_table();
+        let retention_ms = self.inherited_retention(query.iter(), &BTreeMap::new());
+        done.topic = Some(declaration.topic.clone());
+        let mut change = match self.declaration_change(plan).await {
+            Err(QueryCause::Topic(TopicError::Exists(_))) => return Ok(None),
+            change => change?,
+        };
+        if !is_table && let Some(topic) = &mut change.topic {
+            self.set_retention(topic, retention_ms);
+        }
+        done.processors = change.stages.iter().map(|(name, _)| name.to_string()).collect();
+        self.apply(change, done).await
+    }
+
+    /// The change that stores a stream or table with its query, its schemas and its topic. The caller checks its name.
+    pub(super) async fn declaration_change(&self, plan: CreatePlan) -> Result<StatementChange, QueryCause> {
+        let CreatePlan { mut declaration, span, topic: new_topic, mut query, mut schemas, .. } = plan;
+        let name = user_topic(&declaration.name, span)?;
+        let topic = user_topic(&declaration.topic, span)?;
+        if query.as_ref().is_some_and(|query| query.view.is_some()) {
             self.check_view_topic(&name, &topic, span).await?;
         }
         // An older node would give the columns in another order than the others.
         if !self.image.nodes.has(Feature::SelectedColumnOrder) {
             declaration.selected = None;
         }
-        let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
+        let replaces = self.image.declarations.contains_key(&name);
+        let stored = self.to_stored_source(serde_json::to_string(&declaration), replaces, span)?;
         if declaration.schemas.is_some() {
             self.require(Feature::Schemas)?;
         }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
-        let retention_ms = self.inherited_retention(query.iter(), &BTreeMap::new());
-        let mut change = match query {
-            Some(query) => self.query_change(&name, query, span)?,
-            None => StatementChange::default(),
-        };
-        change.declaration = Some(Command::Declare { name, declaration: stored });
+        let mut change = query.map(|query| self.query_change(&name, query, span)).transpose()?.unwrap_or_default();
+        change.declaration = Some(Command::Declare { name, declaration: Some(stored) });
         change.schemas = Some(prepared);
-        change.topic = match self.missing_topic(&topic, new_topic).await {
-            Err(QueryCause::Topic(TopicError::Exists(_))) => return Ok(None),
-            missing => missing?,
-        };
-        if let Some(topic) = &mut change.topic
-            && !declaration.is_table()
-        {
-            self.set_retention(topic, retention_ms);
-        }
-        done.topic = Some(declaration.topic);
-        done.processors = change.stages.iter().map(|(name, _)| name.to_string()).collect();
-        self.apply(change, done).await
+        change.topic = self.missing_topic(&topic, new_topic).await?;
+        Ok(change)
     }
 
     pub(super) async fn drop_declaration(
@@ -204,7 +209,7 @@ impl Attempt<'_> {
     }
 
     /// The topic to create; none if it exists.
-    pub(super) async fn missing_topic(
+    async fn missing_topic(
         &self,
         name: &TopicName,
         new: NewTopic,

@@ -46,17 +46,7 @@ impl Attempt<'_> {
                 return Ok(list_queries(&processors).into());
             }
         };
-        // A list parses all declarations, which can have many megabytes.
-        let engine = self.service.engine.clone();
-        let who = self.who.clone();
-        let image = self.image.clone();
-        Ok(self
-            .service
-            .processors
-            .slices(self.who)
-            .run(move || list(&Catalog::new(&engine, &who, &image)))
-            .await
-            .into())
+        Ok(self.service.read_catalog(self.who, self.image.clone(), list).await.into())
     }
 
     /// Without declared columns, it shows the fields of the last records, which needs the permission to read them.

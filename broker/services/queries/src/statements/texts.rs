@@ -70,11 +70,7 @@ impl Attempt<'_> {
 
     /// All that the principal may see. A result whose query it may not see is only a declaration.
     pub(super) async fn stored_texts(&self) -> Vec<StoredText> {
-        let engine = self.service.engine.clone();
-        let who = self.who.clone();
-        let image = self.image.clone();
-        let queries = self.image.queries().cloned().collect();
-        self.service.processors.slices(self.who).run(move || list(&Catalog::new(&engine, &who, &image), queries)).await
+        self.service.read_catalog(self.who, self.image.clone(), list).await
     }
 }
 
@@ -98,7 +94,8 @@ fn unreadable_names<'a>(catalog: &'a Catalog<'_>, kind: Option<ObjectKind>) -> V
     }
 }
 
-fn list(catalog: &Catalog<'_>, mut queries: Vec<QuerySpec>) -> Vec<StoredText> {
+fn list(catalog: &Catalog<'_>) -> Vec<StoredText> {
+    let mut queries: Vec<_> = catalog.image.queries().cloned().collect();
     queries.retain(|query| catalog.sees(Resource::Processor(query.name())));
     let mut texts = Vec::new();
     for function in catalog.functions() {

@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
-use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicId, TopicName};
-use levada_processors::{StatementChange, stored_declaration};
-use levada_sql::plan::{CreatePlan, FunctionDeclaration, ObjectKind, Plan, Settings, topics_to_sample};
+use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicName};
+use levada_processors::{StatementChange, create_command, stored_declaration};
+use levada_sql::plan::{FunctionDeclaration, ObjectKind, Plan, Settings};
 use levada_sql::{Span, SqlError};
-use levada_threads::{boxed, random_id};
+use levada_threads::boxed;
 use serde_json::value::RawValue;
 
 use super::definitions::Definition;
-use crate::catalog::{self, Catalog, Planned, stored_kind};
+use crate::catalog::{self, Planned, stored_kind};
 use crate::error::QueryCause;
-use crate::sample::sample_if_readable;
 use crate::statements::declarations::{to_create, user_topic};
 use crate::statements::texts::kind_word;
 use crate::statements::{Attempt, checked_name, mirrored_join_warnings};
@@ -34,15 +33,12 @@ pub(super) struct Draft {
 impl Attempt<'_> {
     #[boxed]
     pub(super) async fn plan_in(&self, image: &Arc<Image>, definition: &Definition) -> Result<Planned, QueryCause> {
+        let statement = definition.statement.clone();
+        let fields = self.service.sampled_fields(self.who, image.clone(), statement.clone()).await;
+        let engine = self.service.engine.clone();
+        let who = self.who.clone();
+        let image = image.clone();
         let slices = self.service.processors.slices(self.who);
-        let inputs = (self.service.engine.clone(), self.who.clone(), image.clone(), definition.statement.clone());
-        let (engine, who, image, statement) = inputs.clone();
-        let mut fields = Vec::new();
-        for topic in slices.run(move || topics_to_sample(&statement, &Catalog::new(&engine, &who, &image))).await {
-            let names = sample_if_readable(self.service, self.who, &topic).await.unwrap_or_default().names;
-            fields.push((topic, names));
-        }
-        let (engine, who, image, statement) = inputs;
         let planned = slices.run(move || {
             let has_older_node = !image.nodes.has(Feature::RowOptions);
             // A stored text with `?` is only compared with itself, so any value does.
@@ -54,7 +50,7 @@ impl Attempt<'_> {
                 has_older_node,
                 ..Settings::default()
             };
-            catalog::plan_with(&engine, &who, &image, &statement, &settings)
+            catalog::plan(&engine, &who, &image, &statement, &settings)
         });
         planned.await
     }
@@ -71,7 +67,7 @@ impl Attempt<'_> {
         match plan {
             Plan::Create(plan) => {
                 draft.topic = Some(to_create(&user_topic(&plan.declaration.topic, plan.span)?, plan.topic.clone()));
-                draft.change = attempt.draft_declaration(*plan).await?;
+                draft.change = attempt.declaration_change(*plan).await?;
             }
             Plan::InsertQuery { name, topic, mut query, mut schemas, .. } => {
                 let span = attempt.span;
@@ -144,32 +140,6 @@ impl Attempt<'_> {
         }
         Ok(())
     }
-
-    async fn draft_declaration(&self, plan: CreatePlan) -> Result<StatementChange, QueryCause> {
-        let CreatePlan { mut declaration, span, topic: new_topic, mut query, mut schemas, .. } = plan;
-        let name = user_topic(&declaration.name, span)?;
-        let topic = user_topic(&declaration.topic, span)?;
-        if query.as_ref().is_some_and(|query| query.view.is_some()) {
-            self.check_view_topic(&name, &topic, span).await?;
-        }
-        if !self.image.nodes.has(Feature::SelectedColumnOrder) {
-            declaration.selected = None;
-        }
-        if declaration.schemas.is_some() {
-            self.require(Feature::Schemas)?;
-        }
-        let stored = self.to_stored_source(
-            serde_json::to_string(&declaration),
-            self.image.declarations.contains_key(&name),
-            span,
-        )?;
-        let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;
-        let mut change = query.map(|query| self.query_change(&name, query, span)).transpose()?.unwrap_or_default();
-        change.declaration = Some(Command::Declare { name, declaration: Some(stored) });
-        change.schemas = Some(prepared);
-        change.topic = self.missing_topic(&topic, new_topic).await?;
-        Ok(change)
-    }
 }
 
 /// Gives the metadata what later plans see of a change.
@@ -181,13 +151,9 @@ pub(super) fn imagine_change(image: &mut Image, change: &StatementChange) -> Res
     change.declaration.iter().chain(schemas).try_for_each(|command| imagine(image, command))
 }
 
-pub(super) fn imagine_topic(
-    image: &mut Image,
-    CreateTopic { name, partitions, config }: CreateTopic,
-) -> Result<(), QueryCause> {
-    let follows_confluent = image.new_topics_follow_confluent();
-    let id = TopicId(random_id());
-    imagine(image, &Command::CreateTopic { name, id, partitions, config, follows_confluent, assignments: Vec::new() })
+pub(super) fn imagine_topic(image: &mut Image, topic: CreateTopic) -> Result<(), QueryCause> {
+    let command = create_command(image, topic);
+    imagine(image, &command)
 }
 
 pub(super) fn imagine(image: &mut Image, command: &Command) -> Result<(), QueryCause> {
