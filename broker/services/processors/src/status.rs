@@ -1,9 +1,8 @@
-//! What a processor reports from all its nodes: its description, lag, warnings and windows. Nothing here changes a
+//! What a processor reports from all its nodes: its description, warnings and windows. Nothing here changes a
 //! processor.
 
 pub(crate) mod description;
 pub(crate) mod double_counts;
-mod forecast;
 pub(crate) mod lost_rows;
 pub(crate) mod repeated_records;
 pub(crate) mod result_warnings;

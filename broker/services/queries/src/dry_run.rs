@@ -56,7 +56,9 @@ pub(crate) async fn run(
     let Trial { schema, mut report, .. } = trial.read(service, who, &topic, from).await?;
 
     let subject = subject.clone();
-    report.breaks = service.read_catalog(who, engine.image(), move |catalog| breaks::find(catalog, &topic, &subject, &schema)).await;
+    report.breaks = service
+        .read_catalog(who, engine.image(), move |catalog| breaks::find(catalog, &topic, &subject, &schema))
+        .await;
     // No result outlives the permission.
     engine.readable_topic(who, &name).await?;
     Ok(report)
@@ -104,7 +106,15 @@ impl Trial {
                 let topic = topic.to_string();
                 let partition = record.partition.0;
                 let offset = record.offset.0;
-                self.report.failed.push(DryRunFailure { topic, partition, offset, key: None, timer: None, reason, stopped_by: None });
+                self.report.failed.push(DryRunFailure {
+                    topic,
+                    partition,
+                    offset,
+                    key: None,
+                    timer: None,
+                    reason,
+                    stopped_by: None,
+                });
             }
             self.work_bytes += decoder.as_ref().map_or(0, Decoder::work_bytes) - decoded_before;
         }

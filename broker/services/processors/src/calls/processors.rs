@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use levada_access::{Subject, SubjectKind};
 use levada_api::RulesByTopic;
-use levada_engine::{Forecast, Lag, ModuleError};
+use levada_engine::ModuleError;
 use levada_extension::LogPage;
-use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
+use levada_metadata::{Command, Image, ProcessorSpec, StartPosition, StateLayout};
 use levada_model::{
     Denied, Feature, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName, Warning, WarningCode,
 };
@@ -25,7 +25,7 @@ use crate::service::ProcessorService;
 use crate::status::double_counts::updates_warning;
 use crate::status::result_warnings::Freshness;
 use crate::status::stalls::StallWatch;
-use crate::status::writers::WriterLag;
+use crate::status::writers::{WriterLag, WriterWait};
 use crate::types::{ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
 
 impl ProcessorService {
@@ -90,7 +90,8 @@ impl ProcessorService {
         topics: &[TopicName],
         wait: Duration,
     ) -> Result<crate::PendingRows, WriterLag> {
-        self.processors.wait_for_writers(topics, wait).await
+        let writers = WriterWait::new(&self.engine.image(), topics);
+        writers.finish(&self.processors, wait).await
     }
 
     /// A processor whose results reach these topics, and that has records to process, but is stopped or has not moved
@@ -161,20 +162,6 @@ impl ProcessorService {
         Ok(self.for_reader(who, info, Freshness::Latest).await)
     }
 
-    /// What becomes of the lag in a description. It asks other nodes only if there is a lag, and waits for two seconds
-    /// at most.
-    #[boxed]
-    pub async fn processor_forecast(&self, info: &ProcessorInfo) -> Forecast {
-        self.processors.forecast(info).await
-    }
-
-    /// The lags of the processors whose group this node coordinates, for metrics. It asks each leader once, and waits
-    /// for a second at most.
-    #[boxed]
-    pub async fn processor_lags(&self) -> Vec<(ProcessorName, Lag)> {
-        self.processors.lags_here().await
-    }
-
     /// Pauses a processor at the next batch boundary, or resumes it, also after an error. Returns when the tasks have
     /// followed.
     #[boxed]
@@ -185,7 +172,10 @@ impl ProcessorService {
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Alter, name).await?;
-        Ok(self.for_reader(who, self.processors.pause(who, name, paused).await?, Freshness::Latest).await)
+        self.processors.image(name)?;
+        let command = Box::new(move |name| Command::PauseProcessor { name, paused });
+        let info = self.processors.change_and_follow(who, name, command, !paused).await?;
+        Ok(self.for_reader(who, info, Freshness::Latest).await)
     }
 
     /// Lets a processor run with the permissions of another principal, or of `operator`. Returns when the tasks have
@@ -205,7 +195,9 @@ impl ProcessorService {
         self.processors.image(name)?;
         let owner = find_owner(&self.engine.image(), owner);
         let owner = owner.map_err(|detail| ProcessorError::field("/owner", detail))?;
-        Ok(self.for_reader(who, self.processors.set_owner(who, name, owner).await?, Freshness::Latest).await)
+        let command = Box::new(move |name| Command::SetProcessorOwner { name, owner: owner.clone() });
+        let info = self.processors.change_and_follow(who, name, command, false).await?;
+        Ok(self.for_reader(who, info, Freshness::Latest).await)
     }
 
     /// Sets the positions of a processor that does not run. One with state loses it, and is paused afterwards.

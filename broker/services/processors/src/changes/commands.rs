@@ -88,31 +88,9 @@ impl Processors {
         .await
     }
 
-    /// Pauses a processor at the next batch boundary, or resumes it. Returns when the tasks have followed.
-    pub(crate) async fn pause(
-        self: &Arc<Self>,
-        who: &Principal,
-        name: &ProcessorName,
-        paused: bool,
-    ) -> Result<ProcessorInfo, ProcessorError> {
-        self.image(name)?;
-        self.change_and_follow(who, name, Box::new(move |name| Command::PauseProcessor { name, paused }), !paused).await
-    }
-
-    /// Gives a processor another owner. Returns when the tasks have followed.
-    pub(crate) async fn set_owner(
-        self: &Arc<Self>,
-        who: &Principal,
-        name: &ProcessorName,
-        owner: Principal,
-    ) -> Result<ProcessorInfo, ProcessorError> {
-        let command = Box::new(move |name| Command::SetProcessorOwner { name, owner: owner.clone() });
-        self.change_and_follow(who, name, command, false).await
-    }
-
     /// Applies a command to each stage, and describes the processor when the tasks have followed. For `retries`, see
     /// [`notify_stages`](Self::notify_stages).
-    async fn change_and_follow(
+    pub(crate) async fn change_and_follow(
         self: &Arc<Self>,
         who: &Principal,
         name: &ProcessorName,

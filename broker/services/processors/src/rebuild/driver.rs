@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_metadata::{Command, Image, ProcessorSpec, Rebuild, RebuildChange, RebuildPhase};
+use levada_metadata::{Command, Image, Rebuild, RebuildChange, RebuildPhase};
 use levada_model::{Backoff, GroupName, NodeId, Operation, ProcessorName, Resource, TopicName};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
@@ -133,7 +133,7 @@ impl Driver {
             RebuildPhase::Overtaking => {
                 self.stop_tasks(rebuild.processors().cloned().collect()).await?;
                 // The shadows process all that the old queries have processed, so that no total goes back.
-                self.catch_up(wait_for_shadows(rebuild)).await;
+                _ = wait_for_shadows(rebuild).finish(&self.processors, OVERTAKING_MAX).await;
                 RebuildChange::Freeze
             }
             RebuildPhase::Copying => {
@@ -208,23 +208,23 @@ impl Driver {
             if real != hidden {
                 return Err(Halt::failed(format!("the topic {} was deleted, or has other partitions", result.topic)));
             }
-            let check = ResultCheck { engine, image: &image, rebuild, result };
+            let check = ResultCheck { engine, image: &image, rebuild, specs: &specs, result };
             if !result.is_table && check.used_topic().await?.is_some() {
                 let owner = engine.owner(&rebuild.owner);
                 engine.check_access(&owner, Operation::Delete, Resource::Topic(&result.topic)).map_err(Halt::failed)?;
             }
             if !result.may_have_errors {
-                self.check_failures(check, &specs).await?;
+                self.check_failures(check).await?;
             }
             if result.may_lose_rows {
                 continue;
             }
-            let losses = check.losses(&specs, &BTreeSet::new()).await?;
+            let losses = check.losses(&BTreeSet::new()).await?;
             if !losses.is_empty() {
                 let reason = describe_losses(&result.name, &losses);
                 return Err(Halt::failed(format!("{reason}: start it again, and accept that loss")));
             }
-            if check.keeps_lacking(&specs).await? {
+            if check.keeps_lacking().await? {
                 lacking.push(result.topic.clone());
             }
         }
@@ -232,12 +232,12 @@ impl Driver {
     }
 
     /// Fails if the new queries of a result have failed on more records than the old ones.
-    async fn check_failures(&self, check: ResultCheck<'_>, specs: &[Arc<ProcessorSpec>]) -> Result<(), Halt> {
+    async fn check_failures(&self, check: ResultCheck<'_>) -> Result<(), Halt> {
         let ResultCheck { image, rebuild, result, .. } = check;
         if check.used_topic().await?.is_none() {
             return Ok(());
         }
-        let own = check.own_stages(specs).await?;
+        let own = check.own_stages().await?;
         let shadows = rebuild.shadows().filter(|shadow| own.contains(&&*image.processors[*shadow].spec));
         let shadows: Vec<_> = shadows.cloned().collect();
         let new = Failures::of(&self.processors, image, &shadows).await?;
@@ -246,7 +246,7 @@ impl Driver {
         }
         let old_stages: Vec<_> = image.writers_of(&result.topic).flat_map(|writer| image.stages(writer)).collect();
         // The old queries may not have got to the bad records yet.
-        self.catch_up(WriterWait::of(old_stages.iter().rev().cloned().collect())).await;
+        _ = WriterWait::of(old_stages.iter().rev().cloned().collect()).finish(&self.processors, OVERTAKING_MAX).await;
         let old = Failures::of(&self.processors, image, &old_stages).await?;
         let Some(first) = new.worse_than(&old) else { return Ok(()) };
         let name = &result.name;
@@ -279,15 +279,6 @@ impl Driver {
             }
         }
         Ok(())
-    }
-
-    /// Waits for processors, unless one is stopped or takes too long.
-    async fn catch_up(&self, mut wait: WriterWait) {
-        let deadline = Instant::now() + OVERTAKING_MAX;
-        let mut backoff = CHECK_BACKOFF;
-        while wait.check(&self.processors).await.is_some_and(|lag| !lag.is_stopped) && Instant::now() < deadline {
-            sleep_until(Instant::now() + backoff.next_wait()).await;
-        }
     }
 
     /// Returns when these paused processors can commit nothing more, also on a node that is cut off.

@@ -51,6 +51,8 @@ pub(super) struct ResultCheck<'a> {
     pub(super) engine: &'a EngineHandle,
     pub(super) image: &'a Image,
     pub(super) rebuild: &'a Rebuild,
+    /// The new documents of all stages of the rebuild.
+    pub(super) specs: &'a [Arc<ProcessorSpec>],
     pub(super) result: &'a RebuiltResult,
 }
 
@@ -85,17 +87,13 @@ impl Confirmations {
     }
 }
 
-impl ResultCheck<'_> {
-    /// The effect, still without its losses. `specs` has the new documents of all stages of the rebuild.
-    pub(super) async fn effect(
-        self,
-        who: &Principal,
-        specs: &[Arc<ProcessorSpec>],
-    ) -> Result<RebuildEffect, ProcessorError> {
+impl<'a> ResultCheck<'a> {
+    /// The effect, still without its losses.
+    pub(super) async fn effect(self, who: &Principal) -> Result<RebuildEffect, ProcessorError> {
         let RebuiltResult { name, topic, is_table, .. } = self.result.clone();
         let mut changes = Vec::new();
         if self.used_topic().await.map_err(busy)?.is_some() {
-            let late_topics = self.writers(specs).into_iter().filter_map(ProcessorSpec::late_topic);
+            let late_topics = self.writers().into_iter().filter_map(ProcessorSpec::late_topic);
             changes.extend(late_topics.map(|late| (late, SourceChange::Appended)));
             changes.push((&self.result.topic, if is_table { SourceChange::Redefined } else { SourceChange::Replaced }));
         }
@@ -126,11 +124,10 @@ impl ResultCheck<'_> {
     /// The [`losses`](Self::losses), of which the last names the other results that they reach.
     pub(super) async fn reported_losses(
         self,
-        specs: &[Arc<ProcessorSpec>],
         rewritten_views: &BTreeSet<TopicName>,
     ) -> Result<Vec<String>, ProcessorError> {
-        let mut losses = self.losses(specs, rewritten_views).await.map_err(busy)?;
-        let dependants: Vec<_> = self.dependants(specs).into_iter().collect();
+        let mut losses = self.losses(rewritten_views).await.map_err(busy)?;
+        let dependants: Vec<_> = self.dependants().into_iter().collect();
         if !dependants.is_empty()
             && let Some(last) = losses.last_mut()
         {
@@ -150,15 +147,15 @@ impl ResultCheck<'_> {
 
     /// The stages for which the result answers: its writers, and those of the new results that it is made from. A new
     /// result has no rows to lose, so nobody confirms anything for it.
-    pub(super) async fn own_stages(self, specs: &[Arc<ProcessorSpec>]) -> Result<Vec<&ProcessorSpec>, Halt> {
+    pub(super) async fn own_stages(self) -> Result<Vec<&'a ProcessorSpec>, Halt> {
         let mut stages = Vec::new();
-        let mut unvisited = self.writers(specs);
+        let mut unvisited = self.writers();
         let mut followed = BTreeSet::new();
         while let Some(spec) = unvisited.pop() {
             for result in spec.sources.iter().filter_map(|source| self.rebuild.result(&source.topic)) {
                 let earlier = Self { result, ..self };
                 if followed.insert(&result.topic) && earlier.used_topic().await?.is_none() {
-                    unvisited.extend(earlier.writers(specs));
+                    unvisited.extend(earlier.writers());
                 }
             }
             stages.push(spec);
@@ -167,10 +164,10 @@ impl ResultCheck<'_> {
     }
 
     /// The stages of the queries that write the result, and the other processors that do.
-    pub(super) fn writers(self, specs: &[Arc<ProcessorSpec>]) -> Vec<&ProcessorSpec> {
-        let last_stages = specs.iter().filter(|spec| spec.has_sink(&self.result.topic));
+    pub(super) fn writers(self) -> Vec<&'a ProcessorSpec> {
+        let last_stages = self.specs.iter().filter(|spec| spec.has_sink(&self.result.topic));
         let queries: Vec<_> = last_stages.filter_map(|spec| spec.sql.query.as_ref()).collect();
-        let writers = specs.iter().filter(|spec| match &spec.sql.query {
+        let writers = self.specs.iter().filter(|spec| match &spec.sql.query {
             Some(query) => queries.contains(&query),
             None => spec.has_sink(&self.result.topic),
         });
@@ -178,10 +175,10 @@ impl ResultCheck<'_> {
     }
 
     /// The names of the results that are made from this one, also through others.
-    fn dependants(self, specs: &[Arc<ProcessorSpec>]) -> BTreeSet<&str> {
+    fn dependants(self) -> BTreeSet<&'a str> {
         let mut topics = vec![&self.result.topic];
         let mut names = BTreeSet::new();
-        for spec in specs {
+        for spec in self.specs {
             if spec.sources.iter().any(|source| topics.contains(&&source.topic)) {
                 topics.extend(spec.sinks());
                 names.insert(spec.sql.query.as_ref().map_or(&spec.sink, |query| &query.writes).as_str());

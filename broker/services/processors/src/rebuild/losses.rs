@@ -2,7 +2,6 @@
 //! have read. What it cannot show is a loss.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use levada_engine::{KnownReader, Topic};
 use levada_metadata::{Flaw, ProcessorSpec, SourceSpec, SourceStart, StartPosition, StateLayout};
@@ -33,11 +32,7 @@ impl SourceLoss {
 impl<'a> ResultCheck<'a> {
     /// Why the result would lose rows. A new one loses none. The materialized views in `rewritten_views` will drop
     /// their history before the rebuild reads them.
-    pub(super) async fn losses(
-        self,
-        specs: &[Arc<ProcessorSpec>],
-        rewritten_views: &BTreeSet<TopicName>,
-    ) -> Result<Vec<String>, Halt> {
+    pub(super) async fn losses(self, rewritten_views: &BTreeSet<TopicName>) -> Result<Vec<String>, Halt> {
         let Some(topic) = self.used_topic().await? else { return Ok(Vec::new()) };
         let mut losses = BTreeSet::new();
         let mut unread = self.image.results.get(topic.name()).map(|old| old.ended_sources.clone()).unwrap_or_default();
@@ -49,7 +44,7 @@ impl<'a> ResultCheck<'a> {
         if is_leaf_stream && !contents(self.engine, self.image, std::slice::from_ref(topic.name())).await.has_records {
             return Ok(Vec::new());
         }
-        let new_stages = self.own_stages(specs).await?;
+        let new_stages = self.own_stages().await?;
         losses.extend(self.losses_of_dropped_sources(&new_stages).await?);
         for spec in new_stages {
             for source in &spec.sources {
@@ -68,7 +63,7 @@ impl<'a> ResultCheck<'a> {
                     losses.insert(format!("its new source {name} was computed after its own source had lost records"));
                 }
             }
-            for name in self.read_histories(specs, spec) {
+            for name in self.read_histories(spec) {
                 let Some(read) = fresh_topic(self.engine, name).await? else { continue };
                 if self.engine.may_be_compacted(&read).await? {
                     losses.insert(format!("compaction may have removed earlier records of its source {name}"));
@@ -86,12 +81,12 @@ impl<'a> ResultCheck<'a> {
     }
 
     /// Whether the result lacks the first rows of a stored stream, as it did before the rebuild, or as a new one.
-    pub(super) async fn keeps_lacking(self, specs: &[Arc<ProcessorSpec>]) -> Result<bool, Halt> {
+    pub(super) async fn keeps_lacking(self) -> Result<bool, Halt> {
         let has_lacked = self.image.flaws_of(&self.result.topic).any(|flaw| *flaw == Flaw::LacksRecords);
         if !has_lacked && self.used_topic().await?.is_some() {
             return Ok(false);
         }
-        for spec in self.writers(specs) {
+        for spec in self.writers() {
             for source in &spec.sources {
                 if !self.computes(&source.topic) && is_shortened(self.engine, self.image, spec, &source.topic).await {
                     return Ok(true);
@@ -262,7 +257,7 @@ impl<'a> ResultCheck<'a> {
         false
     }
 
-    fn old_stages(self) -> Vec<&'a ProcessorSpec> {
+    pub(super) fn old_stages(self) -> Vec<&'a ProcessorSpec> {
         let stages = self.image.writers_of(&self.result.topic).flat_map(|writer| self.image.stages(writer));
         stages.filter_map(|stage| Some(&*self.image.processors.get(&stage)?.spec)).collect()
     }
@@ -286,7 +281,7 @@ impl<'a> ResultCheck<'a> {
 
     /// The topics outside the rebuild whose replaced records decide the rows of a stage: its streams, the tables in
     /// which it looks up rows, and the topics from which the rebuild computes such a table.
-    fn read_histories<'s>(self, specs: &'s [Arc<ProcessorSpec>], spec: &'s ProcessorSpec) -> Vec<&'s TopicName> {
+    fn read_histories(self, spec: &'a ProcessorSpec) -> Vec<&'a TopicName> {
         let mut unvisited = Vec::new();
         for SourceSpec { topic, .. } in &spec.sources {
             match use_of(spec, topic) {
@@ -299,7 +294,7 @@ impl<'a> ResultCheck<'a> {
         let mut topics = BTreeSet::new();
         while let Some(topic) = unvisited.pop() {
             if topics.insert(topic) {
-                let writers = specs.iter().filter(|writer| writer.has_sink(topic));
+                let writers = self.specs.iter().filter(|writer| writer.has_sink(topic));
                 unvisited.extend(writers.flat_map(|writer| &writer.sources).map(|source| &source.topic));
             }
         }

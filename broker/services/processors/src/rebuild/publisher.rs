@@ -143,7 +143,8 @@ impl<'a> Publisher<'a> {
             return Err(Halt::Backoff(format!("{} has lost partitions: give it {count} again", result.topic)));
         }
         let image = engine.image();
-        let check = ResultCheck { engine, image: &image, rebuild: self.rebuild, result };
+        let specs: Vec<_> = self.shadows.iter().map(|shadow| shadow.definition.image.spec.clone()).collect();
+        let check = ResultCheck { engine, image: &image, rebuild: self.rebuild, specs: &specs, result };
         let old = stored_declaration(&image, &result.name);
         let is_incompatible =
             new_declaration(self.rebuild, &result.name).is_some_and(|new| has_new_columns(old.as_ref(), &new));

@@ -53,12 +53,12 @@ impl Processors {
         changes.iter().try_for_each(|change| self.authorize_statement(who, known, change))?;
         let results = rebuild.results.iter();
         let checks: Vec<_> = results
-            .map(|result| ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, result })
+            .map(|result| ResultCheck { engine: &self.engine, image: known, rebuild: &rebuild, specs: &specs, result })
             .collect();
         let mut rewritten = rewritten_views(known, earlier_updates);
         let mut effects = Vec::new();
         for check in &checks {
-            let effect = check.effect(who, &specs).await?;
+            let effect = check.effect(who).await?;
             rewritten.extend(rewritten_views(known, &effect.updates));
             if effect.repeats && !effect.is_table {
                 self.engine.access().authorize(who, Operation::Delete, Resource::Topic(&effect.topic))?;
@@ -67,7 +67,7 @@ impl Processors {
         }
         // A join can come before the table whose rebuild rewrites its view, so this needs the updates of all results.
         for (check, effect) in checks.iter().zip(&mut effects) {
-            effect.losses = check.reported_losses(&specs, &rewritten).await?;
+            effect.losses = check.reported_losses(&rewritten).await?;
         }
         Ok(effects)
     }
@@ -115,7 +115,10 @@ impl Processors {
             stored.extend_from_slice(&effect.updates);
         }
         updates.extend(changes.iter().flat_map(|change| change.result_updates.clone()));
-        updates.extend(self.start_updates(&after, &rebuild, &specs).await);
+        for result in &rebuild.results {
+            let check = ResultCheck { engine: &self.engine, image: &after, rebuild: &rebuild, specs: &specs, result };
+            updates.extend(check.start_updates().await.into_iter().map(|update| (result.topic.clone(), update)));
+        }
         updates.extend(look_up_updates(known, &rebuild, &specs));
         rebuild.declarations.extend(update_commands(known, &updates));
         let rebuild = Arc::new(rebuild);
@@ -150,59 +153,6 @@ impl Processors {
                  try again"
             ))
         })
-    }
-
-    /// Notes for each result where its new queries begin. `image` has the new topics.
-    async fn start_updates(
-        &self,
-        image: &Image,
-        rebuild: &Rebuild,
-        specs: &[Arc<ProcessorSpec>],
-    ) -> Vec<(TopicName, ResultUpdate)> {
-        let mut updates = Vec::new();
-        for result in &rebuild.results {
-            let writers = ResultCheck { engine: &self.engine, image, rebuild, result }.writers(specs);
-            let sources = writers.iter().flat_map(|spec| &spec.sources).map(|source| source.topic.clone());
-            let (rebuilt, others): (Vec<_>, Vec<_>) =
-                sources.filter(|topic| !topic.is_internal()).partition(|topic| rebuild.result(topic).is_some());
-            let mut starts = source_starts(&self.engine, &others).await;
-            for name in rebuilt {
-                let start = SourceStart { topic: image.topics[&name].id, offsets: Vec::new() };
-                starts.insert(name, start);
-            }
-            updates.push((result.topic.clone(), ResultUpdate::Began(starts)));
-            let of_repeats = self.repeats_update(image, &result.topic, &writers, &others).await;
-            updates.extend(of_repeats.map(|update| (result.topic.clone(), update)));
-        }
-        updates
-    }
-
-    /// A result that counts redriven records twice keeps that flaw in a rebuild, unless the first copies are gone. A
-    /// source that it has not read before can add the flaw. `sources` lacks those that are rebuilt too.
-    async fn repeats_update(
-        &self,
-        image: &Image,
-        topic: &TopicName,
-        writers: &[&ProcessorSpec],
-        sources: &[TopicName],
-    ) -> Option<ResultUpdate> {
-        let old = image.results.get(topic);
-        let is_marked = old.is_some_and(|old| old.has_redriven || old.flaws.contains(&Flaw::CountedTwice));
-        for source in sources {
-            let was_read = image
-                .writers_of(topic)
-                .flat_map(|writer| image.stages(writer))
-                .any(|stage| image.processors[&stage].spec.source(source).is_some());
-            for spec in writers {
-                if (is_marked || !was_read)
-                    && spec.source(source).is_some()
-                    && reads_both_copies(&self.engine, image, spec, source, &[]).await
-                {
-                    return Some(ResultUpdate::Add(Flaw::CountedTwice));
-                }
-            }
-        }
-        is_marked.then_some(ResultUpdate::Remove(Flaw::CountedTwice))
     }
 
     /// Puts the new queries into `after` as a new broker would, which finds cycles and gives each stage its layout.
@@ -251,6 +201,42 @@ impl Processors {
     fn imagine(&self, who: &Principal, image: &mut Image, command: &Command) -> Result<(), ProcessorError> {
         check_rebuilds(image, command)?;
         image.apply(command).map(drop).map_err(|refusal| self.refused(who, refusal, None))
+    }
+}
+
+impl ResultCheck<'_> {
+    /// Notes where the new queries of the result begin. The image must have the new topics.
+    async fn start_updates(self) -> Vec<ResultUpdate> {
+        let sources = self.writers().into_iter().flat_map(|spec| &spec.sources).map(|source| source.topic.clone());
+        let (rebuilt, others): (Vec<_>, Vec<_>) =
+            sources.filter(|topic| !topic.is_internal()).partition(|topic| self.rebuild.result(topic).is_some());
+        let mut starts = source_starts(self.engine, &others).await;
+        for name in rebuilt {
+            let start = SourceStart { topic: self.image.topics[&name].id, offsets: Vec::new() };
+            starts.insert(name, start);
+        }
+        let mut updates = vec![ResultUpdate::Began(starts)];
+        updates.extend(self.repeats_update(&others).await);
+        updates
+    }
+
+    /// A result that counts redriven records twice keeps that flaw in a rebuild, unless the first copies are gone. A
+    /// source that it has not read before can add the flaw. `sources` lacks those that are rebuilt too.
+    async fn repeats_update(self, sources: &[TopicName]) -> Option<ResultUpdate> {
+        let old = self.image.results.get(&self.result.topic);
+        let is_marked = old.is_some_and(|old| old.has_redriven || old.flaws.contains(&Flaw::CountedTwice));
+        for source in sources {
+            let was_read = self.old_stages().iter().any(|stage| stage.source(source).is_some());
+            for spec in self.writers() {
+                if (is_marked || !was_read)
+                    && spec.source(source).is_some()
+                    && reads_both_copies(self.engine, self.image, spec, source, &[]).await
+                {
+                    return Some(ResultUpdate::Add(Flaw::CountedTwice));
+                }
+            }
+        }
+        is_marked.then_some(ResultUpdate::Remove(Flaw::CountedTwice))
     }
 }
 

@@ -55,34 +55,10 @@ enum Phase {
     Sink,
 }
 
-impl Processors {
-    /// Waits for the writers of topics, but not for one that is stopped.
-    pub(crate) async fn wait_for_writers(
-        &self,
-        topics: &[TopicName],
-        wait_max: Duration,
-    ) -> Result<PendingRows, WriterLag> {
-        let mut wait = WriterWait::new(&self.engine.image(), topics.iter());
-        let mut backoff = CHECK_BACKOFF;
-        let Some(first) = wait.writers.last() else { return Ok(wait.pending) };
-        let mut lag = WriterLag::behind(first);
-        let waited = timeout(wait_max, async {
-            while let Some(now) = wait.check(self).await {
-                lag = now;
-                if lag.is_stopped {
-                    return false;
-                }
-                sleep_until(Instant::now() + backoff.next_wait()).await;
-            }
-            true
-        });
-        if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
-    }
-}
-
 impl WriterWait {
-    fn new<'a>(image: &Image, topics: impl Iterator<Item = &'a TopicName>) -> Self {
-        Self::of(with_earlier(image, topics.flat_map(|topic| image.writers_of(topic))))
+    /// For the writers of topics.
+    pub(crate) fn new(image: &Image, topics: &[TopicName]) -> Self {
+        Self::of(with_earlier(image, topics.iter().flat_map(|topic| image.writers_of(topic))))
     }
 
     /// For the writers of a processor's sources.
@@ -98,6 +74,28 @@ impl WriterWait {
     /// Whether no writer is left to wait for.
     pub(crate) fn is_done(&self) -> bool {
         self.writers.is_empty()
+    }
+
+    /// Waits for all writers, but not for one that is stopped.
+    pub(crate) async fn finish(
+        mut self,
+        processors: &Processors,
+        wait_max: Duration,
+    ) -> Result<PendingRows, WriterLag> {
+        let mut backoff = CHECK_BACKOFF;
+        let Some(first) = self.writers.last() else { return Ok(self.pending) };
+        let mut lag = WriterLag::behind(first);
+        let waited = timeout(wait_max, async {
+            while let Some(now) = self.check(processors).await {
+                lag = now;
+                if lag.is_stopped {
+                    return false;
+                }
+                sleep_until(Instant::now() + backoff.next_wait()).await;
+            }
+            true
+        });
+        if waited.await == Ok(true) { Ok(self.pending) } else { Err(lag) }
     }
 
     /// Continues as far as it can without a wait. Returns the writer that is not done, if there is one.

@@ -209,11 +209,7 @@ impl Attempt<'_> {
     }
 
     /// The topic to create; none if it exists.
-    async fn missing_topic(
-        &self,
-        name: &TopicName,
-        new: NewTopic,
-    ) -> Result<Option<CreateTopic>, QueryCause> {
+    async fn missing_topic(&self, name: &TopicName, new: NewTopic) -> Result<Option<CreateTopic>, QueryCause> {
         let exists = self.image.topics.contains_key(name);
         // Without either permission, the error is the same whether the topic exists or not.
         if exists || !self.has_access(Operation::Create, Resource::Topic(name)) {

@@ -7,12 +7,16 @@ use levada_engine::{Forecast, Lag, Reading, ReadingOrigin};
 use levada_extension::TopicPartition;
 use levada_metadata::{Image, StartPosition};
 use levada_model::{CollectTree, GroupName, Offset, ProcessorName, Rate, TopicId};
+use levada_threads::boxed;
 
-use crate::registry::processors::Processors;
+use crate::service::ProcessorService;
 use crate::types::{ProcessorInfo, ProcessorState};
 
-impl Processors {
-    pub(crate) async fn forecast(&self, info: &ProcessorInfo) -> Forecast {
+impl ProcessorService {
+    /// What becomes of the lag in a description. It asks other nodes only if there is a lag, and waits for two seconds
+    /// at most.
+    #[boxed]
+    pub async fn processor_forecast(&self, info: &ProcessorInfo) -> Forecast {
         if info.tasks.is_empty() {
             return Forecast::UNAVAILABLE;
         }
@@ -30,8 +34,10 @@ impl Processors {
         if is_running { forecast } else { Forecast { catch_up_ms: None, ..forecast } }
     }
 
-    /// The processors whose group this node coordinates.
-    pub(crate) async fn lags_here(&self) -> Vec<(ProcessorName, Lag)> {
+    /// The lags of the processors whose group this node coordinates, for metrics. It asks each leader once, and waits
+    /// for a second at most.
+    #[boxed]
+    pub async fn processor_lags(&self) -> Vec<(ProcessorName, Lag)> {
         let image = self.engine.image();
         let mut names = Vec::new();
         let mut readers = Vec::new();
