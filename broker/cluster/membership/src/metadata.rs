@@ -26,8 +26,9 @@ use futures_util::future::BoxFuture;
 use levada_metadata::{Applied, Command, Image, Refusal};
 use levada_model::{ClusterError, Incarnation, NodeId, Vital};
 use levada_partition::FenceError;
-use levada_threads::{WatchedValue, run_blocking};
+use levada_threads::{WatchedValue, run_blocking, spawn_task};
 use thiserror::Error;
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 pub use backend::FileBackend;
@@ -165,7 +166,7 @@ pub fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = 
 ) {
     let part = Arc::downgrade(part);
     let changes = metadata.changes();
-    tokio::spawn(async move {
+    spawn_task(&Handle::current(), async move {
         let _vital = Vital;
         while let Some(part) = part.upgrade() {
             let Some(followed) = changes.read(|count| *count) else { return };
