@@ -187,6 +187,7 @@ fn complete(document: &utoipa::openapi::OpenApi) -> Value {
                 for response in operation["responses"].as_object_mut().expect("responses are an object").values_mut() {
                     keep_usual_content(response, &USUAL_RESPONSE_TYPES);
                 }
+                complete_path(path, operation);
                 complete_login(path, method, operation);
                 complete_responses(path, method, operation);
                 complete_names(operation);
@@ -309,6 +310,49 @@ fn complete_responses(path: &str, method: &str, operation: &mut Value) {
             let schema = json!({ "schema": { "$ref": format!("#/components/schemas/{name}") } });
             response["content"] = json!({ media: schema });
         }
+    }
+}
+
+/// The usual parameters of paths: the name, the description, and the description of status 404.
+const PATH_PARAMETERS: [(&str, &str, Option<&str>); 9] = [
+    ("topic", "The topic's name", Some("`topic-not-found`")),
+    ("group", "The group's name", None),
+    ("member", "The member's id", Some("`unknown-member`: join again")),
+    ("queue", "The queue's name. Queues and consumer groups share one namespace", Some("`queue-not-found`")),
+    ("module", "The module's name", Some("`module-not-found`")),
+    ("processor", "The processor's name", Some("`processor-not-found`")),
+    ("inlet", "The inlet's name", Some("`inlet-not-found`")),
+    ("mirror", "The mirror's name", Some("`mirror-not-found`")),
+    ("transaction", "The transaction's id", Some("`transaction-not-found`")),
+];
+
+/// Adds each parameter of the path that the handler does not describe. An operation that does not create its object
+/// also gets the 404 of the path's last parameter, unless it has its own.
+fn complete_path(path: &str, operation: &mut Value) {
+    let mut not_found = None;
+    let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    for (index, name) in names.enumerate() {
+        let usual = PATH_PARAMETERS.into_iter().find(|(usual, ..)| *usual == name);
+        not_found = usual.and_then(|(.., not_found)| not_found);
+        let mut parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
+        if !parameters.iter().any(|own| own["in"] == "path" && own["name"] == name) {
+            let (_, description, _) = usual.unwrap_or_else(|| panic!("{path} must describe its parameter {name}"));
+            let parameter = json!({
+                "name": name,
+                "in": "path",
+                "description": description,
+                "required": true,
+                "schema": { "type": "string" },
+            });
+            parameters.insert(index, parameter);
+            operation["parameters"] = parameters.into();
+        }
+    }
+    let responses = operation["responses"].as_object_mut().expect("responses are an object");
+    if let Some(description) = not_found
+        && !responses.contains_key("201")
+    {
+        responses.entry("404").or_insert_with(|| json!({ "description": description }));
     }
 }
 

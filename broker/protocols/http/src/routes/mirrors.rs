@@ -41,10 +41,7 @@ async fn list(
 /// tables in the publication. The request does not wait for the tables to be copied. The caller becomes the mirror's
 /// owner.
 #[utoipa::path(put, path = "/v1/mirrors/{mirror}", operation_id = "put_mirror", tag = "Mirrors",
-    params(
-        ("mirror" = String, Path, description = "The mirror's name"),
-        ("dry_run" = Option<bool>, Query, description = "Only validate the definition and check the database"),
-    ),
+    params(("dry_run" = Option<bool>, Query, description = "Only validate the definition and check the database")),
     request_body = PutMirror,
     responses(
         (status = 200, description = "The mirror is replaced or unchanged, or this was a dry run", body = Mirror),
@@ -71,11 +68,7 @@ async fn put(
 /// The mirror's status shows the replication lag, the amount of WAL that its replication slot retains, the progress of
 /// a running copy, and the state of each table.
 #[utoipa::path(get, path = "/v1/mirrors/{mirror}", operation_id = "describe_mirror", tag = "Mirrors",
-    params(("mirror" = String, Path, description = "The mirror's name")),
-    responses(
-        (status = 200, description = "The mirror, without its password", body = Mirror),
-        (status = 404, description = "`mirror-not-found`"),
-    ))]
+    responses((status = 200, description = "The mirror, without its password", body = Mirror)))]
 async fn describe(
     BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
@@ -88,11 +81,7 @@ async fn describe(
 ///
 /// The broker drops the mirror's replication slot. The mirrored tables remain in Levada as ordinary tables.
 #[utoipa::path(delete, path = "/v1/mirrors/{mirror}", operation_id = "delete_mirror", tag = "Mirrors",
-    params(("mirror" = String, Path, description = "The mirror's name")),
-    responses(
-        (status = 200, description = "The mirror is deleted durably", body = DeletedMirror),
-        (status = 404, description = "`mirror-not-found`"),
-    ))]
+    responses((status = 200, description = "The mirror is deleted durably", body = DeletedMirror)))]
 async fn delete(
     _: AcceptsJson,
     BackendCall(Backend { mirrors, .. }, who): BackendCall,
@@ -107,10 +96,8 @@ async fn delete(
 /// Starts a copy, which compares all mirrored tables with the database and writes the differences to the tables in
 /// Levada. The request does not wait for the copy to finish. The mirror's status shows its progress and result.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/copy", operation_id = "copy_mirror", tag = "Mirrors",
-    params(("mirror" = String, Path, description = "The mirror's name")),
     responses(
         (status = 200, description = "The copy is requested", body = Mirror),
-        (status = 404, description = "`mirror-not-found`"),
         (status = 409, description = "`mirror-conflict`: the mirror is paused"),
     ))]
 async fn copy(
@@ -126,11 +113,7 @@ async fn copy(
 /// The broker drops the mirror's replication slot, so that the database retains no WAL for it. The mirrored tables stay
 /// as they were at the last replicated commit.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/pause", operation_id = "pause_mirror", tag = "Mirrors",
-    params(("mirror" = String, Path, description = "The mirror's name")),
-    responses(
-        (status = 200, description = "The mirror is paused", body = Mirror),
-        (status = 404, description = "`mirror-not-found`"),
-    ))]
+    responses((status = 200, description = "The mirror is paused", body = Mirror)))]
 async fn pause(
     BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,
@@ -143,11 +126,7 @@ async fn pause(
 ///
 /// The mirror creates a new replication slot and copies all tables again.
 #[utoipa::path(post, path = "/v1/mirrors/{mirror}/resume", operation_id = "resume_mirror", tag = "Mirrors",
-    params(("mirror" = String, Path, description = "The mirror's name")),
-    responses(
-        (status = 200, description = "The mirror is resumed", body = Mirror),
-        (status = 404, description = "`mirror-not-found`"),
-    ))]
+    responses((status = 200, description = "The mirror is resumed", body = Mirror)))]
 async fn resume(
     BackendCall(Backend { mirrors, .. }, who): BackendCall,
     MirrorPath(name): MirrorPath,

@@ -11,18 +11,8 @@ mod work;
 
 pub(crate) use conversion::{acknowledgement, lock_ms, receipts};
 
-use utoipa::IntoParams;
 
 use crate::openapi::{ApiRouter, operation};
-
-/// The path of a queue.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-#[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
-struct QueueParams {
-    /// The queue's name. Queues and consumer groups share one namespace
-    queue: String,
-}
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {

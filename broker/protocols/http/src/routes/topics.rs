@@ -106,11 +106,9 @@ async fn list_settings(OpenEngine(engine): OpenEngine, _: NoParams) -> Json<Topi
 
 /// Describe a topic
 #[utoipa::path(get, path = "/v1/topics/{topic}", operation_id = "describe_topic", tag = "Topics",
-    params(("topic" = String, Path, description = "The topic's name")),
     responses(
         (status = 200, description = "The topic", body = Topic,
             headers(("etag" = String, description = "The version of the topic, for If-Match"))),
-        (status = 404, description = "`topic-not-found`"),
     ))]
 async fn describe(
     State(state): State<AppState>,
@@ -131,14 +129,12 @@ async fn describe(
 /// Change a topic's partitions and settings
 #[utoipa::path(patch, path = "/v1/topics/{topic}", operation_id = "alter_topic", tag = "Topics", request_body = AlterTopic,
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("if-match" = Option<String>, Header, description = "Change the topic only if it has this version (its ETag)"),
     ),
     responses(
         (status = 200, description = "The changed topic", body = Topic,
             headers(("etag" = String, description = "The version of the topic, for If-Match"))),
         (status = 403, description = "`internal-topic`"),
-        (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`keyless-records`: the topic cannot be compacted, because it has records without a key; `store-required`; `mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
         (status = 422, description = "`invalid-field`, `unknown-config`, `invalid-config`, `invalid-partition-count`"),
@@ -179,13 +175,11 @@ fn with_reset(
 /// Delete a topic with all its records
 #[utoipa::path(delete, path = "/v1/topics/{topic}", operation_id = "delete_topic", tag = "Topics",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("if-match" = Option<String>, Header, description = "Delete the topic only if it has this version (its ETag)"),
     ),
     responses(
         (status = 204, description = "The topic is deleted durably"),
         (status = 403, description = "`internal-topic`"),
-        (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: another client has changed the topic"),
     ))]
@@ -204,11 +198,9 @@ async fn delete(
 ///
 /// Permanently deletes the records before the given offsets.
 #[utoipa::path(post, path = "/v1/topics/{topic}/truncate", operation_id = "truncate_topic", tag = "Topics", request_body = TruncateTopic,
-    params(("topic" = String, Path, description = "The topic's name")),
     responses(
         (status = 200, description = "The new log start offset of each partition", body = TruncatedTopic),
         (status = 403, description = "`internal-topic`"),
-        (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`mirrored-topic`"),
         (status = 412, description = "`precondition-failed`: the request has `If-Match`, and the topic has another ETag"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the partition does not exist, or the offset is beyond its end"),

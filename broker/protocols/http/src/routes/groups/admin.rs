@@ -34,7 +34,6 @@ pub(super) async fn list(
 
 /// Describe a consumer group: its members, committed offsets and lag
 #[utoipa::path(get, path = "/v1/groups/{group}", operation_id = "describe_group", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 200, description = "The group", body = GroupDescription),
         (status = 404, description = "`group-not-found`"),
@@ -76,7 +75,6 @@ pub(super) async fn describe(
 
 /// Delete an empty consumer group and its committed offsets
 #[utoipa::path(delete, path = "/v1/groups/{group}", operation_id = "delete_group", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 204, description = "The group is deleted durably"),
         (status = 404, description = "`group-not-found`"),
@@ -93,7 +91,6 @@ pub(super) async fn delete(
 
 /// List the committed offsets of a group
 #[utoipa::path(get, path = "/v1/groups/{group}/offsets", operation_id = "describe_group_offsets", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 200, description = "The committed offsets, by topic and partition", body = GroupOffsets),
         (status = 404, description = "`group-not-found`"),
@@ -111,7 +108,6 @@ pub(super) async fn offsets(
 ///
 /// The change is atomic: either all offsets are committed, or none.
 #[utoipa::path(put, path = "/v1/groups/{group}/offsets", operation_id = "set_group_offsets", tag = "Consumer groups", request_body = SetGroupOffsets,
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 200, description = "The new offsets, which are stored durably. With `dry_run`, the offsets that \
             would be committed",
@@ -141,7 +137,6 @@ pub(super) async fn set_offsets(
 /// `cooperative-sticky`. The group does not have to exist yet. Kafka's tools see the assignor as the group setting
 /// `consumer.assignor`.
 #[utoipa::path(put, path = "/v1/groups/{group}/assignor", operation_id = "set_group_assignor", tag = "Consumer groups", request_body = SetGroupAssignor,
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 204, description = "The assignor is stored durably"),
         (status = 422, description = "`invalid-field`; `invalid-module-config`: the assignor does not accept its config"),
@@ -159,7 +154,6 @@ pub(super) async fn set_assignor(
 
 /// Let the members of a group choose its assignor again
 #[utoipa::path(delete, path = "/v1/groups/{group}/assignor", operation_id = "reset_group_assignor", tag = "Consumer groups",
-    params(("group" = String, Path, description = "The group's name")),
     responses((status = 204, description = "The group's own assignor is removed durably")))]
 pub(super) async fn reset_assignor(
     EngineCall(engine, who): EngineCall,

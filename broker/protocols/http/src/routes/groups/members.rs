@@ -32,7 +32,6 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// removes a member that sends no fetch, commit or heartbeat within its session timeout, or that does not fetch within
 /// its `max_poll_interval_ms`.
 #[utoipa::path(post, path = "/v1/groups/{group}/members", operation_id = "join_group", tag = "Consumer groups", request_body = JoinGroup,
-    params(("group" = String, Path, description = "The group's name")),
     responses(
         (status = 201, description = "The group has a new member", body = JoinedGroup,
             headers(("location" = String, description = "The path of the member"))),
@@ -66,13 +65,8 @@ pub(super) async fn join(
 /// A fetch or a commit also counts as a heartbeat. Heartbeats alone do not keep a member in the group for longer than
 /// its `max_poll_interval_ms`.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat_group", tag = "Consumer groups",
-    params(
-        ("group" = String, Path, description = "The group's name"),
-        ("member" = String, Path, description = "The member's id"),
-    ),
     responses(
         (status = 200, description = "The member's partitions and state", body = GroupHeartbeat),
-        (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
     ))]
 pub(super) async fn heartbeat(
@@ -91,13 +85,8 @@ pub(super) async fn heartbeat(
 /// cursor. As in Kafka, the committed offset is the next offset to read. The broker accepts the commit for a partition
 /// if the member has owned that partition ever since the records were delivered.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/commit", operation_id = "commit_group", tag = "Consumer groups", request_body = CommitGroup,
-    params(
-        ("group" = String, Path, description = "The group's name"),
-        ("member" = String, Path, description = "The member's id"),
-    ),
     responses(
         (status = 200, description = "The offsets that were committed, and in `refused` those that were rejected", body = CommittedGroup),
-        (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`illegal-generation`: nothing was accepted; `fenced-instance`"),
         (status = 410, description = "`cursor-gone`: the cursor belongs to another group"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the topic or partition does not exist, or the offset is beyond its end"),
@@ -145,13 +134,8 @@ fn commit_request(group: &GroupName, commit: CommitGroup) -> Result<CommitWhat, 
 /// A record is copied only once, even if you repeat the request. The request does not commit any offsets: the member
 /// continues and commits as it would after any other record.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/reject", operation_id = "reject_records", tag = "Consumer groups", request_body = RejectRecords,
-    params(
-        ("group" = String, Path, description = "The group's name"),
-        ("member" = String, Path, description = "The member's id"),
-    ),
     responses(
         (status = 200, description = "The dead letters, which are stored durably", body = DeadLetters),
-        (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`illegal-generation`: the member does not own the partitions; `fenced-instance`"),
         (status = 503, description = "`not-enough-replicas`, `overloaded`: try again"),
         (status = 422, description = "`invalid-field`; `invalid-offset`: the record does not exist; `no-dead-letters`: \
@@ -182,10 +166,6 @@ fn reject_request(reject: RejectRecords) -> Result<levada_engine::RejectRecords,
 
 /// Leave a consumer group
 #[utoipa::path(delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leave_group", tag = "Consumer groups",
-    params(
-        ("group" = String, Path, description = "The group's name"),
-        ("member" = String, Path, description = "The member's id"),
-    ),
     responses(
         (status = 204, description = "The member has left; its partitions are reassigned immediately"),
         (status = 404, description = "`unknown-member`: the member has already been removed"),

@@ -7,7 +7,6 @@ use levada_api::{ErrorCode, GroupHeartbeat, GroupRecords, OffsetReset, Problem, 
 use levada_engine::{GroupCursor, GroupFetch};
 use levada_model::limits::READ_RECORDS_DEFAULT;
 use serde::Serialize;
-use utoipa::IntoParams;
 
 use super::conversion::heartbeat;
 use crate::cursor::{decode_group, encode_group};
@@ -20,17 +19,6 @@ use crate::routes::read::params::{SizeParams, Sizes, sizes, value_form};
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, EngineCall};
 
-/// The path of a member.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-#[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
-struct MemberParams {
-    /// The group's name
-    group: String,
-    /// The member's id
-    member: String,
-}
-
 /// Fetch records as a group member
 ///
 /// Waits up to `wait_ms` for an assignment and for records. Until the records are committed, repeating a request with
@@ -40,14 +28,12 @@ struct MemberParams {
 /// position if there is none. The member's next fetch releases the partitions that the response lists in `revoked`.
 #[utoipa::path(get, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group", tag = "Consumer groups",
     params(
-        MemberParams,
         ("cursor" = Option<String>, Query, description = "The cursor from the member's previous response; empty if \
             there is none", pattern = "^[A-Za-z0-9_-]*$"),
         SizeParams,
     ),
     responses(
         (status = 200, description = "The records; an empty list if there is nothing to read yet", body = GroupRecords),
-        (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
         (status = 410, description = "`cursor-gone`: the cursor belongs to another group"),
     ))]
@@ -66,10 +52,9 @@ pub(super) async fn read(
 /// 64,000 characters, and a member that owns more than 10,000 partitions may receive a longer one.
 #[utoipa::path(post, path = "/v1/groups/{group}/members/{member}/records", operation_id = "read_group_from", tag = "Consumer groups",
     request_body = ReadGroup,
-    params(MemberParams, SizeParams),
+    params(SizeParams),
     responses(
         (status = 200, description = "The records; an empty list if there is nothing to read yet", body = GroupRecords),
-        (status = 404, description = "`unknown-member`: join again"),
         (status = 409, description = "`fenced-instance`: another member joined with the same `instance_id`"),
         (status = 410, description = "`cursor-gone`: the cursor belongs to another group"),
         (status = 422, description = "`invalid-field`"),

@@ -52,7 +52,6 @@ pub(super) async fn list(
 /// dead letter. The caller becomes the inlet's owner.
 #[utoipa::path(put, path = "/v1/inlets/{inlet}", operation_id = "put_inlet", tag = "Inlets",
     params(
-        ("inlet" = String, Path, description = "The inlet's name"),
         ("dry_run" = Option<bool>, Query, description = "Only validate the definition, and report whether it would \
             change the inlet"),
     ),
@@ -82,11 +81,7 @@ pub(super) async fn put(
 
 /// Describe an ingest endpoint (inlet)
 #[utoipa::path(get, path = "/v1/inlets/{inlet}", operation_id = "describe_inlet", tag = "Inlets",
-    params(("inlet" = String, Path, description = "The inlet's name")),
-    responses(
-        (status = 200, description = "The inlet, without its secret", body = Inlet),
-        (status = 404, description = "`inlet-not-found`"),
-    ))]
+    responses((status = 200, description = "The inlet, without its secret", body = Inlet)))]
 pub(super) async fn describe(
     BackendCall(Backend { inlets, .. }, who): BackendCall,
     InletPath(name): InletPath,
@@ -101,11 +96,7 @@ pub(super) async fn describe(
 /// The inlet's topic is kept. A new inlet with the same name does not recognize the old inlet's delivery ids as
 /// duplicates.
 #[utoipa::path(delete, path = "/v1/inlets/{inlet}", operation_id = "delete_inlet", tag = "Inlets",
-    params(("inlet" = String, Path, description = "The inlet's name")),
-    responses(
-        (status = 204, description = "The inlet is deleted durably"),
-        (status = 404, description = "`inlet-not-found`"),
-    ))]
+    responses((status = 204, description = "The inlet is deleted durably")))]
 pub(super) async fn delete(
     BackendCall(Backend { inlets, .. }, who): BackendCall,
     InletPath(name): InletPath,
@@ -119,10 +110,8 @@ pub(super) async fn delete(
 ///
 /// This request requires `read` on the inlet's topic, because the reason for a failure can quote a value.
 #[utoipa::path(get, path = "/v1/inlets/{inlet}/deliveries", operation_id = "list_inlet_deliveries", tag = "Inlets",
-    params(("inlet" = String, Path, description = "The inlet's name")),
     responses(
         (status = 200, description = "The most recent successful and failed deliveries on each node", body = InletDeliveries),
-        (status = 404, description = "`inlet-not-found`"),
     ))]
 pub(super) async fn deliveries(
     BackendCall(backend, who): BackendCall,

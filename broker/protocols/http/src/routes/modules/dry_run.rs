@@ -34,7 +34,6 @@ use crate::state::ProcessorCall;
 /// A stateful module (the world `stateful`) cannot be tested here, and gets `invalid-field`. Use
 /// `POST /v1/processors/{processor}/dry-run` instead.
 #[utoipa::path(post, path = "/v1/modules/{module}/dry-run", operation_id = "dry_run_module", tag = "Modules",
-    params(("module" = String, Path, description = "The module's name")),
     request_body = DryRunModule,
     responses(
         (status = 200, description = "The outputs; `failed` lists the records on which the module failed", body = ModuleDryRun),

@@ -96,11 +96,7 @@ pub(super) async fn list(
 
 /// Describe a module: its versions and where it is used
 #[utoipa::path(get, path = "/v1/modules/{module}", operation_id = "describe_module", tag = "Modules",
-    params(("module" = String, Path, description = "The module's name")),
-    responses(
-        (status = 200, description = "The module", body = Module),
-        (status = 404, description = "`module-not-found`"),
-    ))]
+    responses((status = 200, description = "The module", body = Module)))]
 pub(super) async fn describe(
     EngineCall(engine, who): EngineCall,
     ModulePath(name): ModulePath,
@@ -113,10 +109,8 @@ pub(super) async fn describe(
 ///
 /// The limits apply to all versions and uses of the module, starting with the next call.
 #[utoipa::path(patch, path = "/v1/modules/{module}", operation_id = "alter_module", tag = "Modules", request_body = AlterModule,
-    params(("module" = String, Path, description = "The module's name")),
     responses(
         (status = 200, description = "The changed module", body = Module),
-        (status = 404, description = "`module-not-found`"),
         (status = 422, description = "`invalid-field`: a limit is below 10, or above the maximum that the operator has \
             configured"),
     ))]
@@ -139,7 +133,6 @@ pub(super) async fn alter(
 /// previous version becomes active again. An activation without `trial_ms` ends a running trial.
 #[utoipa::path(post, path = "/v1/modules/{module}/versions/{version}/activate", operation_id = "activate_module", tag = "Modules",
     params(
-        ("module" = String, Path, description = "The module's name"),
         ("version" = u32, Path, description = "The version"),
         ("trial_ms" = Option<u64>, Query, minimum = 1, maximum = 86_400_000, description = "The length of the canary \
             period (trial) in milliseconds, at most one day"),
@@ -171,10 +164,8 @@ pub(super) async fn activate(
 
 /// Delete a module with all its versions
 #[utoipa::path(delete, path = "/v1/modules/{module}", operation_id = "delete_module", tag = "Modules",
-    params(("module" = String, Path, description = "The module's name")),
     responses(
         (status = 204, description = "The module is deleted durably"),
-        (status = 404, description = "`module-not-found`"),
         (status = 409, description = "`module-in-use`, with `used_by`"),
     ))]
 pub(super) async fn delete(
@@ -191,10 +182,7 @@ pub(super) async fn delete(
 /// You cannot delete the active version, or a version that is still needed by a use of the module, a running canary
 /// (trial), a SQL function or a script. The version's number is never reused.
 #[utoipa::path(delete, path = "/v1/modules/{module}/versions/{version}", operation_id = "delete_module_version", tag = "Modules",
-    params(
-        ("module" = String, Path, description = "The module's name"),
-        ("version" = u32, Path, description = "The version"),
-    ),
+    params(("version" = u32, Path, description = "The version")),
     responses(
         (status = 204, description = "The version is deleted durably"),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
@@ -211,10 +199,7 @@ pub(super) async fn delete_version(
 
 /// Download a module version exactly as it was uploaded
 #[utoipa::path(get, path = "/v1/modules/{module}/versions/{version}/wasm", operation_id = "download_module", tag = "Modules",
-    params(
-        ("module" = String, Path, description = "The module's name"),
-        ("version" = u32, Path, description = "The version"),
-    ),
+    params(("version" = u32, Path, description = "The version")),
     responses(
         (status = 200, description = "The uploaded bytes. For a script, these are its source code in UTF-8", content(
             (inline(Binary) = "application/wasm"),

@@ -31,7 +31,6 @@ use crate::state::{AppState, BackendCall};
 /// which ends the stream.
 #[utoipa::path(get, path = "/v1/modules/{module}/logs", operation_id = "read_module_logs", tag = "Modules",
     params(
-        ("module" = String, Path, description = "The module's name"),
         ("version" = Option<u32>, Query, description = "The version; default: the active one", minimum = 1),
         ("from" = Option<u64>, Query, description = "The number of the first line; default 0; not for an event stream"),
         ("limit" = Option<u64>, Query, description = "The maximum number of lines; default 1000, maximum 1000; not for \
@@ -73,10 +72,7 @@ pub(super) async fn logs(
 ///
 /// The statistics cover one version, from the time when that version was loaded.
 #[utoipa::path(get, path = "/v1/modules/{module}/stats", operation_id = "read_module_stats", tag = "Modules",
-    params(
-        ("module" = String, Path, description = "The module's name"),
-        ("version" = Option<u32>, Query, description = "The version; default: the active one", minimum = 1),
-    ),
+    params(("version" = Option<u32>, Query, description = "The version; default: the active one", minimum = 1)),
     responses(
         (status = 200, description = "The statistics", body = ModuleStats),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),

@@ -66,11 +66,7 @@ pub(super) async fn list(
 
 /// Describe a processor: its state, and its position in each partition
 #[utoipa::path(get, path = "/v1/processors/{processor}", operation_id = "describe_processor", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name")),
-    responses(
-        (status = 200, description = "The processor", body = Processor),
-        (status = 404, description = "`processor-not-found`"),
-    ))]
+    responses((status = 200, description = "The processor", body = Processor)))]
 pub(super) async fn describe(
     ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
@@ -84,11 +80,9 @@ pub(super) async fn describe(
 ///
 /// A processor runs with its owner's current permissions. Changing the owner requires `alter` on the cluster.
 #[utoipa::path(put, path = "/v1/processors/{processor}/owner", operation_id = "set_processor_owner", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name")),
     request_body = SetProcessorOwner,
     responses(
         (status = 200, description = "The processor", body = Processor),
-        (status = 404, description = "`processor-not-found`"),
         (status = 422, description = "`invalid-field`: the owner is not a principal"),
     ))]
 pub(super) async fn set_owner(
@@ -104,14 +98,10 @@ pub(super) async fn set_owner(
 /// Delete a processor with its positions and its state
 #[utoipa::path(delete, path = "/v1/processors/{processor}", operation_id = "delete_processor", tag = "Processors",
     params(
-        ("processor" = String, Path, description = "The processor's name"),
         ("keep_state" = Option<bool>, Query, description = "Keep the positions and state, so that a new processor with \
             the same name continues from them"),
     ),
-    responses(
-        (status = 204, description = "The processor is deleted durably"),
-        (status = 404, description = "`processor-not-found`"),
-    ))]
+    responses((status = 204, description = "The processor is deleted durably")))]
 pub(super) async fn delete(
     ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
@@ -127,11 +117,7 @@ pub(super) async fn delete(
 ///
 /// The request returns once the processor has stopped between two batches and committed its positions.
 #[utoipa::path(post, path = "/v1/processors/{processor}/pause", operation_id = "pause_processor", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name")),
-    responses(
-        (status = 200, description = "The processor is paused", body = Processor),
-        (status = 404, description = "`processor-not-found`"),
-    ))]
+    responses((status = 200, description = "The processor is paused", body = Processor)))]
 pub(super) async fn pause(
     ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
@@ -146,11 +132,7 @@ pub(super) async fn pause(
 /// A failed processor retries the record on which it failed. If restoring a backup has left the processor inconsistent,
 /// its `restore_warning` field says what will be wrong.
 #[utoipa::path(post, path = "/v1/processors/{processor}/resume", operation_id = "resume_processor", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name")),
-    responses(
-        (status = 200, description = "The processor is running", body = Processor),
-        (status = 404, description = "`processor-not-found`"),
-    ))]
+    responses((status = 200, description = "The processor is running", body = Processor)))]
 pub(super) async fn resume(
     ProcessorCall(processors, who): ProcessorCall,
     ProcessorPath(name): ProcessorPath,
@@ -162,11 +144,9 @@ pub(super) async fn resume(
 
 /// Reset a paused processor: change its positions and discard its state
 #[utoipa::path(post, path = "/v1/processors/{processor}/reset", operation_id = "reset_processor", tag = "Processors",
-    params(("processor" = String, Path, description = "The processor's name")),
     request_body = ResetProcessor,
     responses(
         (status = 200, description = "The new positions", body = ProcessorReset),
-        (status = 404, description = "`processor-not-found`"),
         (status = 409, description = "`processor-running`: pause it first"),
         (status = 422, description = "`invalid-field`"),
     ))]

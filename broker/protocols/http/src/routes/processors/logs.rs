@@ -26,7 +26,6 @@ use crate::state::{AppState, OpenEngine, ProcessorCall};
 /// is an endless stream with the same events as `GET /v1/modules/{module}/logs`.
 #[utoipa::path(get, path = "/v1/processors/{processor}/logs", operation_id = "read_processor_logs", tag = "Processors",
     params(
-        ("processor" = String, Path, description = "The processor's name"),
         ("from" = Option<u64>, Query, description = "The number of the first line; default 0; not for an event stream"),
         ("limit" = Option<u64>, Query, description = "The maximum number of lines; default 1000, maximum 1000; not for \
             an event stream", minimum = 1),
@@ -37,7 +36,6 @@ use crate::state::{AppState, OpenEngine, ProcessorCall};
             (ProcessorLog = "application/json"),
             (String = "text/event-stream"),
         )),
-        (status = 404, description = "`processor-not-found`"),
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn logs(

@@ -21,7 +21,6 @@ use crate::state::ProcessorCall;
 /// the state is being restored, the request fails with 503.
 #[utoipa::path(get, path = "/v1/processors/{processor}/state", operation_id = "read_processor_state", tag = "Processors",
     params(
-        ("processor" = String, Path, description = "The processor's name"),
         ("key" = Option<String>, Query, description = "Only this group key"),
         ("prefix" = Option<String>, Query, description = "Only keys that start with this prefix"),
         ("key_from" = Option<String>, Query, description = "Only this key and later ones, compared by their UTF-8 bytes"),
@@ -34,7 +33,6 @@ use crate::state::ProcessorCall;
     ),
     responses(
         (status = 200, description = "A page of entries", body = StatePage),
-        (status = 404, description = "`processor-not-found`"),
         (status = 409, description = "`processor-stateless`"),
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
@@ -60,7 +58,6 @@ pub(super) async fn state(
 /// these records (at most 10,000), recomputes the value, and compares it with the stored one.
 #[utoipa::path(get, path = "/v1/processors/{processor}/explain", operation_id = "explain_window", tag = "Processors",
     params(
-        ("processor" = String, Path, description = "The processor's name"),
         ("key" = String, Query, description = "The group key"),
         ("window_start" = Option<u64>, Query, description = "The start of the window; absent for a processor without windows"),
     ),

@@ -34,7 +34,6 @@ use crate::state::{AppState, EngineCall};
     operation_id = "produce_raw",
     tag = "Produce",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The record's key. If it is absent, the record has no key"),
         ("keep_headers" = Option<String>, Query, description = "Request headers to store with the record, separated by \
             commas, like `stripe-signature`"),

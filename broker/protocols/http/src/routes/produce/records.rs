@@ -67,7 +67,6 @@ struct RecordList<T> {
     operation_id = "produce_records",
     tag = "Produce",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         ("results" = inline(Option<ResultsWord>), Query, description = "NDJSON only: which lines get a result: `all` \
             (the default), `refused` or `none`"),

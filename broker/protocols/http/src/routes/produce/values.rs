@@ -62,7 +62,6 @@ use reading::ReadingParams;
     operation_id = "produce_values",
     tag = "Produce",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ReadingParams,
         ("keep_headers" = Option<String>, Query, description = "Request headers to store with each record, separated \
             by commas, like `x-github-event`"),

@@ -4,7 +4,6 @@ use http::StatusCode;
 use levada_api::{PutQueue, Queue, QueueList, ResetQueue};
 use levada_model::GroupName;
 
-use super::QueueParams;
 use crate::problems::topic_at;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, QueuePath, cut_page};
 use crate::response::{Json, ProblemResponse};
@@ -16,7 +15,6 @@ use crate::state::EngineCall;
 /// The start position of a new queue is resolved to offsets by the time this request returns. Dead letters go to the
 /// topic `TOPIC.dead-letter`, unless `config` names another topic.
 #[utoipa::path(put, path = "/v1/queues/{queue}", operation_id = "put_queue", tag = "Queues",
-    params(QueueParams),
     request_body = PutQueue,
     responses(
         (status = 200, description = "The settings are replaced, and stored durably", body = Queue),
@@ -56,11 +54,7 @@ pub(super) async fn list(
 
 /// Describe a queue: its settings, its lag and its counts
 #[utoipa::path(get, path = "/v1/queues/{queue}", operation_id = "describe_queue", tag = "Queues",
-    params(QueueParams),
-    responses(
-        (status = 200, description = "The queue", body = Queue),
-        (status = 404, description = "`queue-not-found`"),
-    ))]
+    responses((status = 200, description = "The queue", body = Queue)))]
 pub(super) async fn describe(
     EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
@@ -73,10 +67,8 @@ pub(super) async fn describe(
 ///
 /// The queue's topic and its dead letters are kept.
 #[utoipa::path(delete, path = "/v1/queues/{queue}", operation_id = "delete_queue", tag = "Queues",
-    params(QueueParams),
     responses(
         (status = 204, description = "The queue is deleted durably"),
-        (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`queue-conflict`: the queue has a webhook, or an open transaction is accepting \
             some of its records; `group-not-empty`: Kafka clients are members"),
     ))]
@@ -94,11 +86,7 @@ pub(super) async fn delete(
 /// A paused queue delivers no records to any kind of worker. Workers can still acknowledge the records that they have
 /// already received.
 #[utoipa::path(post, path = "/v1/queues/{queue}/pause", operation_id = "pause_queue", tag = "Queues",
-    params(QueueParams),
-    responses(
-        (status = 200, description = "The paused queue", body = Queue),
-        (status = 404, description = "`queue-not-found`"),
-    ))]
+    responses((status = 200, description = "The paused queue", body = Queue)))]
 pub(super) async fn pause(
     EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
@@ -109,11 +97,7 @@ pub(super) async fn pause(
 
 /// Resume a paused queue
 #[utoipa::path(post, path = "/v1/queues/{queue}/resume", operation_id = "resume_queue", tag = "Queues",
-    params(QueueParams),
-    responses(
-        (status = 200, description = "The queue, which delivers again", body = Queue),
-        (status = 404, description = "`queue-not-found`"),
-    ))]
+    responses((status = 200, description = "The queue, which delivers again", body = Queue)))]
 pub(super) async fn resume(
     EngineCall(engine, who): EngineCall,
     QueuePath(name): QueuePath,
@@ -127,11 +111,9 @@ pub(super) async fn resume(
 /// The queue forgets which records were accepted, locked or delayed, so it may redeliver or skip records. All receipts
 /// become invalid.
 #[utoipa::path(post, path = "/v1/queues/{queue}/reset", operation_id = "reset_queue", tag = "Queues",
-    params(QueueParams),
     request_body = ResetQueue,
     responses(
         (status = 200, description = "The queue at its new start position, which is stored durably", body = Queue),
-        (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`queue-conflict`: an open transaction is accepting some of the queue's records; \
             `group-not-empty`: Kafka clients are members"),
         (status = 422, description = "`invalid-field`"),

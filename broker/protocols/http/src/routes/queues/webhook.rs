@@ -4,7 +4,6 @@ use axum::extract::{Request, State};
 use http::StatusCode;
 use levada_api::{PutWebhook, Webhook};
 
-use super::QueueParams;
 use crate::backend::Backend;
 use crate::request::{NoParams, QueuePath, read_object};
 use crate::response::{Json, ProblemResponse};
@@ -18,7 +17,6 @@ use crate::state::{AppState, BackendCall};
 /// The broker calls only the addresses that `--webhook-allow` lists. A webhook with a `reply_topic` stores the
 /// responses, and calls only the addresses that `--webhook-reply-allow` lists.
 #[utoipa::path(put, path = "/v1/queues/{queue}/webhook", operation_id = "put_webhook", tag = "Queues",
-    params(QueueParams),
     request_body = PutWebhook,
     responses(
         (status = 200, description = "The webhook is replaced, and stored durably", body = Webhook),
@@ -43,7 +41,6 @@ pub(super) async fn put(
 
 /// Describe the webhook of a queue, with its last error
 #[utoipa::path(get, path = "/v1/queues/{queue}/webhook", operation_id = "describe_webhook", tag = "Queues",
-    params(QueueParams),
     responses(
         (status = 200, description = "The webhook, without its secret and its headers", body = Webhook),
         (status = 404, description = "`queue-not-found`, `webhook-not-found`"),
@@ -60,7 +57,6 @@ pub(super) async fn describe(
 ///
 /// The queue keeps its records, and other workers can receive them.
 #[utoipa::path(delete, path = "/v1/queues/{queue}/webhook", operation_id = "delete_webhook", tag = "Queues",
-    params(QueueParams),
     responses(
         (status = 204, description = "The webhook is deleted durably"),
         (status = 404, description = "`queue-not-found`, `webhook-not-found`"),

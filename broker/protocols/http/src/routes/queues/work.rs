@@ -5,7 +5,6 @@ use http::HeaderMap;
 use levada_api::{Acknowledge, Acknowledged, Effect, Receive, ReceivedRecords};
 use levada_engine::QueueError;
 
-use super::QueueParams;
 use super::conversion::{acknowledgement, receipt_lists, receive_request};
 use crate::problems::queues::problem_with_receipts;
 use crate::request::{JsonBody, NoParams, OptionalJsonBody, QueuePath};
@@ -22,11 +21,9 @@ use crate::state::EngineCall;
 /// acknowledges the record, the record returns to the queue. A request holds no locks while it waits for records. With
 /// `accept`, a single request acknowledges the previous records and receives the next ones.
 #[utoipa::path(post, path = "/v1/queues/{queue}/receive", operation_id = "receive_records", tag = "Queues",
-    params(QueueParams),
     request_body = Receive,
     responses(
         (status = 200, description = "The records, whose locks are stored durably; an empty list if none is available", body = ReceivedRecords),
-        (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`queue-conflict`: only Kafka clients use the queue; give it a topic with `PUT \
             /v1/queues/{queue}` first"),
         (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
@@ -60,11 +57,9 @@ pub(super) async fn receive(
 /// lock has expired, until the queue redelivers the record or turns it into a dead letter. Repeating an accept or a
 /// reject, or sending one for a record that is already finished, succeeds and has no effect.
 #[utoipa::path(post, path = "/v1/queues/{queue}/acknowledge", operation_id = "acknowledge_records", tag = "Queues",
-    params(QueueParams),
     request_body = Acknowledge,
     responses(
         (status = 200, description = "All receipts that are not in `refused` are acknowledged durably", body = Acknowledged),
-        (status = 404, description = "`queue-not-found`"),
         (status = 409, description = "`lock-lost`: all receipts are refused; `errors` has the reasons"),
         (status = 422, description = "`invalid-field`: a number is out of range, or a receipt is malformed or repeated"),
     ))]

@@ -27,7 +27,6 @@ use crate::state::{EngineCall, PlainSocket};
 #[utoipa::path(get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "read_partition",
     tag = "Read",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition's number"),
         ("offset" = Option<String>, Query, description = "Where to begin: an offset, `earliest` (the default), \
             `latest`, `time:MS` or `time:DATE` (the first record at or after that time), or `tail:N` (the last N \

@@ -45,7 +45,6 @@ const OMISSIONS_BYTES_MAX: usize = 2_000;
 #[utoipa::path(get, path = "/v1/topics/{topic}/partitions/{partition}/records/{offset}", operation_id = "read_record",
     tag = "Read",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition's number"),
         ("offset" = u64, Path, description = "The record's offset"),
         ("raw" = Option<bool>, Query, description = "Return only the value"),
@@ -111,7 +110,6 @@ pub(super) async fn read_record(
 /// - The topic is a table, and the default retention has deleted some of its rows.
 #[utoipa::path(get, path = "/v1/topics/{topic}/lookup", operation_id = "find_record", tag = "Read",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The key as text"),
         ("key_base64" = Option<String>, Query, description = "The key as base64, instead of `key`"),
         ("wait_ms" = Option<u64>, Query, description = "How long to wait for the processors that write to the topic to \

@@ -35,7 +35,6 @@ use crate::state::{AppState, EngineCall};
 /// not reconnect after an error status.
 #[utoipa::path(get, path = "/v1/topics/{topic}/records", operation_id = "read_topic", tag = "Read",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("from" = Option<String>, Query, description = "Where to begin: `earliest` (the default), `latest` (the \
             default for an event stream), `time:MS`, `time:DATE`, `tail:N` (the last N records of each partition), or \
             a cursor",
@@ -136,13 +135,9 @@ fn read_start(name: &str, text: &str) -> Result<TopicStart, Problem> {
 /// For each partition, returns the offset of the first record whose timestamp is at or after `time`. If there is no
 /// such record, returns the end of the partition.
 #[utoipa::path(get, path = "/v1/topics/{topic}/offsets", operation_id = "find_offsets", tag = "Read",
-    params(
-        ("topic" = String, Path, description = "The topic's name"),
-        ("time" = u64, Query, description = "The time, in milliseconds since 1970 or as a date"),
-    ),
+    params(("time" = u64, Query, description = "The time, in milliseconds since 1970 or as a date")),
     responses(
         (status = 200, description = "An offset for each partition", body = Offsets),
-        (status = 404, description = "`topic-not-found`"),
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn find_offsets(

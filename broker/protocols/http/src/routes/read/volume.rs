@@ -24,7 +24,6 @@ use crate::state::EngineCall;
 /// counting takes more than 15 seconds, the request fails with 503 `overloaded`.
 #[utoipa::path(get, path = "/v1/topics/{topic}/volume", operation_id = "read_volume", tag = "Read",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("from" = Option<u64>, Query, description = "The start, in milliseconds since 1970 or as a date; by default the time of the first record"),
         ("to" = Option<u64>, Query, description = "The end, which is not included; by default now"),
         ("buckets" = Option<u64>, Query, minimum = 1, description = "The maximum number of buckets: 100 by default, at \
@@ -33,7 +32,6 @@ use crate::state::EngineCall;
     ),
     responses(
         (status = 200, description = "The buckets", body = TopicVolume),
-        (status = 404, description = "`topic-not-found`"),
         (status = 422, description = "`integer-too-large`: a number exceeds 2^53 - 1"),
     ))]
 pub(super) async fn read_volume(

@@ -129,7 +129,6 @@ struct ProxyOffset {
     operation_id = "produce_by_proxy",
     tag = "REST Proxy",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
             `none`. With `none`, the offsets are null"),
         OptionHeaders,
@@ -172,7 +171,6 @@ pub(super) async fn produce_to_topic(
     operation_id = "produce_by_proxy_to_partition",
     tag = "REST Proxy",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("partition" = u32, Path, description = "The partition for records that do not specify one"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
             `none`. With `none`, the offsets are null"),

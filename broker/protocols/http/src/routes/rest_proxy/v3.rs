@@ -154,7 +154,6 @@ pub(super) async fn list_clusters(OpenEngine(engine): OpenEngine) -> Json<Value>
     params(
         ("cluster" = String, Path, description = "Any cluster id is accepted, so a producer can keep the id of its old \
             cluster"),
-        ("topic" = String, Path, description = "The topic's name"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or \
             `none`. With `none`, the lines have no offset"),
         ("Idempotency-Key" = Option<String>, Header, description = "Store each object only once, even if the request \

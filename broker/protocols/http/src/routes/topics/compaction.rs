@@ -26,7 +26,6 @@ use crate::state::EngineCall;
 /// place. For internal topics, the broker accepts this request only with `accept_loss=true`.
 #[utoipa::path(post, path = "/v1/topics/{topic}/compact", operation_id = "compact_topic", tag = "Topics",
     params(
-        ("topic" = String, Path, description = "The topic's name"),
         ("wait_ms" = Option<u64>, Query, description = "How long to wait for the compaction to finish; default 30000, \
             maximum 30000; 0 only starts the compaction"),
         ("accept_loss" = Option<bool>, Query, description = "Discard damaged records instead of failing; default `false`"),
@@ -35,7 +34,6 @@ use crate::state::EngineCall;
         (status = 200, description = "All partitions are compacted", body = CompactedTopic),
         (status = 202, description = "The compaction continues; the response lists the partitions that are finished", body = CompactedTopic),
         (status = 403, description = "`internal-topic`"),
-        (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`not-compacted`: the topic's `cleanup.policy` does not compact; \
             `damaged-records`: a partition has damaged records and was left unchanged, but other partitions may have \
             been compacted"),

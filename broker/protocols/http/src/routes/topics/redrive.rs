@@ -41,7 +41,6 @@ use crate::state::{AppState, EngineCall};
     params(("topic" = String, Path, description = "The dead-letter topic")),
     responses(
         (status = 200, description = "What happened to each dead letter, and what remains", body = RedriveReport),
-        (status = 404, description = "`topic-not-found`"),
         (status = 409, description = "`group-not-empty`: the group `redrive.TOPIC` has members"),
         (status = 422, description = "`invalid-field`, which includes a missing `from` or `to` where one is required"),
     ))]
@@ -62,10 +61,7 @@ pub(super) async fn redrive(
 #[utoipa::path(post, path = "/v1/topics/{topic}/accept-repeats", operation_id = "accept_repeats", tag = "Topics",
     params(("topic" = String, Path, description = "The topic of the stored result, or the topic that contains both \
         copies of the record")),
-    responses(
-        (status = 204, description = "The topic has no warning about duplicates"),
-        (status = 404, description = "`topic-not-found`"),
-    ))]
+    responses((status = 204, description = "The topic has no warning about duplicates")))]
 pub(super) async fn accept_repeats(
     EngineCall(engine, who): EngineCall,
     TopicPath(topic): TopicPath,

@@ -45,12 +45,10 @@ pub(super) async fn begin(
 /// Readers see a partition's new records immediately, unless an earlier transaction on that partition is still open
 /// (see `last_stable_offset`). In that case, they see them once that transaction ends.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/commit", operation_id = "commit_transaction", tag = "Transactions",
-    params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
         (status = 200, description = "The transaction is committed durably", body = Producer),
         (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted \
             the transaction"),
-        (status = 404, description = "`transaction-not-found`"),
         (status = 409, description = "`transaction-ended`: the transaction was aborted by its producer, by an operator \
             or by its timeout"),
     ))]
@@ -72,12 +70,10 @@ pub(super) async fn commit(
 /// An operator can abort any transaction with this request, using the id from `GET /v1/transactions`. The transaction's
 /// producer then gets `transaction-ended`. It must send the abort too, and continue with the epoch in the response.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/abort", operation_id = "abort_transaction", tag = "Transactions",
-    params(("transaction" = String, Path, description = "The transaction's id")),
     responses(
         (status = 200, description = "The transaction is aborted durably", body = Producer),
         (status = 403, description = "`producer-fenced`: another producer with the same transactional id has aborted \
             the transaction"),
-        (status = 404, description = "`transaction-not-found`"),
         (status = 409, description = "`transaction-ended`: the transaction has already been committed"),
     ))]
 pub(super) async fn abort(

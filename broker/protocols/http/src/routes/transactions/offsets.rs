@@ -17,7 +17,6 @@ use crate::state::EngineCall;
 /// same rules apply as for the member's own commits. Without `member_id`, the group must have no members. If you add
 /// several offsets for one partition to a transaction, the last one wins.
 #[utoipa::path(post, path = "/v1/transactions/{transaction}/offsets", operation_id = "add_transaction_offsets", tag = "Transactions",
-    params(("transaction" = String, Path, description = "The transaction's id")),
     request_body = TransactionOffsets,
     responses(
         (status = 200, description = "The offsets are in the transaction", body = PendingOffsets),
