@@ -49,14 +49,6 @@ pub(crate) fn group_name(error: &NameError) -> Problem {
     Problem::new(ErrorCode::InvalidGroupName, error.to_string())
 }
 
-pub(crate) fn module_name(error: &NameError) -> Problem {
-    Problem::new(ErrorCode::InvalidModuleName, error.to_string())
-}
-
-pub(crate) fn processor_name(error: &NameError) -> Problem {
-    Problem::new(ErrorCode::InvalidProcessorName, error.to_string())
-}
-
 /// A field of the body with an invalid value; `detail` is about this field alone.
 pub(crate) fn invalid_field(pointer: impl Into<String>, detail: impl Into<String>) -> Problem {
     let pointer = pointer.into();

@@ -1,5 +1,8 @@
 //! Names and numbers in the path. The router has decoded the segments, once.
 
+use std::fmt::Display;
+use std::str::FromStr as _;
+
 use axum::extract::{FromRequestParts, RawPathParams};
 use futures_util::FutureExt;
 use http::request::Parts;
@@ -8,13 +11,58 @@ use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::TransactionHandle;
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{
-    CredentialId, CredentialIdError, GroupName, InletName, MemberId, MirrorName, ModuleName, NodeId, Offset,
+    CredentialId, GroupName, InletName, MemberId, MirrorName, ModuleName, NodeId, Offset,
     PartitionIndex, ProcessorName, TopicName,
 };
 
 use super::params::{digits, invalid_value, json_integer};
-use crate::problems::{group_name, module_name, processor_name, topic_name, unknown_member};
+use crate::problems::unknown_member;
 use crate::response::ProblemResponse;
+
+/// Declares extractors with rows `Name(field types) = |parts| value;`. The value can fail with a [`Problem`] by `?`.
+macro_rules! extractors {
+    ($($(#[$doc:meta])* $name:ident($($field:ty),+) = |$parts:ident| $value:expr;)+) => {$(
+        $(#[$doc])*
+        pub(crate) struct $name($(pub(crate) $field),+);
+
+        impl<S: Sync> FromRequestParts<S> for $name {
+            type Rejection = ProblemResponse;
+
+            async fn from_request_parts($parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
+                Ok($value)
+            }
+        }
+    )+};
+}
+
+extractors! {
+    TopicPath(TopicName) = |parts| Self(topic(parts)?);
+    PartitionPath(TopicName, PartitionIndex) = |parts| Self(topic(parts)?, PartitionIndex(number(parts, "partition")?));
+    OffsetPath(Offset) = |parts| Self(segment(parts, "offset", offset)?);
+    GroupPath(GroupName) = |parts| Self(group(parts, "group")?);
+    QueuePath(GroupName) = |parts| Self(group(parts, "queue")?);
+    MemberPath(GroupName, MemberId) = |parts| {
+        let group = group(parts, "group")?;
+        // A text that cannot be an id is the id of no member.
+        let member = segment(parts, "member", |id| MemberId::new(id).map_err(|_| unknown_member(&group, id)))?;
+        Self(group, member)
+    };
+    TransactionPath(TransactionHandle) = |parts| Self(segment(parts, "transaction", transaction_handle)?);
+    ModulePath(ModuleName) = |parts| Self(module(parts)?);
+    VersionPath(ModuleName, u32) = |parts| Self(module(parts)?, number(parts, "version")?);
+    /// `{file}` of the module contract.
+    FilePath(String) = |parts| Self(segment(parts, "file", |name| Ok(name.to_owned()))?);
+    ProcessorPath(ProcessorName) = |parts| {
+        Self(parsed(parts, "processor", ProcessorName::new, ErrorCode::InvalidProcessorName)?)
+    };
+    InletPath(InletName) = |parts| Self(parsed(parts, "inlet", InletName::new, ErrorCode::InvalidParameter)?);
+    MirrorPath(MirrorName) = |parts| Self(parsed(parts, "mirror", MirrorName::new, ErrorCode::InvalidParameter)?);
+    NodePath(NodeId) = |parts| Self(NodeId(number(parts, "node")?));
+    /// `{name}` of a principal or of a group of principals.
+    SubjectPath(Subject) = |parts| Self(parsed(parts, "name", Subject::new, ErrorCode::InvalidPrincipalName)?);
+    /// `{id}` of a token. The error does not repeat it, since it may be the whole token.
+    TokenPath(CredentialId) = |parts| Self(parsed(parts, "id", CredentialId::from_str, ErrorCode::InvalidParameter)?);
+}
 
 /// Reads the decoded segment `{name}` of the route.
 pub(crate) fn segment<T>(
@@ -27,193 +75,10 @@ pub(crate) fn segment<T>(
     read(found.expect("the route has the segment").1)
 }
 
-pub(crate) struct TopicPath(pub(crate) TopicName);
-
-impl<S: Sync> FromRequestParts<S> for TopicPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "topic", |name| TopicName::new(name).map_err(|error| topic_name(&error)))?))
-    }
-}
-
-pub(crate) struct PartitionPath(pub(crate) TopicName, pub(crate) PartitionIndex);
-
-impl<S: Sync> FromRequestParts<S> for PartitionPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
-        let TopicPath(topic) = TopicPath::from_request_parts(parts, state).await?;
-        Ok(Self(topic, PartitionIndex(number_segment(parts, "partition")?)))
-    }
-}
-
-pub(crate) struct InletPath(pub(crate) InletName);
-
-impl<S: Sync> FromRequestParts<S> for InletPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "inlet", |name| {
-            InletName::new(name).map_err(|error| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
-        });
-        Ok(Self(name?))
-    }
-}
-
 /// The name and the rest of `/in/NAME/REST`, not decoded; none for another path.
 pub(crate) fn split_inlet_path(path: &str) -> Option<(&str, &str)> {
     let below = path.strip_prefix("/in/")?;
     Some(below.split_once('/').unwrap_or((below, "")))
-}
-
-pub(crate) struct MirrorPath(pub(crate) MirrorName);
-
-impl<S: Sync> FromRequestParts<S> for MirrorPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "mirror", |name| {
-            MirrorName::new(name).map_err(|error| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
-        });
-        Ok(Self(name?))
-    }
-}
-
-pub(crate) struct NodePath(pub(crate) NodeId);
-
-impl<S: Sync> FromRequestParts<S> for NodePath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(NodeId(number_segment(parts, "node")?)))
-    }
-}
-
-pub(crate) struct GroupPath(pub(crate) GroupName);
-
-impl<S: Sync> FromRequestParts<S> for GroupPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "group", |name| GroupName::new(name).map_err(|error| group_name(&error)))?))
-    }
-}
-
-pub(crate) struct QueuePath(pub(crate) GroupName);
-
-impl<S: Sync> FromRequestParts<S> for QueuePath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "queue", |name| GroupName::new(name).map_err(|error| group_name(&error)))?))
-    }
-}
-
-pub(crate) struct MemberPath(pub(crate) GroupName, pub(crate) MemberId);
-
-impl<S: Sync> FromRequestParts<S> for MemberPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
-        let GroupPath(group) = GroupPath::from_request_parts(parts, state).await?;
-        // A text that cannot be an id is the id of no member.
-        let member = segment(parts, "member", |id| MemberId::new(id).map_err(|_| unknown_member(&group, id)))?;
-        Ok(Self(group, member))
-    }
-}
-
-pub(crate) struct ModulePath(pub(crate) ModuleName);
-
-impl<S: Sync> FromRequestParts<S> for ModulePath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "module", |name| ModuleName::new(name).map_err(|error| module_name(&error)))?))
-    }
-}
-
-pub(crate) struct VersionPath(pub(crate) ModuleName, pub(crate) u32);
-
-impl<S: Sync> FromRequestParts<S> for VersionPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ProblemResponse> {
-        let ModulePath(module) = ModulePath::from_request_parts(parts, state).await?;
-        Ok(Self(module, number_segment(parts, "version")?))
-    }
-}
-
-/// `{file}` of the module contract.
-pub(crate) struct FilePath(pub(crate) String);
-
-impl<S: Sync> FromRequestParts<S> for FilePath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "file", |name| Ok(name.to_owned()))?))
-    }
-}
-
-pub(crate) struct ProcessorPath(pub(crate) ProcessorName);
-
-impl<S: Sync> FromRequestParts<S> for ProcessorPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "processor", |name| ProcessorName::new(name).map_err(|error| processor_name(&error)))?))
-    }
-}
-
-/// `{name}` of a principal or of a group of principals.
-pub(crate) struct SubjectPath(pub(crate) Subject);
-
-impl<S: Sync> FromRequestParts<S> for SubjectPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let name = segment(parts, "name", |name| {
-            Subject::new(name).map_err(|error| Problem::new(ErrorCode::InvalidPrincipalName, error.to_string()))
-        });
-        Ok(Self(name?))
-    }
-}
-
-/// `{id}` of a token. The error does not repeat it, since it may be the whole token.
-pub(crate) struct TokenPath(pub(crate) CredentialId);
-
-impl<S: Sync> FromRequestParts<S> for TokenPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let id = segment(parts, "id", |id| {
-            id.parse().map_err(|error: CredentialIdError| Problem::new(ErrorCode::InvalidParameter, error.to_string()))
-        });
-        Ok(Self(id?))
-    }
-}
-
-pub(crate) struct OffsetPath(pub(crate) Offset);
-
-impl<S: Sync> FromRequestParts<S> for OffsetPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        let offset = segment(parts, "offset", |text| {
-            json_integer(text).ok_or_else(|| invalid_number("offset", JSON_INTEGER_MAX, text))
-        });
-        Ok(Self(Offset(offset?)))
-    }
-}
-
-pub(crate) struct TransactionPath(pub(crate) TransactionHandle);
-
-impl<S: Sync> FromRequestParts<S> for TransactionPath {
-    type Rejection = ProblemResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ProblemResponse> {
-        Ok(Self(segment(parts, "transaction", transaction_handle)?))
-    }
 }
 
 /// The id of a transaction. A text that cannot be an id is the id of no transaction.
@@ -229,7 +94,33 @@ fn decoded_segments(parts: &mut Parts) -> Result<RawPathParams, Problem> {
     segments.map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))
 }
 
-fn number_segment(parts: &mut Parts, name: &str) -> Result<u32, Problem> {
+/// Parses the segment `{name}`. An error becomes a problem with this code.
+fn parsed<T, E: Display>(
+    parts: &mut Parts,
+    name: &str,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+    code: ErrorCode,
+) -> Result<T, Problem> {
+    segment(parts, name, |text| parse(text).map_err(|error| Problem::new(code, error.to_string())))
+}
+
+fn topic(parts: &mut Parts) -> Result<TopicName, Problem> {
+    parsed(parts, "topic", TopicName::new, ErrorCode::InvalidTopicName)
+}
+
+fn group(parts: &mut Parts, name: &str) -> Result<GroupName, Problem> {
+    parsed(parts, name, GroupName::new, ErrorCode::InvalidGroupName)
+}
+
+fn module(parts: &mut Parts) -> Result<ModuleName, Problem> {
+    parsed(parts, "module", ModuleName::new, ErrorCode::InvalidModuleName)
+}
+
+fn offset(text: &str) -> Result<Offset, Problem> {
+    json_integer(text).map(Offset).ok_or_else(|| invalid_number("offset", JSON_INTEGER_MAX, text))
+}
+
+fn number(parts: &mut Parts, name: &str) -> Result<u32, Problem> {
     segment(parts, name, |text| digits(text).ok_or_else(|| invalid_number(name, u32::MAX.into(), text)))
 }
 
