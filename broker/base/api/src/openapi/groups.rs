@@ -5,8 +5,14 @@ use utoipa::openapi::schema::{ArrayBuilder, KnownFormat, ObjectBuilder, OneOfBui
 use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use super::schemas;
 use crate::groups::{CommitFields, PLACE_RULE};
 use crate::{AssignorWord, CommitGroup, GroupStart};
+
+schemas! {
+    AssignorWord = assignor_word_schema;
+    GroupStart = group_start_schema;
+}
 
 /// The strings that a [`GroupStart`] accepts.
 const START_PATTERN: &str = "^(earliest|latest|time:.{1,100})$";
@@ -23,16 +29,12 @@ impl PartialSchema for CommitGroup {
     }
 }
 
-impl ToSchema for AssignorWord {}
-
-impl PartialSchema for AssignorWord {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .pattern(Some("^(range|round-robin|sticky|cooperative-sticky|module:.+)$"))
-            .description(Some("The assignor, which decides which member reads which partition"))
-            .into()
-    }
+fn assignor_word_schema() -> RefOr<Schema> {
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .pattern(Some("^(range|round-robin|sticky|cooperative-sticky|module:.+)$"))
+        .description(Some("The assignor, which decides which member reads which partition"))
+        .into()
 }
 
 pub(crate) fn topics() -> ArrayBuilder {
@@ -55,16 +57,12 @@ pub(crate) fn offset() -> OneOfBuilder {
     OneOfBuilder::new().item(number).item(text).description(Some(PLACE_RULE))
 }
 
-impl ToSchema for GroupStart {}
-
-impl PartialSchema for GroupStart {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .pattern(Some(START_PATTERN))
-            .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. The position is fixed once: later members also start there in partitions without a committed offset. Partitions that are added later are read from their start"))
-            .into()
-    }
+fn group_start_schema() -> RefOr<Schema> {
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .pattern(Some(START_PATTERN))
+        .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. The position is fixed once: later members also start there in partitions without a committed offset. Partitions that are added later are read from their start"))
+        .into()
 }
 
 pub(crate) fn records() -> ArrayBuilder {

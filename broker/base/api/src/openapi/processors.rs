@@ -1,53 +1,42 @@
 //! The schemas of the steps of a processor.
 
+use utoipa::ToSchema as _;
 use utoipa::openapi::schema::{AdditionalProperties, Type};
 use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
+use super::schemas;
 use crate::{CallStep, FilterStep, JsonKey, MapStep, ProcessorStep, SelectStep, TransformStep};
 
-impl ToSchema for ProcessorStep {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((FilterStep::name().into_owned(), FilterStep::schema()));
-        schemas.push((MapStep::name().into_owned(), MapStep::schema()));
-        schemas.push((JsonKey::name().into_owned(), JsonKey::schema()));
-        schemas.push((TransformStep::name().into_owned(), TransformStep::schema()));
-        schemas.push((SelectStep::name().into_owned(), SelectStep::schema()));
-        schemas.push((CallStep::name().into_owned(), CallStep::schema()));
-    }
+schemas! {
+    ProcessorStep = processor_step_schema, with [FilterStep, MapStep, JsonKey, TransformStep, SelectStep, CallStep];
+    FilterStep = filter_step_schema;
 }
 
-impl PartialSchema for ProcessorStep {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::Object)
-            .description(Some(
-                "A step: exactly one of filter, map, rekey, transform, select and call. Its output feeds the next step",
-            ))
-            .property("filter", Ref::from_schema_name(FilterStep::name()))
-            .property("map", Ref::from_schema_name(MapStep::name()))
-            .property("rekey", Ref::from_schema_name(JsonKey::name()))
-            .property("transform", Ref::from_schema_name(TransformStep::name()))
-            .property("select", Ref::from_schema_name(SelectStep::name()))
-            .property("call", Ref::from_schema_name(CallStep::name()))
-            .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)))
-            .into()
-    }
+fn processor_step_schema() -> RefOr<Schema> {
+    ObjectBuilder::new()
+        .schema_type(Type::Object)
+        .description(Some(
+            "A step: exactly one of filter, map, rekey, transform, select and call. Its output feeds the next step",
+        ))
+        .property("filter", Ref::from_schema_name(FilterStep::name()))
+        .property("map", Ref::from_schema_name(MapStep::name()))
+        .property("rekey", Ref::from_schema_name(JsonKey::name()))
+        .property("transform", Ref::from_schema_name(TransformStep::name()))
+        .property("select", Ref::from_schema_name(SelectStep::name()))
+        .property("call", Ref::from_schema_name(CallStep::name()))
+        .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)))
+        .into()
 }
-
-impl ToSchema for FilterStep {}
 
 /// An object with any properties: null differs from absent here, which generated classes do not distinguish, and Java
 /// classes cannot have a property `equals`.
-impl PartialSchema for FilterStep {
-    fn schema() -> RefOr<Schema> {
-        let about = "Keeps the records whose value passes all tests. `json` is a JSON pointer to the field to test; an empty \
-            pointer selects the whole value. At least one test is required: `equals` and `not_equals` (any JSON), `less` and `greater` (a \
-            number or a string), `exists` (true or false), `contains` (a substring, or an element of an array)";
-        ObjectBuilder::new()
-            .schema_type(Type::Object)
-            .description(Some(about))
-            .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(true)))
-            .into()
-    }
+fn filter_step_schema() -> RefOr<Schema> {
+    let about = "Keeps the records whose value passes all tests. `json` is a JSON pointer to the field to test; an empty \
+        pointer selects the whole value. At least one test is required: `equals` and `not_equals` (any JSON), `less` and `greater` (a \
+        number or a string), `exists` (true or false), `contains` (a substring, or an element of an array)";
+    ObjectBuilder::new()
+        .schema_type(Type::Object)
+        .description(Some(about))
+        .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(true)))
+        .into()
 }

@@ -1,62 +1,50 @@
 //! The schemas of records, and of their placements. The contract test of the server compares responses with them.
 
 use levada_model::limits::{JSON_INTEGER_MAX, RECORD_HEADERS_MAX};
+use utoipa::ToSchema as _;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, SchemaFormat, SchemaType, Type};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, OneOfBuilder, Ref, RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
+use super::schemas;
 use crate::record_schema::RecordHeader;
 use crate::{
     ExecuteBody, ExecuteRecord, GroupRecord, Placement, Problem, ProduceBody, ProduceRecord, QueueRecord, ReadRecord,
     TransactionAccept, TransactionOffsets,
 };
 
+schemas! {
+    ProduceBody = produce_body_schema, with [ProduceRecord];
+    ProduceRecord = produce_record_schema, with [RecordHeader];
+    ExecuteRecord = execute_record_schema, with [RecordHeader];
+    RecordHeader = record_header_schema;
+    ExecuteBody = execute_body_schema, with [ExecuteRecord, TransactionOffsets, TransactionAccept];
+    ReadRecord = read_record_schema, with [RecordHeader];
+    GroupRecord = group_record_schema, with [RecordHeader];
+    QueueRecord = queue_record_schema, with [RecordHeader];
+    Placement = placement_schema, with [Problem];
+}
+
 /// The schema has only the list: a choice of two forms would change the types of generated clients.
 const PRODUCED_HEADERS: &str = "Each header is [name, string or null or {\"base64\":…}]. Order and duplicates are kept. The broker also accepts \
                                 an object, such as {\"trace\":\"a1\"}";
 
-impl ToSchema for ProduceBody {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((ProduceRecord::name().into_owned(), ProduceRecord::schema()));
-        ProduceRecord::schemas(schemas);
-    }
+fn produce_body_schema() -> RefOr<Schema> {
+    let record = Ref::from_schema_name(ProduceRecord::name());
+    closed("Records to store. Either all are stored or none")
+        .property("records", ArrayBuilder::new().items(RefOr::Ref(record)).min_items(Some(1)))
+        .required("records")
+        .examples([serde_json::json!({"records": [{"key": "user-7", "value": {"n": 1}}]})])
+        .into()
 }
 
-impl PartialSchema for ProduceBody {
-    fn schema() -> RefOr<Schema> {
-        let record = Ref::from_schema_name(ProduceRecord::name());
-        closed("Records to store. Either all are stored or none")
-            .property("records", ArrayBuilder::new().items(RefOr::Ref(record)).min_items(Some(1)))
-            .required("records")
-            .examples([serde_json::json!({"records": [{"key": "user-7", "value": {"n": 1}}]})])
-            .into()
-    }
+fn produce_record_schema() -> RefOr<Schema> {
+    let copies = "A record that a read returned is also accepted. Its topic, partition and offset are ignored";
+    record_to_store(closed(format!("A record to store: {ONE_VALUE}. {copies}"))).into()
 }
 
-impl ToSchema for ProduceRecord {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((RecordHeader::name().into_owned(), RecordHeader::schema()));
-    }
-}
-
-impl PartialSchema for ProduceRecord {
-    fn schema() -> RefOr<Schema> {
-        let copies = "A record that a read returned is also accepted. Its topic, partition and offset are ignored";
-        record_to_store(closed(format!("A record to store: {ONE_VALUE}. {copies}"))).into()
-    }
-}
-
-impl ToSchema for ExecuteRecord {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        ProduceRecord::schemas(schemas);
-    }
-}
-
-impl PartialSchema for ExecuteRecord {
-    fn schema() -> RefOr<Schema> {
-        let record = closed(format!("A record to store, with its topic: {ONE_VALUE}"));
-        record_to_store(record.property("topic", text("The topic")).required("topic")).into()
-    }
+fn execute_record_schema() -> RefOr<Schema> {
+    let record = closed(format!("A record to store, with its topic: {ONE_VALUE}"));
+    record_to_store(record.property("topic", text("The topic")).required("topic")).into()
 }
 
 /// The rule for keys and values in requests.
@@ -64,91 +52,54 @@ const ONE_VALUE: &str = "one of value, value_text and value_base64, and at most 
     A null field is ignored if another form is present. If value and value_text are the same JSON, value_text is stored. \
     With a schema id, a key or value may have both JSON and bytes, as returned by a read; the bytes are then stored";
 
-impl ToSchema for RecordHeader {}
-
-impl PartialSchema for RecordHeader {
-    fn schema() -> RefOr<Schema> {
-        let bytes = closed("Bytes that are not UTF-8")
-            .title(Some("HeaderBytes"))
-            .property("base64", base64("The bytes"))
-            .required("base64");
-        let value = OneOfBuilder::new().item(text_or_null("A string, or null")).item(bytes);
-        // `maxItems` already forbids more items. `items: false` would repeat that, and stops openapi-python-client.
-        ArrayBuilder::new()
-            .description(Some("A header name and its value: a string, null, or {\"base64\":…}"))
-            .prefix_items([Schema::Object(text("The name").build()), Schema::OneOf(value.build())])
-            .min_items(Some(2))
-            .max_items(Some(2))
-            .into()
-    }
+fn record_header_schema() -> RefOr<Schema> {
+    let bytes = closed("Bytes that are not UTF-8")
+        .title(Some("HeaderBytes"))
+        .property("base64", base64("The bytes"))
+        .required("base64");
+    let value = OneOfBuilder::new().item(text_or_null("A string, or null")).item(bytes);
+    // `maxItems` already forbids more items. `items: false` would repeat that, and stops openapi-python-client.
+    ArrayBuilder::new()
+        .description(Some("A header name and its value: a string, null, or {\"base64\":…}"))
+        .prefix_items([Schema::Object(text("The name").build()), Schema::OneOf(value.build())])
+        .min_items(Some(2))
+        .max_items(Some(2))
+        .into()
 }
 
-impl ToSchema for ExecuteBody {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((ExecuteRecord::name().into_owned(), ExecuteRecord::schema()));
-        ExecuteRecord::schemas(schemas);
-        schemas.push((TransactionOffsets::name().into_owned(), TransactionOffsets::schema()));
-        TransactionOffsets::schemas(schemas);
-        schemas.push((TransactionAccept::name().into_owned(), TransactionAccept::schema()));
-    }
+fn execute_body_schema() -> RefOr<Schema> {
+    let record = Ref::from_schema_name(ExecuteRecord::name());
+    let offsets = Ref::from_schema_name(TransactionOffsets::name());
+    let accept = Ref::from_schema_name(TransactionAccept::name());
+    let nothing = ObjectBuilder::new().schema_type(Type::Null).build();
+    closed(
+        "Atomically stores records, commits offsets and accepts queue records. At least one of the three is required",
+    )
+    .property("records", ArrayBuilder::new().items(RefOr::Ref(record)))
+    .property("group_offsets", OneOfBuilder::new().item(nothing.clone()).item(RefOr::<Schema>::Ref(offsets)))
+    .property("accept", OneOfBuilder::new().item(nothing).item(RefOr::<Schema>::Ref(accept)))
+    .examples([serde_json::json!({"records": [{"topic": "invoices", "key": "user-7", "value": {"total": 3}}]})])
+    .into()
 }
 
-impl PartialSchema for ExecuteBody {
-    fn schema() -> RefOr<Schema> {
-        let record = Ref::from_schema_name(ExecuteRecord::name());
-        let offsets = Ref::from_schema_name(TransactionOffsets::name());
-        let accept = Ref::from_schema_name(TransactionAccept::name());
-        let nothing = ObjectBuilder::new().schema_type(Type::Null).build();
-        closed("Atomically stores records, commits offsets and accepts queue records. At least one of the three is required")
-            .property("records", ArrayBuilder::new().items(RefOr::Ref(record)))
-            .property("group_offsets", OneOfBuilder::new().item(nothing.clone()).item(RefOr::<Schema>::Ref(offsets)))
-            .property("accept", OneOfBuilder::new().item(nothing).item(RefOr::<Schema>::Ref(accept)))
-            .examples([serde_json::json!({"records": [{"topic": "invoices", "key": "user-7", "value": {"total": 3}}]})])
-            .into()
-    }
+fn read_record_schema() -> RefOr<Schema> {
+    let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
+    let topic = text("Only in a processor's dry run: the topic to which the record would be written");
+    read_record(open(about).property("topic", topic)).into()
 }
 
-impl ToSchema for ReadRecord {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        ProduceRecord::schemas(schemas);
-    }
+fn group_record_schema() -> RefOr<Schema> {
+    let about =
+        "A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64";
+    read_record(open(about).property("topic", text("The topic")).required("topic")).into()
 }
 
-impl PartialSchema for ReadRecord {
-    fn schema() -> RefOr<Schema> {
-        let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
-        let topic = text("Only in a processor's dry run: the topic to which the record would be written");
-        read_record(open(about).property("topic", topic)).into()
-    }
-}
-
-impl ToSchema for GroupRecord {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        ProduceRecord::schemas(schemas);
-    }
-}
-
-impl PartialSchema for GroupRecord {
-    fn schema() -> RefOr<Schema> {
-        let about = "A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64";
-        read_record(open(about).property("topic", text("The topic")).required("topic")).into()
-    }
-}
-
-impl ToSchema for QueueRecord {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        ProduceRecord::schemas(schemas);
-    }
-}
-
-impl PartialSchema for QueueRecord {
-    fn schema() -> RefOr<Schema> {
-        let record = open("A locked queue record: the fields that a read returns, plus its topic and receipt")
-            .property("topic", text("The topic"))
-            .property("receipt", text("Identifies this delivery in an acknowledgement. Any node accepts it"))
-            .property("delivery_count", integer("The delivery attempt, starting at 1", KnownFormat::Int32));
-        read_record(record.required("topic").required("receipt").required("delivery_count")).into()
-    }
+fn queue_record_schema() -> RefOr<Schema> {
+    let record = open("A locked queue record: the fields that a read returns, plus its topic and receipt")
+        .property("topic", text("The topic"))
+        .property("receipt", text("Identifies this delivery in an acknowledgement. Any node accepts it"))
+        .property("delivery_count", integer("The delivery attempt, starting at 1", KnownFormat::Int32));
+    read_record(record.required("topic").required("receipt").required("delivery_count")).into()
 }
 
 /// Adds the properties of a record to store.
@@ -279,20 +230,11 @@ fn headers() -> ArrayBuilder {
         .max_items(Some(RECORD_HEADERS_MAX))
 }
 
-impl ToSchema for Placement {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((Problem::name().into_owned(), Problem::schema()));
-        Problem::schemas(schemas);
-    }
-}
-
 /// One object and not a choice between two, so that generated clients have the offset as a property.
-impl PartialSchema for Placement {
-    fn schema() -> RefOr<Schema> {
-        placed_schema("The position of a stored record, or why it was not stored")
-            .property("problem", Ref::from_schema_name(Problem::name()))
-            .into()
-    }
+fn placement_schema() -> RefOr<Schema> {
+    placed_schema("The position of a stored record, or why it was not stored")
+        .property("problem", Ref::from_schema_name(Problem::name()))
+        .into()
 }
 
 /// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a

@@ -7,51 +7,48 @@ use levada_model::{ConfigKey, KafkaSetting, QueueConfig, TopicName};
 use serde_json::Value;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, ObjectBuilder, SchemaFormat, SchemaType, Type};
 use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
+use super::schemas;
 use crate::queues::QueueSettings;
 use crate::topics::TopicSettings;
 
-impl ToSchema for QueueSettings {}
-
-impl PartialSchema for QueueSettings {
-    fn schema() -> RefOr<Schema> {
-        let topic = TopicName::new("TOPIC").expect("it is a name");
-        let defaults = QueueConfig::for_topic(&topic, BTreeMap::new()).expect("the defaults are valid").effective();
-        let mut settings = ObjectBuilder::new().description(Some("Queue settings by name"));
-        for key in QueueConfig::keys() {
-            let default = &defaults[key.name];
-            let setting = ObjectBuilder::new()
-                .description(Some(format!("{}; allowed: {}; default: {default}", key.effect, key.rule)))
-                .schema_type(kind(default))
-                .format(default.is_number().then_some(SchemaFormat::KnownFormat(KnownFormat::Int64)));
-            settings = settings.property(key.name, setting);
-        }
-        settings.into()
-    }
+schemas! {
+    QueueSettings = queue_settings_schema;
+    TopicSettings = topic_settings_schema;
 }
 
-impl ToSchema for TopicSettings {}
-
-impl PartialSchema for TopicSettings {
-    fn schema() -> RefOr<Schema> {
-        let object = ObjectBuilder::new()
-            .description(Some("Topic settings by name"))
-            .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)));
-        let object = KafkaSetting::all().iter().fold(object, |object, key| {
-            let text = ObjectBuilder::new().schema_type(Type::String);
-            object.property(key.name, text.description(Some("stored only for Kafka tools; it has no effect")))
-        });
-        let object = ConfigKey::all().iter().fold(object, |object, key| {
-            let typed = setting(key);
-            let types = [kind(&key.default_value()), Type::String];
-            object.property(
-                key.name,
-                if key.takes_text() { typed.schema_type(types.into_iter().collect::<SchemaType>()) } else { typed },
-            )
-        });
-        object.into()
+fn queue_settings_schema() -> RefOr<Schema> {
+    let topic = TopicName::new("TOPIC").expect("it is a name");
+    let defaults = QueueConfig::for_topic(&topic, BTreeMap::new()).expect("the defaults are valid").effective();
+    let mut settings = ObjectBuilder::new().description(Some("Queue settings by name"));
+    for key in QueueConfig::keys() {
+        let default = &defaults[key.name];
+        let setting = ObjectBuilder::new()
+            .description(Some(format!("{}; allowed: {}; default: {default}", key.effect, key.rule)))
+            .schema_type(kind(default))
+            .format(default.is_number().then_some(SchemaFormat::KnownFormat(KnownFormat::Int64)));
+        settings = settings.property(key.name, setting);
     }
+    settings.into()
+}
+
+fn topic_settings_schema() -> RefOr<Schema> {
+    let object = ObjectBuilder::new()
+        .description(Some("Topic settings by name"))
+        .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)));
+    let object = KafkaSetting::all().iter().fold(object, |object, key| {
+        let text = ObjectBuilder::new().schema_type(Type::String);
+        object.property(key.name, text.description(Some("stored only for Kafka tools; it has no effect")))
+    });
+    let object = ConfigKey::all().iter().fold(object, |object, key| {
+        let typed = setting(key);
+        let types = [kind(&key.default_value()), Type::String];
+        object.property(
+            key.name,
+            if key.takes_text() { typed.schema_type(types.into_iter().collect::<SchemaType>()) } else { typed },
+        )
+    });
+    object.into()
 }
 
 /// The schema of all settings in responses. Later versions may add settings.

@@ -11,8 +11,8 @@ use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::TransactionHandle;
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{
-    CredentialId, GroupName, InletName, MemberId, MirrorName, ModuleName, NodeId, Offset,
-    PartitionIndex, ProcessorName, TopicName,
+    CredentialId, GroupName, InletName, MemberId, MirrorName, ModuleName, NodeId, Offset, PartitionIndex,
+    ProcessorName, TopicName,
 };
 
 use super::params::{digits, invalid_value, json_integer};

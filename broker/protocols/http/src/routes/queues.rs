@@ -11,7 +11,6 @@ mod work;
 
 pub(crate) use conversion::{acknowledgement, lock_ms, receipts};
 
-
 use crate::openapi::{ApiRouter, operation};
 
 /// The routes of this module.
