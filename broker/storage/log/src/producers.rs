@@ -115,14 +115,6 @@ pub(crate) struct KeyedAppend {
     pub(crate) last_append: Timestamp,
 }
 
-/// The times of a batch: its largest timestamp, which a repeat gets, and the time of the append, from which expiry
-/// counts.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct AppendTimes {
-    pub(crate) answered: Timestamp,
-    pub(crate) counted: Timestamp,
-}
-
 /// What a log has forgotten to make room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evicted {
@@ -190,32 +182,22 @@ impl Producers {
         known.map_or(Sequence(0), Producer::next_sequence)
     }
 
-    /// Remembers a batch that is stored at `base_offset`; `marker` is the content of a control batch.
-    pub(crate) fn record(
-        &mut self,
-        header: &BatchHeader,
-        marker: Option<Marker>,
-        base_offset: Offset,
-        times: AppendTimes,
-    ) {
+    /// Remembers a stored batch, whose expiry counts from `appended`; `marker` is the content of a control batch.
+    pub(crate) fn record(&mut self, header: &BatchHeader, marker: Option<Marker>, appended: Timestamp) {
         let Some(id) = header.producer_id else { return };
+        let BatchHeader { base_offset, producer_epoch: epoch, max_timestamp: timestamp, .. } = *header;
         // A control batch of another kind ends nothing.
         if header.is_control() && marker.is_none() {
             return;
         }
         if is_derived(id) {
-            let append = KeyedAppend {
-                digest: (header.producer_epoch, header.base_sequence),
-                base_offset,
-                timestamp: times.answered,
-                last_append: times.counted,
-            };
-            self.insert_key(id, append);
+            let digest = (epoch, header.base_sequence);
+            self.insert_key(id, KeyedAppend { digest, base_offset, timestamp, last_append: appended });
             return;
         }
-        let mut producer = self.take_producer(id).unwrap_or_else(|| Producer::new(header.producer_epoch));
-        producer.last_append = times.counted;
-        if producer.epoch != header.producer_epoch {
+        let mut producer = self.take_producer(id).unwrap_or_else(|| Producer::new(epoch));
+        producer.last_append = appended;
+        if producer.epoch != epoch {
             if let Some(last) = producer.batches.back() {
                 producer.earlier = Some(LastRecord {
                     epoch: producer.epoch,
@@ -224,17 +206,15 @@ impl Producers {
                     marker_offset: base_offset,
                 });
             }
-            producer.epoch = header.producer_epoch;
+            producer.epoch = epoch;
             // Many producers have only one transaction, so free the queue's memory.
             producer.batches = VecDeque::new();
             // Ended by a marker: this one, or one that is lost, since no batch of another epoch is taken before.
             producer.open_since = None;
         }
         match marker {
-            None => producer.push(header, base_offset, times.answered),
+            None => producer.push(header),
             Some(Marker { end, coordinator_epoch }) => {
-                let epoch = header.producer_epoch;
-                let timestamp = times.answered;
                 producer.open_since = None;
                 producer.marker =
                     Some(RememberedMarker { epoch, end, coordinator_epoch, offset: base_offset, timestamp });
@@ -516,7 +496,7 @@ impl Producer {
         self.open_since.is_none() && is_expired(self.last_append, judging.now, judging.expiration_ms)
     }
 
-    fn push(&mut self, header: &BatchHeader, base_offset: Offset, timestamp: Timestamp) {
+    fn push(&mut self, header: &BatchHeader) {
         if self.batches.len() == limits::PRODUCER_BATCHES_REMEMBERED {
             self.batches.pop_front();
         }
@@ -524,11 +504,11 @@ impl Producer {
         self.batches.push_back(Remembered {
             base_sequence: header.base_sequence,
             last_sequence: last_sequence(header),
-            base_offset,
-            timestamp,
+            base_offset: header.base_offset,
+            timestamp: header.max_timestamp,
         });
         if header.is_transactional() {
-            self.open_since.get_or_insert(base_offset);
+            self.open_since.get_or_insert(header.base_offset);
         }
     }
 

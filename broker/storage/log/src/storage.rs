@@ -141,6 +141,22 @@ pub(crate) fn replace_file_with(
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
+/// Opens a file; none if it does not exist.
+pub(crate) fn open_if_exists(storage: &dyn Storage, path: &Path) -> Result<Option<Arc<dyn File>>, StorageError> {
+    match storage.open_existing(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some).map_err(StorageError::at("open", path)),
+    }
+}
+
+/// Reads the first `length` bytes of a file, or all that it has.
+pub(crate) fn read_start(file: &dyn File, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+    let have = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(have);
+    Ok(bytes)
+}
+
 /// Writes zeros that appends of about `append_bytes` will overwrite. It writes them in pieces of that size, but at
 /// least a page. Linux caches a large write as one large folio. Each later write and sync of a few bytes then walks
 /// that folio, and counts all of it as dirty.

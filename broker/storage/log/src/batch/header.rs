@@ -22,13 +22,13 @@ pub(super) const PRODUCER_EPOCH_AT: usize = 51;
 pub(super) const BASE_SEQUENCE_AT: usize = 53;
 
 pub(super) const MAGIC: i8 = 2;
-const COMPRESSION_BITS: i16 = 0x07;
+pub(super) const COMPRESSION_BITS: i16 = 0x07;
 pub(super) const APPEND_TIME_BIT: i16 = 0x08;
-const TRANSACTIONAL_BIT: i16 = 0x10;
+pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
-const DELETE_HORIZON_BIT: i16 = 0x40;
+pub(super) const DELETE_HORIZON_BIT: i16 = 0x40;
 /// Only in Levada: Kafka uses no bit from here on, and clients never get such a batch.
-const LOST_BIT: i16 = 0x80;
+pub(super) const LOST_BIT: i16 = 0x80;
 const KNOWN_BITS: i16 =
     COMPRESSION_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | DELETE_HORIZON_BIT | LOST_BIT;
 /// What the format writes for "no producer id", "no epoch" and "no sequence".
@@ -167,6 +167,11 @@ impl BatchHeader {
         self.attributes & LOST_BIT != 0
     }
 
+    /// Whether it has records of a client. A marker is not a record.
+    pub fn has_records(&self) -> bool {
+        self.record_count > 0 && !self.is_control()
+    }
+
     /// Whether compaction has removed records or markers at some of its offsets.
     pub fn has_holes(&self) -> bool {
         self.record_count <= self.last_offset_delta && !self.is_lost()
@@ -216,26 +221,6 @@ impl BatchHeader {
         }
         Ok(())
     }
-}
-
-/// The attribute bits `of` a batch with this delete horizon bit.
-pub(super) fn with_delete_horizon(of: i16) -> i16 {
-    of | DELETE_HORIZON_BIT
-}
-
-/// The attribute bits of a batch that replaces lost records.
-pub(super) fn lost() -> i16 {
-    LOST_BIT
-}
-
-/// The attribute bits `of` a batch without what speaks of its records: their compression and their horizon.
-pub(super) fn without_records(of: i16) -> i16 {
-    of & !(COMPRESSION_BITS | DELETE_HORIZON_BIT)
-}
-
-/// The attribute bits `of` a batch that no longer belongs to a transaction.
-pub(super) fn without_transaction(of: i16) -> i16 {
-    of & !TRANSACTIONAL_BIT
 }
 
 /// The attribute bits of a batch to be built.

@@ -10,8 +10,9 @@ use bytes::{BufMut, BytesMut};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType, limits, varint};
 
 use super::compression::Codec;
+use super::header::{COMPRESSION_BITS, DELETE_HORIZON_BIT, LOST_BIT, TRANSACTIONAL_BIT};
 use super::records::{Parts, Walk};
-use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, RecordsError, header};
+use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, RecordsError};
 
 /// The records of a stored batch, unpacked, without a copy where they are not packed.
 pub(crate) struct UnpackedBatch<'a> {
@@ -81,7 +82,7 @@ impl<'a> UnpackedBatch<'a> {
         head.record_count =
             u32::try_from(kept.iter().filter(|kept| **kept).count()).expect("at most as many as before");
         if let Some(horizon) = delete_horizon {
-            head.attributes = header::with_delete_horizon(head.attributes);
+            head.attributes |= DELETE_HORIZON_BIT;
             head.base_timestamp = horizon;
         }
         Ok(sealed(head, bytes))
@@ -99,7 +100,7 @@ impl<'a> UnpackedBatch<'a> {
 /// The batch without its records: what a repeat of it is recognised by.
 pub(crate) fn emptied(of: &BatchHeader) -> Batch {
     let mut head = *of;
-    head.attributes = header::without_records(head.attributes);
+    head.attributes &= !(COMPRESSION_BITS | DELETE_HORIZON_BIT);
     head.record_count = 0;
     sealed(head, BytesMut::zeroed(HEADER_BYTES))
 }
@@ -125,7 +126,7 @@ impl Batch {
         if is_aborted || head.is_control() || head.record_count == 0 {
             return cover(head.base_offset, head.last_offset_delta, head.leader_epoch, false);
         }
-        head.attributes = header::without_transaction(head.attributes);
+        head.attributes &= !TRANSACTIONAL_BIT;
         (head.producer_id, head.producer_epoch, head.base_sequence) = (None, ProducerEpoch(-1), Sequence(-1));
         sealed(head, BytesMut::from(&self.bytes()[..]))
     }
@@ -149,7 +150,7 @@ pub(crate) fn cover(base_offset: Offset, last_offset_delta: u32, leader_epoch: L
         size_bytes: HEADER_BYTES,
         leader_epoch,
         crc: 0,
-        attributes: if is_lost { header::lost() } else { 0 },
+        attributes: if is_lost { LOST_BIT } else { 0 },
         last_offset_delta,
         base_timestamp: Timestamp(-1),
         max_timestamp: Timestamp(-1),

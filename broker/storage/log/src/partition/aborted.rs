@@ -11,6 +11,7 @@ use levada_model::{Offset, ProducerEpoch, ProducerId};
 
 use super::types::AbortedTransaction;
 use super::walk::BatchBoundary;
+use crate::checksum::{CRC_BYTES, strip_crc};
 use crate::{Batch, OpenTransaction, TransactionEnd, crc32c};
 
 /// What the chunks of this kind begin with.
@@ -20,7 +21,6 @@ const VERSION: u16 = 1;
 const CHUNK_HEAD_BYTES: usize = 4 + 2 + 2 + 8 + 8 + 8 + 4 + 4 + 4;
 const ENTRY_BYTES: usize = 8 + 8 + 8 + 8 + 1;
 const OPEN_BYTES: usize = 8 + 2 + 8;
-const CRC_BYTES: usize = 4;
 
 /// The aborted transactions whose markers lie in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -302,11 +302,9 @@ impl Chunk {
         }
         let entries_end = CHUNK_HEAD_BYTES.checked_add(entry_count.checked_mul(ENTRY_BYTES)?)?;
         let end = entries_end.checked_add(open_count.checked_mul(OPEN_BYTES)?)?;
-        let mut stored = bytes.get(end..end.checked_add(CRC_BYTES)?)?;
-        if stored.get_u32() != crc32c(&bytes[..end]) {
-            return None;
-        }
-        let mut left = &bytes[CHUNK_HEAD_BYTES..entries_end];
+        let (chunk, rest) = bytes.split_at_checked(end.checked_add(CRC_BYTES)?)?;
+        let body = strip_crc(chunk)?;
+        let mut left = &body[CHUNK_HEAD_BYTES..entries_end];
         let entries = (0..entry_count).map(|_| {
             let producer_id = ProducerId(left.get_i64());
             let first_offset = Offset(left.get_u64());
@@ -315,15 +313,14 @@ impl Chunk {
             Entry { aborted, last_stable: Offset(left.get_u64()), is_lost: left.get_u8() != 0 }
         });
         let entries = entries.collect();
-        let mut left = &bytes[entries_end..end];
+        let mut left = &body[entries_end..];
         let mut open = OpenSet::default();
         for _ in 0..open_count {
             let id = ProducerId(left.get_i64());
             let epoch = ProducerEpoch(left.get_i16());
             open.insert(id, epoch, Offset(left.get_u64()));
         }
-        let chunk = Self { from, to: BatchBoundary { position, offset: to }, entries, open };
-        Some((chunk, &bytes[end + CRC_BYTES..]))
+        Some((Self { from, to: BatchBoundary { position, offset: to }, entries, open }, rest))
     }
 }
 

@@ -9,9 +9,13 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 
+use super::active::Active;
 use super::compaction::Removal;
 use super::epochs::{EpochStart, Epochs};
 use super::identity::LogIdentity;
+use super::state::State;
+use crate::checksum::strip_crc;
+use crate::storage::read_start;
 use crate::{File, OpenError, Storage, StorageError, crc32c};
 
 /// The file's name in the partition's directory.
@@ -25,6 +29,7 @@ const ROLL_TAG_VERSION: u16 = 2;
 const SLOT_BYTES: usize = 512;
 /// Slots lie in blocks of their own, so that no torn block takes both.
 const SLOT_STRIDE_BYTES: u64 = 4096;
+const FILE_BYTES: u64 = SLOT_STRIDE_BYTES + SLOT_BYTES as u64;
 const CRC_AT: usize = SLOT_BYTES - 4;
 /// Zeros here, as an older program left them, are a log that was never compacted.
 const COMPACTION_AT: usize = CRC_AT - 16;
@@ -94,7 +99,35 @@ pub(super) struct Checkpoint {
     pub(super) damaged_from: Option<Offset>,
 }
 
+impl Checkpoint {
+    /// The checkpoint of an open log as it is now, without the roll tag.
+    pub(super) fn of(state: &State, active: &Active, snapshot: SnapshotAt) -> Self {
+        let compaction = state.compaction();
+        Self {
+            recovery_point: state.synced_end(),
+            log_start: state.log_start(),
+            clean: false,
+            has_unsynced_rolls: false,
+            active_base: active.segment.base_offset(),
+            active_bytes: active.end.position,
+            first_append: active.first_append,
+            last_append: active.last_append,
+            snapshot,
+            epochs: state.epochs(),
+            first_dirty: compaction.first_dirty,
+            latest_horizon: compaction.latest_horizon,
+            identity: state.identity,
+            first_crc: active.first_crc,
+            high_watermark: Some(state.high_watermark()),
+            dropped_end: Some(compaction.dropped_end),
+            removal: compaction.removal,
+            damaged_from: state.damage().first().map(|damage| damage.from),
+        }
+    }
+}
+
 /// The checkpoint file. The slot that was synced last is never written over without a sync of the other one first.
+#[derive(Default)]
 pub(super) struct CheckpointFile {
     path: PathBuf,
     file: Option<Arc<dyn File>>,
@@ -116,26 +149,17 @@ pub(super) struct CheckpointFile {
 impl CheckpointFile {
     /// The file as it will be when first written.
     pub(super) fn new(dir: &Path) -> Self {
-        Self {
-            path: dir.join(CHECKPOINT),
-            file: None,
-            sequence: 0,
-            next_slot: 0,
-            is_start_unsure: false,
-            is_newest_unsure: false,
-            has_all_epochs: false,
-            has_roll_tag: false,
-            is_roll_tag_durable: false,
-        }
+        Self { path: dir.join(CHECKPOINT), ..Self::default() }
     }
 
-    /// Reads the newest valid slot, if any.
-    pub(super) fn open(storage: &dyn Storage, dir: &Path) -> Result<(Self, Option<Checkpoint>), OpenError> {
-        let mut this = Self::new(dir);
-        let file = storage.open_existing(&this.path).map_err(StorageError::at("open", &this.path))?;
-        let mut bytes = vec![0; SLOT_STRIDE_BYTES as usize + SLOT_BYTES];
-        let have = file.read_at(&mut bytes, 0).map_err(StorageError::at("read", &this.path))?;
-        bytes.truncate(have);
+    /// Reads the newest valid slot, if the file `exists` and has one.
+    pub(super) fn open(state: &State, exists: bool) -> Result<(Self, Option<Checkpoint>), OpenError> {
+        let mut this = Self::new(&state.dir);
+        if !exists {
+            return Ok((this, None));
+        }
+        let file = state.storage.open_existing(&this.path).map_err(StorageError::at("open", &this.path))?;
+        let bytes = read_start(&*file, FILE_BYTES).map_err(StorageError::at("read", &this.path))?;
         let mut newest: Option<Checkpoint> = None;
         let mut starts = Vec::new();
         let mut damaged_slots = 0;
@@ -251,9 +275,8 @@ impl CheckpointFile {
 
 /// The epochs that a checkpoint's bytes know; none where no slot can be read.
 pub(super) fn epochs_in(file: &dyn File, path: &Path) -> io::Result<Epochs> {
-    let mut bytes = vec![0; SLOT_STRIDE_BYTES as usize + SLOT_BYTES];
-    let have = file.read_at(&mut bytes, 0)?;
-    let slots = [0, SLOT_STRIDE_BYTES as usize].map(|from| bytes[..have].get(from..from + SLOT_BYTES));
+    let bytes = read_start(file, FILE_BYTES)?;
+    let slots = [0, SLOT_STRIDE_BYTES as usize].map(|from| bytes.get(from..from + SLOT_BYTES));
     let valid = slots.into_iter().flatten().filter_map(|slot| decode(slot, path).ok().flatten());
     Ok(valid.max_by_key(|(sequence, _)| *sequence).map(|(_, checkpoint)| checkpoint.epochs).unwrap_or_default())
 }
@@ -307,10 +330,7 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
 
 /// Decodes one slot; none if it is not valid.
 fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenError> {
-    let (body, mut stored) = slot.split_at(CRC_AT);
-    if stored.get_u32() != crc32c(body) {
-        return Ok(None);
-    }
+    let Some(body) = strip_crc(slot) else { return Ok(None) };
     let (body, mut compaction) = body.split_at(COMPACTION_AT);
     let (mut body, mut identity) = body.split_at(IDENTITY_AT);
     let removal_bytes = &body[REMOVAL_AT..];

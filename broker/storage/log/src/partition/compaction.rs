@@ -73,12 +73,11 @@ pub struct CompactionPlan {
 pub struct Compacted {
     // Dropped in this order: the files go while no other pass can write them.
     pub(super) outcome: Outcome,
-    pub(super) next_dirty: Offset,
     plan: CompactionPlan,
 }
 
 /// What one pass did.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactionPass {
     /// Bytes of the segments that were read, before the pass.
     pub before_bytes: u64,
@@ -193,7 +192,7 @@ impl CompactionPlan {
     pub fn run(self, stop: &AtomicBool) -> Result<Compacted, CompactionError> {
         let (map, next_dirty) = rewrite::map_dirty(&self, stop)?;
         let outcome = rewrite::rewrite(&self, &map, next_dirty, stop)?;
-        Ok(Compacted { outcome, next_dirty, plan: self })
+        Ok(Compacted { outcome, plan: self })
     }
 
     /// The offset after all that it takes.
@@ -213,20 +212,6 @@ impl Compacted {
         let segments = self.plan.state.segments();
         let mut sources = self.outcome.written.iter().flat_map(|written| &written.sources);
         sources.all(|source| segments.iter().any(|segment| Arc::ptr_eq(segment, source)))
-    }
-
-    pub(super) fn pass(&self) -> CompactionPass {
-        let Outcome { before_bytes, after_bytes, before_records, after_records, ref lost, .. } = self.outcome;
-        let is_done = self.next_dirty == self.plan.end();
-        CompactionPass {
-            before_bytes,
-            after_bytes,
-            before_records,
-            after_records,
-            lost: lost.clone(),
-            next_dirty: self.next_dirty,
-            is_done,
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use levada_model::{Offset, RateMeter, Timestamp};
 
 use super::error::ReadError;
 use super::reader::LogReader;
-use super::segment::Segment;
+use super::segment::{Segment, index_holding};
 use super::state::State;
 use crate::StorageError;
 
@@ -93,7 +93,7 @@ impl LogReader {
     /// When `from` is below the log start, or the file system fails.
     pub fn append_times(&self, from: Offset, to: Offset, now: Timestamp) -> Result<(Timestamp, Timestamp), ReadError> {
         self.unless_removed(from, |segments| {
-            let first = segments.partition_point(|segment| segment.base_offset() <= from).saturating_sub(1);
+            let first = index_holding(segments, from);
             let last = segments.partition_point(|segment| segment.base_offset() < to).saturating_sub(1);
             let last_append =
                 if last + 1 < segments.len() { segments[last].facts(self.state())?.last_append } else { now };

@@ -4,7 +4,7 @@
 //! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what is done with a partition that is rejected.
 
 use std::fmt;
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{self, IoSlice};
 
 use bytes::{Buf, BufMut, Bytes};
 use levada_model::{Offset, PartitionIndex, TopicId};
@@ -13,13 +13,14 @@ use uuid::Uuid;
 use super::checkpoint::{CHECKPOINT, Checkpoint};
 use super::error::OpenError;
 use super::listing::{Kind, Listing};
-use super::segment::Segment;
+use super::segment::{Segment, read_header};
 use super::state::State;
-use crate::{Batch, BatchHeader, File, HEADER_BYTES, StorageError, crc32c};
+use crate::checksum::{CRC_BYTES, strip_crc};
+use crate::storage::{open_if_exists, read_start};
+use crate::{Batch, File, StorageError, crc32c};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVID");
 const VERSION: u16 = 1;
-const CRC_BYTES: usize = 4;
 /// Bytes of an [`Origin`]: magic, version, flags, identity, segment, the first batch's CRC, its own CRC.
 const ORIGIN_BYTES: usize = 4 + 2 + 2 + LogIdentity::BYTES + 8 + 4 + CRC_BYTES;
 
@@ -83,10 +84,7 @@ impl Origin {
     /// no valid one is there.
     pub(super) fn parse(bytes: &[u8], base_offset: Offset) -> Option<(Self, &[u8])> {
         let (chunk, rest) = bytes.split_at_checked(ORIGIN_BYTES)?;
-        let (mut body, mut stored) = chunk.split_at(ORIGIN_BYTES - CRC_BYTES);
-        if stored.get_u32() != crc32c(body) {
-            return None;
-        }
+        let mut body = strip_crc(chunk)?;
         let magic = body.get_u32();
         let version = body.get_u16();
         let _flags = body.get_u16();
@@ -99,12 +97,9 @@ impl Origin {
 
 /// The CRC of a segment's first batch; none if that is damaged or missing.
 pub(super) fn first_crc(file: &dyn File) -> io::Result<Option<u32>> {
-    let Some(header) = first_header(file)? else { return Ok(None) };
+    let Some(header) = read_header(file, 0)? else { return Ok(None) };
     // At most as much memory as the file has bytes, even if a damaged header declares more.
-    let length = usize::try_from(file.len()?).unwrap_or(usize::MAX);
-    let mut bytes = vec![0; header.size_bytes.min(length)];
-    let have = file.read_at(&mut bytes, 0)?;
-    bytes.truncate(have);
+    let bytes = read_start(file, file.len()?.min(header.size_bytes as u64))?;
     Ok(Batch::parse(&mut Bytes::from(bytes)).ok().map(|batch| batch.header().crc))
 }
 
@@ -153,7 +148,7 @@ enum FirstBatch {
 }
 
 fn compare_first_crc(file: &dyn File, expected: u32) -> io::Result<FirstBatch> {
-    if first_header(file)?.is_some_and(|header| header.crc == expected) {
+    if read_header(file, 0)?.is_some_and(|header| header.crc == expected) {
         return Ok(FirstBatch::Same);
     }
     let is_other = first_crc(file)?.is_some_and(|crc| crc != expected);
@@ -174,8 +169,8 @@ fn write_origin(state: &State, segment: &Segment) -> Result<(), StorageError> {
     let base = segment.base_offset();
     let Some(origin) = segment.origin(state)? else { return Ok(()) };
     let file = state.storage.open_existing(path).map_err(StorageError::at("open", path))?;
-    let mut rest = vec![0; usize::try_from(file.len().map_err(StorageError::at("measure", path))?).unwrap_or(0)];
-    file.read_at(&mut rest, 0).map_err(StorageError::at("read", path))?;
+    let length = file.len().map_err(StorageError::at("measure", path))?;
+    let rest = read_start(&*file, length).map_err(StorageError::at("read", path))?;
     if Origin::parse(&rest, base).is_some() {
         return Ok(());
     }
@@ -185,19 +180,9 @@ fn write_origin(state: &State, segment: &Segment) -> Result<(), StorageError> {
 
 fn read_origin(state: &State, base: Offset) -> Result<Option<Origin>, StorageError> {
     let path = Kind::Index.path(&state.dir, base);
-    let file = match state.storage.open_existing(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(StorageError::at("open", &path))?,
-    };
-    let mut bytes = [0; ORIGIN_BYTES];
-    let have = file.read_at(&mut bytes, 0).map_err(StorageError::at("read", &path))?;
-    Ok(Origin::parse(&bytes[..have], base).map(|(origin, _)| origin))
-}
-
-fn first_header(file: &dyn File) -> io::Result<Option<BatchHeader>> {
-    let mut head = [0; HEADER_BYTES];
-    let have = file.read_at(&mut head, 0)?;
-    Ok(BatchHeader::parse(&head[..have]).ok())
+    let Some(file) = open_if_exists(&*state.storage, &path)? else { return Ok(None) };
+    let bytes = read_start(&*file, ORIGIN_BYTES as u64).map_err(StorageError::at("read", &path))?;
+    Ok(Origin::parse(&bytes, base).map(|(origin, _)| origin))
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ use super::aborted::{self, AbortedIndex, OpenSet};
 use super::checks::UNCHECKED;
 use super::identity::{LogIdentity, Origin};
 use super::walk::BatchBoundary;
+use crate::checksum::{CRC_BYTES, strip_crc};
+use crate::storage::read_start;
 use crate::{BatchHeader, File, crc32c};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVIX");
@@ -21,7 +23,6 @@ const VERSION: u16 = 1;
 /// Bytes of a chunk before its entries: magic, version, flags, segment, first and last append, count.
 const CHUNK_HEAD_BYTES: usize = 4 + 2 + 2 + 8 + 8 + 8 + 4;
 const ENTRY_BYTES: usize = 16;
-const CRC_BYTES: usize = 4;
 
 /// Consecutive batches of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,9 +71,8 @@ impl Index {
         base_offset: Offset,
         log_bytes: u64,
     ) -> std::io::Result<Self> {
-        let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(0)];
-        let have = file.read_at(&mut bytes, 0)?;
-        let mut left = &bytes[..have];
+        let bytes = read_start(file, file.len()?)?;
+        let mut left = &bytes[..];
         let mut index = Self::default();
         if let Some((origin, rest)) = Origin::parse(left, base_offset) {
             if identity.is_some_and(|identity| identity != origin.identity) {
@@ -249,12 +249,8 @@ impl Index {
             return None;
         }
         let body_bytes = CHUNK_HEAD_BYTES.checked_add(count.checked_mul(ENTRY_BYTES)?)?;
-        let body = bytes.get(..body_bytes)?;
-        let mut stored = bytes.get(body_bytes..body_bytes + CRC_BYTES)?;
-        if stored.get_u32() != crc32c(body) {
-            return None;
-        }
-        let mut entries = &body[CHUNK_HEAD_BYTES..];
+        let (chunk, rest) = bytes.split_at_checked(body_bytes + CRC_BYTES)?;
+        let mut entries = &strip_crc(chunk)?[CHUNK_HEAD_BYTES..];
         let mut stretches: Vec<Stretch> = Vec::with_capacity(count);
         while entries.has_remaining() {
             let offset = base_offset.advance(u64::from(entries.get_u32()));
@@ -281,7 +277,7 @@ impl Index {
         }
         self.stretches.append(&mut stretches);
         self.span = Some(span);
-        Some(&bytes[body_bytes + CRC_BYTES..])
+        Some(rest)
     }
 }
 

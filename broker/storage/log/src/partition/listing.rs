@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use levada_model::Offset;
+use levada_model::{Offset, ordered};
 
 use super::checkpoint::CHECKPOINT;
 
@@ -92,7 +92,7 @@ impl Listing {
         listing.segments.sort_unstable();
         listing.indexes.sort_unstable();
         listing.snapshots.sort_unstable();
-        listing.swaps.sort_unstable_by_key(|swap| swap.base);
+        ordered::sort_by_key(&mut listing.swaps, |swap| swap.base);
         listing
     }
 

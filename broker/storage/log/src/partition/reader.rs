@@ -12,7 +12,7 @@ use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
 use super::aborted::Found;
 use super::error::ReadError;
 use super::recovery;
-use super::segment::Segment;
+use super::segment::{Segment, index_holding};
 use super::state::State;
 use super::types::{AbortedTransaction, Damage, PlantedFaults, ReadChunk};
 use super::walk::{Step, WINDOW_BYTES_MIN, Walk};
@@ -455,8 +455,7 @@ pub(super) fn segment_at(segments: &[Arc<Segment>], offset: Offset) -> Option<&A
 
 /// The segments from the one that holds `from` on, each with its first offset that counts.
 fn from_offset(segments: &[Arc<Segment>], from: Offset) -> impl Iterator<Item = (&Arc<Segment>, Offset)> {
-    let after = segments.partition_point(|segment| segment.base_offset() <= from);
-    let relevant = &segments[after.saturating_sub(1)..];
+    let relevant = &segments[index_holding(segments, from)..];
     relevant.iter().map(move |segment| (segment, segment.base_offset().max(from)))
 }
 

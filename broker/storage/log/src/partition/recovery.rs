@@ -63,11 +63,7 @@ pub(super) fn open(
     trust_clean_marker: bool,
 ) -> Result<(Found, Recovery), OpenError> {
     let listing = list_or_create(state)?;
-    let (mut file, checkpoint) = if listing.has_checkpoint {
-        CheckpointFile::open(&*state.storage, &state.dir)?
-    } else {
-        (CheckpointFile::new(&state.dir), None)
-    };
+    let (mut file, checkpoint) = CheckpointFile::open(state, listing.has_checkpoint)?;
     if let Some(checkpoint) = &checkpoint {
         state.with_compaction(|progress| {
             progress.first_dirty = checkpoint.first_dirty;
@@ -233,7 +229,8 @@ impl Opening<'_> {
             },
             _ => return Ok(None),
         };
-        let segments = self.segments(Extent { bytes: Some(end.position), next_offset: end.offset });
+        let segments =
+            self.segments(&self.listing.segments, Extent { bytes: Some(end.position), next_offset: end.offset });
         let active = segments.last().expect("the listing has the active one").clone();
         let active_file = active.file(self.state)?;
         if active_file.len().map_err(StorageError::at("measure", active.log_path()))? != end.position {
@@ -263,7 +260,7 @@ impl Opening<'_> {
 
         let noted = self.checkpoint.as_ref().map(|checkpoint| checkpoint.epochs.clone()).unwrap_or_default();
         self.state.with_epochs(|epochs| *epochs = noted);
-        let mut segments = self.segments(Extent { bytes: None, next_offset: Offset(u64::MAX) });
+        let mut segments = self.segments(&self.listing.segments, Extent { bytes: None, next_offset: Offset(u64::MAX) });
         if let Some(first) = segments.first().map(|segment| segment.base_offset()).filter(|first| *first > log_start) {
             self.recovery.damage.push(Damage { from: log_start, to: first });
         }
@@ -331,7 +328,8 @@ impl Opening<'_> {
             segments.push(segment);
             self.state.storage.sync_dir(&self.state.dir).map_err(StorageError::at("sync", &self.state.dir))?;
         }
-        let segments: Vec<Arc<Segment>> = self.with_extents(&segments, end);
+        let bases: Vec<_> = segments.iter().map(|segment| segment.base_offset()).collect();
+        let segments = self.segments(&bases, Extent { bytes: Some(end.position), next_offset: end.offset });
         let segment = segments.last().expect("there is one, or one was created").clone();
         self.state.set_segments(segments);
         let (first_append, last_append) = self.append_times(&segment, end)?;
@@ -360,23 +358,10 @@ impl Opening<'_> {
         };
         let checkpoint = Checkpoint {
             recovery_point: end.offset,
-            log_start: self.state.log_start(),
-            clean: false,
             has_unsynced_rolls: !found.unsettled_rolls.is_empty(),
-            active_base: found.active.segment.base_offset(),
-            active_bytes: end.position,
-            first_append,
-            last_append,
-            snapshot,
-            epochs: self.state.epochs(),
-            first_dirty: self.state.compaction().first_dirty,
-            latest_horizon: self.state.compaction().latest_horizon,
-            identity: self.state.identity,
-            first_crc,
             high_watermark: Some(found.high_watermark),
-            dropped_end: Some(self.state.compaction().dropped_end),
-            removal: self.state.compaction().removal,
             damaged_from,
+            ..Checkpoint::of(self.state, &found.active, snapshot)
         };
         if is_new || is_damage_new || self.checkpoint.is_none() || found.checkpoint.is_start_unsure() {
             found.checkpoint.save(&*self.state.storage, &checkpoint)?;
@@ -420,23 +405,10 @@ impl Opening<'_> {
         Ok((noted, None, noted.map_or(SnapshotAt::Unknown, SnapshotAt::Empty)))
     }
 
-    /// The listed segments; each ends where the next begins, the last at `newest`.
-    fn segments(&self, newest: Extent) -> Vec<Arc<Segment>> {
-        let bases = &self.listing.segments;
+    /// The segments that begin at `bases`; each ends where the next begins, the last at `newest`.
+    fn segments(&self, bases: &[Offset], newest: Extent) -> Vec<Arc<Segment>> {
         let ends = bases.iter().skip(1).map(|next| Extent { bytes: None, next_offset: *next }).chain([newest]);
         bases.iter().zip(ends).map(|(base, end)| Arc::new(Segment::new(&self.state.dir, *base, end))).collect()
-    }
-
-    /// The same segments with what is known now: each ends where the next begins, the last at `end`.
-    fn with_extents(&self, segments: &[Arc<Segment>], end: BatchBoundary) -> Vec<Arc<Segment>> {
-        let newest = Extent { bytes: Some(end.position), next_offset: end.offset };
-        let next = segments.iter().skip(1);
-        let ends = next.map(|next| Extent { bytes: None, next_offset: next.base_offset() }).chain([newest]);
-        segments
-            .iter()
-            .zip(ends)
-            .map(|(s, end)| Arc::new(Segment::new(&self.state.dir, s.base_offset(), end)))
-            .collect()
     }
 
     /// First and last append to the active segment, as far as something remembers them.

@@ -12,10 +12,10 @@ use super::checkpoint::{self, CHECKPOINT};
 use super::compaction::may_replace;
 use super::epochs::Epochs;
 use super::listing::{Kind, Listing};
-use super::segment::WALK_WINDOW_BYTES;
+use super::segment::{WALK_WINDOW_BYTES, read_header};
 use super::walk::{BatchBoundary, Step, Walk};
 use crate::storage::open_for_reading;
-use crate::{Batch, BatchHeader, DiskStorage, File, HEADER_BYTES, Storage};
+use crate::{Batch, DiskStorage, File, HEADER_BYTES, Storage};
 
 /// A segment file and the offsets that belong into it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl SegmentScan {
         let length = file.len()?;
         let base = match segment.base_offset {
             Some(base) => Some(base),
-            None => first_offset(&*file)?,
+            None => read_header(&*file, 0)?.map(|header| header.base_offset),
         };
         let start = BatchBoundary { position: 0, offset: base.unwrap_or_default() };
         let end = segment.end.unwrap_or(Offset(u64::MAX));
@@ -200,13 +200,6 @@ impl SegmentScan {
         }
         Ok(true)
     }
-}
-
-/// The offset that a file begins with, where its name has none.
-fn first_offset(file: &dyn File) -> io::Result<Option<Offset>> {
-    let mut head = [0; HEADER_BYTES];
-    let have = file.read_at(&mut head, 0)?;
-    Ok(BatchHeader::parse(&head[..have]).ok().map(|header| header.base_offset))
 }
 
 /// The leader epochs that the checkpoint of a directory knows.

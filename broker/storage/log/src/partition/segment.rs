@@ -4,7 +4,7 @@
 
 mod transactions;
 
-use std::io::{ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -19,6 +19,7 @@ use super::index::{AppendSpan, Index, IndexChunk};
 use super::listing::Kind;
 use super::state::State;
 use super::walk::{BatchBoundary, Step, Walk};
+use crate::storage::open_if_exists;
 use crate::{Batch, BatchHeader, File, HEADER_BYTES, StorageError};
 
 /// Bytes that a walk over a whole segment reads at a time.
@@ -415,10 +416,7 @@ impl Segment {
     }
 
     fn read_index_at(&self, state: &State, path: &Path) -> Result<Index, StorageError> {
-        let file = match state.storage.open_existing(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Index::default()),
-            other => other.map_err(StorageError::at("open", path))?,
-        };
+        let Some(file) = open_if_exists(&*state.storage, path)? else { return Ok(Index::default()) };
         let log_bytes = self.bytes(state)?;
         Index::read(&*file, state.identity, self.base_offset, log_bytes).map_err(StorageError::at("read", path))
     }
@@ -464,10 +462,14 @@ impl Segment {
     /// Whether the log has the header of a batch with that offset there.
     fn is_proven(&self, state: &State, boundary: BatchBoundary) -> Result<bool, StorageError> {
         let file = self.file(state)?;
-        let mut head = [0; HEADER_BYTES];
-        let have = file.read_at(&mut head, boundary.position).map_err(StorageError::at("read", &self.log_path))?;
-        Ok(BatchHeader::parse(&head[..have]).is_ok_and(|header| header.base_offset == boundary.offset))
+        let header = read_header(&*file, boundary.position).map_err(StorageError::at("read", &self.log_path))?;
+        Ok(header.is_some_and(|header| header.base_offset == boundary.offset))
     }
+}
+
+/// The index of the segment that holds an offset, or of the first segment.
+pub(super) fn index_holding(segments: &[Arc<Segment>], offset: Offset) -> usize {
+    segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
 /// Calls `each` with the batches from `from` on and below `to`, and with their positions. Damage is skipped.
@@ -478,7 +480,7 @@ pub(super) fn each_batch(
     to: Offset,
     mut each: impl FnMut(u64, &Batch),
 ) -> Result<(), StorageError> {
-    let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
+    let first = index_holding(segments, from);
     for segment in segments[first..].iter().take_while(|segment| segment.base_offset < to) {
         let start = segment.locate(state, from.max(segment.base_offset))?;
         let mut walk = segment.walk(state, start, WALK_WINDOW_BYTES)?.until(to);
@@ -491,6 +493,13 @@ pub(super) fn each_batch(
         state.note_used(segment);
     }
     Ok(())
+}
+
+/// The batch header at a position, if there is one. The batch is not checked.
+pub(super) fn read_header(file: &dyn File, position: u64) -> io::Result<Option<BatchHeader>> {
+    let mut head = [0; HEADER_BYTES];
+    let have = file.read_at(&mut head, position)?;
+    Ok(BatchHeader::parse(&head[..have]).ok())
 }
 
 /// Writes batches one after another from `position` on; returns how many bytes they are.

@@ -4,7 +4,6 @@
 //! snapshot is due.
 
 use std::collections::VecDeque;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
@@ -13,13 +12,14 @@ use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use super::identity::LogIdentity;
 use super::listing::{Kind, UNFINISHED};
 use super::state::State;
+use crate::checksum::strip_crc;
 use crate::producers::{KeyedAppend, LastRecord, Producer, Producers, Remembered, RememberedMarker};
+use crate::storage::{open_if_exists, read_start};
 use crate::{CoordinatorEpoch, Storage, StorageError, TransactionEnd, crc32c, replace_file};
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVPS");
 /// Version 2 added transactions, version 3 the partition, version 4 the last record of an earlier epoch.
 const VERSIONS: std::ops::RangeInclusive<u16> = 1..=4;
-const CRC_BYTES: usize = 4;
 /// What is written where no transaction is open.
 const NOT_OPEN: i64 = -1;
 /// Whether a producer has a marker, and of which kind.
@@ -58,10 +58,7 @@ impl LogSnapshot {
 
     /// Reads a snapshot; none if the bytes are damaged.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut body, mut stored) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
-        if stored.get_u32() != crc32c(body) {
-            return None;
-        }
+        let mut body = strip_crc(bytes)?;
         let dropped_end = Offset(body.try_get_u64().ok()?);
         let (start, producers) = decode(body, None)?;
         Some(Self { start, producers, dropped_end })
@@ -122,14 +119,9 @@ pub(super) fn unfinished_path(dir: &Path, offset: Offset) -> PathBuf {
 /// Reads the snapshot file of `offset`; none if it is missing, damaged or of another partition.
 pub(super) fn read(state: &State, offset: Offset) -> Result<Option<Producers>, StorageError> {
     let path = Kind::Snapshot.path(&state.dir, offset);
-    let file = match state.storage.open_existing(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(StorageError::at("open", &path))?,
-    };
+    let Some(file) = open_if_exists(&*state.storage, &path)? else { return Ok(None) };
     let len = file.len().map_err(StorageError::at("measure", &path))?;
-    let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
-    let have = file.read_at(&mut bytes, 0).map_err(StorageError::at("read", &path))?;
-    bytes.truncate(have);
+    let bytes = read_start(&*file, len).map_err(StorageError::at("read", &path))?;
     let found = decode(&bytes, state.identity).filter(|(found, _)| *found == offset);
     let producers = found.map(|(_, producers)| producers);
     if producers.is_none() {
@@ -140,10 +132,7 @@ pub(super) fn read(state: &State, offset: Offset) -> Result<Option<Producers>, S
 
 /// The offset of a snapshot and what it holds; none if it is damaged or of another partition.
 fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Producers)> {
-    let (mut body, mut stored) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
-    if stored.get_u32() != crc32c(body) {
-        return None;
-    }
+    let mut body = strip_crc(bytes)?;
     // After a CRC that matches, the getters can only fail for a program that wrote something else: still no panic.
     let magic = body.try_get_u32().ok()?;
     let version = body.try_get_u16().ok()?;

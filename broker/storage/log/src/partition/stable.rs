@@ -12,7 +12,7 @@ use super::aborted::AbortedIndex;
 use super::error::ReadError;
 use super::listing::Listing;
 use super::reader::LogReader;
-use super::segment::{Segment, each_batch};
+use super::segment::{Segment, each_batch, index_holding};
 use super::snapshot;
 use super::state::State;
 use crate::StorageError;
@@ -129,7 +129,7 @@ fn transactions_near(state: &State, segments: &[Arc<Segment>], offset: Offset) -
             return Ok(AbortedIndex::begin(snapshot, producers.open().into_iter().collect()));
         }
     }
-    let holding = segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
+    let holding = index_holding(segments, offset);
     Ok(AbortedIndex::begin(segments[holding].base_offset(), segments[holding].open_before(state)?))
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use levada_model::{Offset, RateMeter, Timestamp};
+use levada_model::{Offset, RateMeter, Timestamp, ordered};
 use parking_lot::{Mutex, RwLock};
 
 use super::checks::CheckTimes;
@@ -350,7 +350,7 @@ impl State {
         }
         tracing::error!(dir = %self.dir.display(), from = %new.from, to = %new.to, "records are lost: their bytes are damaged");
         all.push(new);
-        all.sort_unstable_by_key(|damage| damage.from);
+        ordered::sort_by_key(&mut all, |damage| damage.from);
         let mut merged: Vec<Damage> = Vec::with_capacity(all.len());
         for damage in all.drain(..) {
             match merged.last_mut() {

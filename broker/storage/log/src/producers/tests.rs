@@ -20,8 +20,9 @@ fn judging(now: i64) -> Judging {
     Judging { now: Timestamp(now), expiration_ms: EXPIRATION_MS, continued_since: None, ignore_epoch: false }
 }
 
-fn at(now: i64) -> AppendTimes {
-    AppendTimes { answered: Timestamp(now), counted: Timestamp(now) }
+fn record(producers: &mut Producers, header: &BatchHeader, marker: Option<Marker>, base_offset: Offset, now: i64) {
+    let now = Timestamp(now);
+    producers.record(&BatchHeader { base_offset, max_timestamp: now, ..*header }, marker, now);
 }
 
 fn keyed_append(offset: u64) -> KeyedAppend {
@@ -104,7 +105,7 @@ proptest! {
                 if expired {
                     naive.0.clear();
                 }
-                producers.record(&header, None, Offset(next_offset), at(now));
+                record(&mut producers, &header, None, Offset(next_offset), now);
                 naive.0.push((epoch, sequence, records, Offset(next_offset), now));
                 next_offset += records as u64;
                 right = (i64::from(sequence) + records as i64) % (1 << 31);
@@ -128,7 +129,7 @@ fn ids_derived_from_keys_differ_from_assigned_ids() {
 fn a_key_is_a_repeat_only_with_the_same_digest_and_only_until_it_expires() {
     let mut producers = Producers::default();
     let id = derived_producer_id(99);
-    producers.record(&header(id, 4, 1000, 2), None, Offset(40), at(5));
+    record(&mut producers, &header(id, 4, 1000, 2), None, Offset(40), 5);
     let same = header(id, 4, 1000, 1);
     let other = header(id, 4, 1001, 1);
     let repeat = Verdict::Duplicate { base_offset: Offset(40), timestamp: Timestamp(5) };
@@ -163,11 +164,11 @@ fn a_producer_beyond_the_limit_evicts_the_one_whose_last_append_is_oldest() {
     let most = limits::PRODUCERS_MAX as i64;
     let one = header(ProducerId(0), 0, 0, 1);
     for id in 0..most {
-        producers.record(&BatchHeader { producer_id: Some(ProducerId(id)), ..one }, None, Offset(0), at(id));
+        record(&mut producers, &BatchHeader { producer_id: Some(ProducerId(id)), ..one }, None, Offset(0), id);
     }
     let sequel = BatchHeader { base_sequence: Sequence(1), ..one };
-    producers.record(&sequel, None, Offset(1), at(most));
-    producers.record(&BatchHeader { producer_id: Some(ProducerId(most)), ..one }, None, Offset(2), at(most));
+    record(&mut producers, &sequel, None, Offset(1), most);
+    record(&mut producers, &BatchHeader { producer_id: Some(ProducerId(most)), ..one }, None, Offset(2), most);
     let ids: Vec<_> = producers.producers().map(|(id, _)| id.0).collect();
     assert_eq!(ids.len() as i64, most);
     assert_eq!((ids[0], ids[1]), (0, 2), "it has appended since, so the next one was the oldest");
@@ -204,7 +205,7 @@ fn append(
 ) -> String {
     match producers.check(&header, marker, judging(now)) {
         Ok(Verdict::New) => {
-            producers.record(&header, marker, Offset(*next), at(now));
+            record(producers, &header, marker, Offset(*next), now);
             *next += 1;
             "stored".to_owned()
         }
@@ -257,7 +258,7 @@ fn a_producer_is_not_forgotten_while_its_transaction_is_open() {
     append(&mut producers, &mut next, (transactional(id, 0, 0), None), 0);
     producers.expire(Timestamp(EXPIRATION_MS + 1), EXPIRATION_MS);
     for other in 0..=limits::PRODUCERS_MAX as i64 {
-        producers.record(&header(ProducerId(10 + other), 0, 0, 1), None, Offset(1), at(1));
+        record(&mut producers, &header(ProducerId(10 + other), 0, 0, 1), None, Offset(1), 1);
     }
     assert_eq!(producers.producers().len(), limits::PRODUCERS_MAX);
     let late = EXPIRATION_MS * 10;
@@ -303,7 +304,7 @@ fn producer_state_uses_no_more_memory_than_is_counted() {
         for sequence in 0..6 {
             let producer_id = Some(ProducerId(n.cast_signed()));
             let header = BatchHeader { producer_id, base_sequence: Sequence(sequence), ..one };
-            producers.record(&header, None, Offset(n), at(n.cast_signed()));
+            record(&mut producers, &header, None, Offset(n), n.cast_signed());
         }
     });
     assert!(producer <= PRODUCER_BYTES && 2 * producer > PRODUCER_BYTES, "{producer} bytes, of a producer");
@@ -313,7 +314,7 @@ fn producer_state_uses_no_more_memory_than_is_counted() {
 fn the_sequences_of_a_node_only_have_to_rise() {
     let id = node_producer_id(u64::MAX);
     let mut producers = Producers::default();
-    producers.record(&header(id, 0, 7, 3), None, Offset(4), at(0));
+    record(&mut producers, &header(id, 0, 7, 3), None, Offset(4), 0);
     let verdicts = [6, 7, 8, 99].map(|sequence| producers.check(&header(id, 0, sequence, 3), None, judging(0)).ok());
     let duplicate = Verdict::Duplicate { base_offset: Offset(4), timestamp: Timestamp(0) };
     assert_eq!(verdicts, [None, Some(duplicate), Some(Verdict::New), Some(Verdict::New)]);
@@ -327,7 +328,7 @@ fn the_producers_of_nodes_take_no_memory_from_older_keys() {
     (0..1_000).for_each(|number| producers.insert_key(derived_producer_id(number), keyed_append(number)));
     let bytes_max = producers.used_bytes();
     for number in 1_000..1_200 {
-        producers.record(&header(node_producer_id(number), 0, 0, 1), None, Offset(number), at(1));
+        record(&mut producers, &header(node_producer_id(number), 0, 0, 1), None, Offset(number), 1);
         while producers.used_bytes() > bytes_max && producers.forget_oldest().is_some() {}
     }
     assert_eq!((producers.keys().count(), producers.producers().len()), (1_000, NODE_PRODUCERS_KEPT));

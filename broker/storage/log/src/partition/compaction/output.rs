@@ -14,6 +14,7 @@ use crate::batch::cover;
 use crate::partition::aborted::AbortedIndex;
 use crate::partition::identity::{self, Origin};
 use crate::partition::index::{AppendSpan, Index};
+use crate::partition::listing::Kind;
 use crate::partition::segment::Segment;
 use crate::partition::state::State;
 use crate::partition::types::Damage;
@@ -73,7 +74,7 @@ impl Output {
     /// Begins a segment that starts where `first` does.
     pub(super) fn begin(state: &Arc<State>, first: &Segment) -> Result<Self, StorageError> {
         let base = first.base_offset();
-        let path = swap::cleaned_path(&state.dir, base);
+        let path = Kind::Cleaned.path(&state.dir, base);
         swap::remove_cleaned(state, base)?;
         let file = state.storage.open(&path).map_err(StorageError::at("create", &path))?;
         Ok(Self {
@@ -190,7 +191,7 @@ impl Output {
         }
         self.flush()?;
         self.file.sync_data().map_err(StorageError::at("sync", &self.path))?;
-        let index_path = swap::cleaned_index_path(&self.state.dir, self.base);
+        let index_path = Kind::CleanedIndex.path(&self.state.dir, self.base);
         let index_file = self.state.storage.open(&index_path).map_err(StorageError::at("create", &index_path))?;
         let span = self.span.expect("it has a source");
         let sources = std::mem::take(&mut self.sources);

@@ -12,7 +12,7 @@ use levada_model::{Offset, ProducerId, Timestamp};
 
 use super::map::OffsetMap;
 use super::output::{Output, Written};
-use super::{CompactionError, CompactionPlan, Removal};
+use super::{CompactionError, CompactionPass, CompactionPlan, Removal};
 use crate::batch::{UnpackedBatch, emptied};
 use crate::partition::reader::aborted_in;
 use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
@@ -24,16 +24,11 @@ use crate::{Batch, BatchHeader, RecordsError, StorageError};
 #[derive(Default)]
 pub(in crate::partition) struct Outcome {
     pub(in crate::partition) written: Vec<Written>,
-    pub(super) before_bytes: u64,
-    pub(super) after_bytes: u64,
-    pub(super) before_records: u64,
-    pub(super) after_records: u64,
+    pub(in crate::partition) pass: CompactionPass,
     pub(in crate::partition) latest_horizon: Option<Timestamp>,
     /// The offset after the last tombstone or marker that was removed because its time is over.
     pub(in crate::partition) dropped_end: Offset,
     pub(in crate::partition) removal: Removal,
-    /// Damage that was given up, ascending.
-    pub(in crate::partition) lost: Vec<Damage>,
 }
 
 /// Maps the dirty keys. Returns where the map ends, since not all keys may fit.
@@ -49,7 +44,7 @@ pub(super) fn map_dirty(plan: &CompactionPlan, stop: &AtomicBool) -> Result<(Off
             };
             let mut is_full = false;
             let header = batch.header();
-            if header.next_offset() <= plan.first_dirty || !has_records(header) || aborted.holds(plan, header)? {
+            if header.next_offset() <= plan.first_dirty || !header.has_records() || aborted.holds(plan, header)? {
                 return Ok(true);
             }
             let read = UnpackedBatch::of(&batch).and_then(|records| {
@@ -83,9 +78,10 @@ pub(super) fn rewrite(
     covered: Offset,
     stop: &AtomicBool,
 ) -> Result<Outcome, CompactionError> {
-    let outcome = Outcome::default();
+    let pass = CompactionPass { next_dirty: covered, is_done: covered == plan.end(), ..CompactionPass::default() };
+    let outcome = Outcome { pass, ..Outcome::default() };
     let aborted = Aborted::default();
-    let remaining = Remaining::default();
+    let remaining = HashSet::new();
     let replacements = Replacements::default();
     let mut rewrite = Rewrite { plan, map, covered, outcome, aborted, remaining, replacements, kept: Vec::new() };
     let mut output: Option<Output> = None;
@@ -135,7 +131,9 @@ struct Rewrite<'a> {
     outcome: Outcome,
     /// Of the current segment.
     aborted: Aborted,
-    remaining: Remaining,
+    /// The producers whose transactions have records left after their last marker. If only the header of a batch stays,
+    /// its marker is remembered together with it.
+    remaining: HashSet<ProducerId>,
     replacements: Replacements,
     /// Which records of the current batch stay.
     kept: Vec<bool>,
@@ -146,8 +144,8 @@ impl Rewrite<'_> {
         let Some(output) = output else { return Ok(()) };
         let source_bytes = output.source_bytes();
         let written = output.finish()?;
-        self.outcome.before_bytes += source_bytes;
-        self.outcome.after_bytes += written.as_ref().map_or(source_bytes, |written| written.bytes);
+        self.outcome.pass.before_bytes += source_bytes;
+        self.outcome.pass.after_bytes += written.as_ref().map_or(source_bytes, |written| written.bytes);
         self.outcome.written.extend(written);
         Ok(())
     }
@@ -156,9 +154,9 @@ impl Rewrite<'_> {
     fn damage(&mut self, damage: Damage, out: &mut Output) -> Result<(), CompactionError> {
         let is_lost = self.plan.check_damage(damage)?;
         if is_lost {
-            match self.outcome.lost.last_mut() {
+            match self.outcome.pass.lost.last_mut() {
                 Some(last) if last.to == damage.from => last.to = damage.to,
-                _ => self.outcome.lost.push(damage),
+                _ => self.outcome.pass.lost.push(damage),
             }
         }
         Ok(out.cover_damage(damage, is_lost)?)
@@ -190,15 +188,17 @@ impl Rewrite<'_> {
         let records = UnpackedBatch::of(batch).map_err(|error| unreadable(header, &error))?;
         let has_tombstones = self.judge(batch, &records)?;
         let kept = self.kept.iter().filter(|kept| **kept).count();
-        self.outcome.before_records += self.kept.len() as u64;
-        self.outcome.after_records += kept as u64;
+        self.outcome.pass.before_records += self.kept.len() as u64;
+        self.outcome.pass.after_records += kept as u64;
         if kept == 0 && !self.is_remembered(header) {
             return Ok(out.drop_batch(header)?);
         }
         if kept == 0 {
             return Ok(out.replace(&emptied(header))?);
         }
-        self.remaining.note(header);
+        if header.is_transactional() {
+            self.remaining.extend(header.producer_id);
+        }
         let horizon = self.new_horizon(header, has_tombstones);
         if has_tombstones {
             self.outcome.latest_horizon = self.outcome.latest_horizon.max(horizon.or(self.horizon_ahead(header)));
@@ -216,7 +216,7 @@ impl Rewrite<'_> {
         let header = batch.header();
         let now = self.plan.now.earliest;
         let Some(id) = header.producer_id else { return Ok(out.keep(batch)?) };
-        if batch.control().is_none() || self.remaining.end(id) {
+        if batch.control().is_none() || self.remaining.remove(&id) {
             return Ok(out.keep(batch)?);
         }
         match header.delete_horizon() {
@@ -319,10 +319,6 @@ struct Replacements {
     latest: Timestamp,
 }
 
-/// Whose transactions have a batch left below, after their last marker.
-#[derive(Default)]
-struct Remaining(HashSet<ProducerId>);
-
 impl Aborted {
     /// Those of a segment that ends at or below the last stable offset, wherever their markers are.
     fn of(plan: &CompactionPlan, segment: &Arc<Segment>) -> Result<Self, StorageError> {
@@ -349,20 +345,6 @@ impl Aborted {
     }
 }
 
-impl Remaining {
-    /// Notes that records of a batch stay. If only its header stays, its marker is remembered together with it.
-    fn note(&mut self, header: &BatchHeader) {
-        if header.is_transactional() {
-            self.0.extend(header.producer_id);
-        }
-    }
-
-    /// Whether the transaction that a marker ends has a batch left.
-    fn end(&mut self, producer_id: ProducerId) -> bool {
-        self.0.remove(&producer_id)
-    }
-}
-
 /// Calls `each` with the batches of a segment and the damage between them, until it returns false.
 fn each_step(
     plan: &CompactionPlan,
@@ -382,10 +364,6 @@ fn each_step(
         }
     }
     Ok(())
-}
-
-fn has_records(header: &BatchHeader) -> bool {
-    header.record_count > 0 && !header.is_control()
 }
 
 /// The offsets of a batch whose records were valid when they were stored, and cannot be read now.

@@ -4,7 +4,7 @@
 //! after the whole new segment was read. Steps and reasons: `broker/docs/internals/formats/log-directory.md`.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use levada_model::Offset;
@@ -17,25 +17,15 @@ use crate::partition::state::State;
 use crate::partition::walk::{BatchBoundary, Step, Walk};
 use crate::{File, Storage, StorageError};
 
-/// Where a pass writes the segment that begins at `base`.
-pub(super) fn cleaned_path(dir: &Path, base: Offset) -> PathBuf {
-    Kind::Cleaned.path(dir, base)
-}
-
-/// Where a pass writes the index of that segment.
-pub(super) fn cleaned_index_path(dir: &Path, base: Offset) -> PathBuf {
-    Kind::CleanedIndex.path(dir, base)
-}
-
 /// Removes what a pass wrote, if there is something.
 pub(super) fn remove_cleaned(state: &State, base: Offset) -> Result<(), StorageError> {
-    recovery::remove(&*state.storage, &cleaned_path(&state.dir, base))?;
-    recovery::remove(&*state.storage, &cleaned_index_path(&state.dir, base))
+    recovery::remove(&*state.storage, &Kind::Cleaned.path(&state.dir, base))?;
+    recovery::remove(&*state.storage, &Kind::CleanedIndex.path(&state.dir, base))
 }
 
 /// From here on the new segment counts.
 pub(in crate::partition) fn commit(storage: &dyn Storage, dir: &Path, swap: Swap) -> Result<(), StorageError> {
-    rename(storage, &cleaned_path(dir, swap.base), &swap.path(dir))?;
+    rename(storage, &Kind::Cleaned.path(dir, swap.base), &swap.path(dir))?;
     sync_dir(storage, dir)
 }
 

@@ -7,7 +7,8 @@ use bytes::{Buf, BufMut, Bytes};
 use levada_model::Offset;
 
 use super::{JOURNAL_BYTES_MAX, NewEntry};
-use crate::storage::open_for_reading;
+use crate::checksum::{CRC_BYTES, strip_crc};
+use crate::storage::{open_for_reading, read_start};
 use crate::{File, LogIdentity, OpenError, StorageError, crc32c};
 
 /// The two slots with the generation, in blocks of their own.
@@ -20,7 +21,6 @@ const VERSION: u16 = 1;
 const SLOT_BYTES: usize = 4 + 2 + 2 + 8 + CRC_BYTES;
 /// Generation, length, synced end, identity, segment, position, next offset.
 const HEAD_BYTES: usize = 8 + 4 + 8 + LogIdentity::BYTES + 8 + 8 + 8;
-const CRC_BYTES: usize = 4;
 /// Entries begin at multiples of this, so the search for one is short.
 const ALIGNMENT: usize = 8;
 
@@ -70,9 +70,7 @@ impl JournalContents {
     pub(super) fn of(file: &dyn File, path: &Path) -> Result<Self, OpenError> {
         // No append is as large as a journal, so what lies beyond this was not written here.
         let length = file.len().map_err(StorageError::at("measure", path))?.min(2 * JOURNAL_BYTES_MAX);
-        let mut bytes = vec![0; usize::try_from(length).expect("it is limited")];
-        let have = file.read_at(&mut bytes, 0).map_err(StorageError::at("read", path))?;
-        bytes.truncate(have);
+        let bytes = read_start(file, length).map_err(StorageError::at("read", path))?;
         let slots = SLOTS_AT.map(|at| bytes.get(at as usize..).and_then(parse_slot));
         match slots.iter().enumerate().find_map(|(slot, found)| Some((slot, (*found)?))) {
             Some((valid_slot, (VERSION, generation))) => Ok(Self { valid_slot, ..scan(&bytes.into(), generation) }),
@@ -153,15 +151,9 @@ fn end_entry(bytes: &mut Vec<u8>, start: usize, length: usize) {
     bytes.put_u32(crc32c(&bytes[start..]));
 }
 
-/// The first `size_bytes` without the CRC at their end, if that is right.
-fn checked(bytes: &[u8], size_bytes: usize) -> Option<&[u8]> {
-    let (body, mut stored) = bytes.get(..size_bytes)?.split_at(size_bytes - CRC_BYTES);
-    (stored.get_u32() == crc32c(body)).then_some(body)
-}
-
 /// The version and the generation.
 fn parse_slot(bytes: &[u8]) -> Option<(u16, u64)> {
-    let mut body = checked(bytes, SLOT_BYTES)?;
+    let mut body = strip_crc(bytes.get(..SLOT_BYTES)?)?;
     let magic = body.get_u32();
     let version = body.get_u16();
     let _flags = body.get_u16();
@@ -172,7 +164,7 @@ fn parse_slot(bytes: &[u8]) -> Option<(u16, u64)> {
 fn parse_entry(file: &Bytes, at: usize) -> Option<Parsed> {
     let length = file.get(at + 8..at + 12)?.get_u32() as usize;
     let size_bytes = entry_bytes(length);
-    let mut head = &checked(&file[at..], size_bytes)?[12..];
+    let mut head = &strip_crc(file[at..].get(..size_bytes)?)?[12..];
     let synced_end = head.get_u64();
     let entry = LogIdentity::take(&mut head).map(|log| JournalEntry {
         log,

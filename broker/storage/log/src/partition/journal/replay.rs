@@ -70,8 +70,7 @@ pub(super) fn find_log(
 pub(super) fn restore(state: &State, listing: &Listing, entries: &[&JournalEntry]) -> Result<(), OpenError> {
     let storage = &*state.storage;
     let dir = &state.dir;
-    let (mut checkpoint_file, checkpoint) =
-        if listing.has_checkpoint { CheckpointFile::open(storage, dir)? } else { (CheckpointFile::new(dir), None) };
+    let (mut checkpoint_file, checkpoint) = CheckpointFile::open(state, listing.has_checkpoint)?;
     identity::check(state, listing, checkpoint.as_ref())?;
     // A segment before the newest one was synced by its roll. Retention may have removed it, and compaction replaced
     // it.

@@ -8,11 +8,11 @@ use levada_model::{Offset, Timestamp};
 
 use super::{Opening, remove};
 use crate::partition::checkpoint::{Checkpoint, CheckpointFile};
-use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
+use crate::partition::segment::{Segment, WALK_WINDOW_BYTES, index_holding};
 use crate::partition::snapshot;
 use crate::partition::state::OPEN_SEGMENTS_MAX;
 use crate::partition::walk::{BatchBoundary, Step, Walk};
-use crate::producers::{AppendTimes, Producers};
+use crate::producers::Producers;
 use crate::{Batch, File, StorageError};
 
 /// With less free space, a recovery frees the zeros that were written ahead. The start itself may need that space.
@@ -61,8 +61,8 @@ impl Opening<'_> {
         recovery_point: Offset,
         replay: &mut Replay,
     ) -> Result<Tail, StorageError> {
-        let mut last = holding(segments, recovery_point);
-        for (place, segment) in segments[..last].iter().enumerate().skip(holding(segments, scan_from)) {
+        let mut last = index_holding(segments, recovery_point);
+        for (place, segment) in segments[..last].iter().enumerate().skip(index_holding(segments, scan_from)) {
             let mut walk = self.walk_from(segment, scan_from)?;
             self.scan_below(segment, &mut walk, replay)?;
             self.pass_roll(&segments[place + 1..], replay);
@@ -202,8 +202,7 @@ impl Replay {
         let header = batch.header();
         if header.base_offset >= self.from {
             // When it was appended is not known. Counting from now forgets no one too early.
-            let times = AppendTimes { answered: header.max_timestamp, counted: self.now };
-            self.producers.record(header, batch.control(), header.base_offset, times);
+            self.producers.record(header, batch.control(), self.now);
         }
     }
 }
@@ -225,9 +224,4 @@ fn bytes_without_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<u64> {
         position += have as u64;
     }
     Ok(last - from)
-}
-
-/// The place of the segment that holds an offset, or of the first one.
-fn holding(segments: &[Arc<Segment>], offset: Offset) -> usize {
-    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use levada_model::{LeaderEpoch, Offset, TimeRange, Timestamp, limits};
 
 use super::{Group, PartitionLog, Roll};
-use crate::batch::cover;
 use crate::partition::error::AppendError;
 use crate::partition::stable::EndedTransaction;
 use crate::partition::types::{Append, AppendNumbers, Appended};
 use crate::partition::walk::BatchBoundary;
-use crate::producers::{AppendTimes, Judging, Verdict, is_derived};
+use crate::producers::{Judging, Verdict, is_derived};
 use crate::{Batch, Marker, SequenceCheck, StorageError};
 
 impl PartitionLog {
@@ -103,15 +102,11 @@ impl PartitionLog {
         }
         let next_offset = self.staged_end.offset;
         let header = *batch.header();
-        let is_cover = header.record_count == 0 && header.producer_id.is_none();
-        let batch = match header.base_offset {
-            base_offset if base_offset == next_offset => batch,
-            base_offset if is_cover && base_offset < next_offset && next_offset < header.next_offset() => {
-                let last_offset_delta =
-                    u32::try_from(header.last_offset().0 - next_offset.0).expect("less than before");
-                cover(next_offset, last_offset_delta, header.leader_epoch, header.is_lost())
-            }
-            _ => return Err(AppendError::OffsetMismatch { next_offset }),
+        let batch = if header.base_offset == next_offset {
+            batch
+        } else {
+            let rest = if header.producer_id.is_none() { batch.cover_from(next_offset) } else { None };
+            rest.ok_or(AppendError::OffsetMismatch { next_offset })?
         };
         self.begin_epoch(header.leader_epoch, next_offset)?;
         self.stage_checked(batch.clone(), batch.control(), now);
@@ -157,8 +152,7 @@ impl PartitionLog {
         }
         if let Some(id) = header.producer_id {
             let open_since = self.producers.open_since(id);
-            let times = AppendTimes { answered: header.max_timestamp, counted: now };
-            self.producers.record(&header, marker, header.base_offset, times);
+            self.producers.record(&header, marker, now);
             let ended = match open_since {
                 Some(first_offset) if self.producers.open_since(id) != open_since => {
                     Some(EndedTransaction { first_offset, marker_offset: header.base_offset })

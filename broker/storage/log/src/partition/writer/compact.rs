@@ -131,14 +131,14 @@ impl PartitionLog {
                 log.install(written)?;
             }
             log.state.with_compaction(|progress| {
-                progress.first_dirty = compacted.next_dirty;
+                progress.first_dirty = compacted.outcome.pass.next_dirty;
                 progress.latest_horizon = compacted.outcome.latest_horizon;
-                progress.is_unfinished = !compacted.pass().is_done;
+                progress.is_unfinished = !compacted.outcome.pass.is_done;
             });
-            log.state.forget_damage(&compacted.outcome.lost);
+            log.state.forget_damage(&compacted.outcome.pass.lost);
             log.save_checkpoint()
         })?;
-        Ok(Some(compacted.pass()))
+        Ok(Some(compacted.outcome.pass.clone()))
     }
 
     /// Notes durably what copied batches lack: tombstones or markers below `dropped_end`, and the records of `removal`.

@@ -16,10 +16,10 @@ use crate::partition::error::{OpenError, ReadError};
 use crate::partition::identity;
 use crate::partition::listing::{Kind, UNFINISHED};
 use crate::partition::recovery;
-use crate::partition::segment::{Extent, Segment, WALK_WINDOW_BYTES, each_batch};
+use crate::partition::segment::{Extent, Segment, WALK_WINDOW_BYTES, each_batch, index_holding};
 use crate::partition::snapshot::{self, LogSnapshot};
 use crate::partition::walk::BatchBoundary;
-use crate::producers::{AppendTimes, Producers};
+use crate::producers::Producers;
 use crate::storage::replace_file_with;
 use crate::{File, StorageError};
 
@@ -111,9 +111,7 @@ impl PartitionLog {
             }
         }
         each_batch(&self.state, &self.state.segments(), from, end, |_, batch| {
-            let header = batch.header();
-            let times = AppendTimes { answered: header.max_timestamp, counted: self.active.last_append };
-            producers.record(header, batch.control(), header.base_offset, times);
+            producers.record(batch.header(), batch.control(), self.active.last_append);
         })?;
         Ok(producers)
     }
@@ -130,7 +128,7 @@ impl PartitionLog {
     /// Cuts the log at `end`, which lies in it, or at the begin of the batch that holds it.
     fn cut(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
         let segments = self.state.segments();
-        let last = segments.partition_point(|segment| segment.base_offset() <= end).saturating_sub(1);
+        let last = index_holding(&segments, end);
         let segment = &segments[last];
         let newer = &segments[last + 1..];
         let end = segment.boundary(&self.state, end)?;

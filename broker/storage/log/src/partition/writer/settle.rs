@@ -342,30 +342,15 @@ impl PartitionLog {
     }
 
     pub(super) fn checkpoint_now(&self, clean: bool) -> Checkpoint {
-        let compaction = self.state.compaction();
-        let synced_end = self.state.synced_end();
+        let now = Checkpoint::of(&self.state, &self.active, self.snapshot);
         Checkpoint {
-            recovery_point: synced_end,
-            log_start: self.state.log_start(),
             clean,
             has_unsynced_rolls: !clean
                 && !self.state.plants.roll_untagged
                 && (self.may_roll_unsynced || self.unsettled_segments().next().is_some()),
-            active_base: self.active.segment.base_offset(),
-            active_bytes: self.active.end.position,
-            first_append: self.active.first_append,
-            last_append: self.active.last_append,
-            snapshot: self.snapshot,
-            epochs: self.state.epochs(),
-            first_dirty: compaction.first_dirty,
-            latest_horizon: compaction.latest_horizon,
-            identity: self.state.identity,
             // An unsynced batch may be lost, so the segment cannot be recognised by it.
-            first_crc: if synced_end > self.active.segment.base_offset() { self.active.first_crc } else { None },
-            high_watermark: Some(self.state.high_watermark()),
-            dropped_end: Some(compaction.dropped_end),
-            removal: compaction.removal,
-            damaged_from: self.state.damage().first().map(|damage| damage.from),
+            first_crc: if now.recovery_point > now.active_base { now.first_crc } else { None },
+            ..now
         }
     }
 
