@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::try_join_all;
 use levada_engine::EngineHandle;
 use levada_iceberg::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_metadata::{Image, TableCommit, TableRow};
 use levada_model::{CollectTree, Offset, Principal, Timestamp, TopicId, in_background};
-use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
+use levada_object_store::{Store, StoreError, names, with_retries};
 use levada_threads::{CpuWork, boxed, join_all, random_id, run_for};
 use tokio::time::{Instant, sleep_until};
 
@@ -85,7 +85,7 @@ pub async fn reached(
 /// If the store fails, or the file is missing or damaged.
 #[boxed]
 pub async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<u64>)>, StoreError> {
-    let content = with_retries(&|| Box::pin(store.get(key))).await?;
+    let content = with_retries(TRIES_MAX, || store.get(key)).await?;
     let path = key.to_owned();
     compute(&Principal::broker(), move || references(&path, &content)).await.map_err(|error| match error {
         TableError::Damaged { cause, .. } => store.damaged(key, cause),
@@ -196,27 +196,13 @@ impl Folder {
 
     pub(crate) async fn put(&self, path: &str, content: Bytes) -> Result<(), StoreError> {
         let key = self.key(path);
-        with_retries(&|| Box::pin(self.store.put(&key, content.clone()))).await
+        with_retries(TRIES_MAX, || self.store.put(&key, content.clone())).await
     }
 
     async fn get(&self, path: &str) -> Result<Bytes, StoreError> {
         let key = self.key(path);
-        with_retries(&|| Box::pin(self.store.get(&key))).await
+        with_retries(TRIES_MAX, || self.store.get(&key)).await
     }
-}
-
-type StoreCall<'a, T> = dyn Fn() -> BoxFuture<'a, Result<T, StoreError>> + Sync + 'a;
-
-async fn with_retries<T>(call: &StoreCall<'_, T>) -> Result<T, StoreError> {
-    let mut backoff = STORE_BACKOFF;
-    for _ in 1..TRIES_MAX {
-        match call().await {
-            Err(error) if !error.is_damage() => {}
-            result => return result,
-        }
-        pause(backoff.next_wait()).await;
-    }
-    call().await
 }
 
 pub(crate) async fn pause(wait: Duration) {

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::Backoff;
+use levada_model::{Backoff, ordered};
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::backend::{Backend, Failure, Listed};
 use crate::error::StoreError;
@@ -144,13 +144,13 @@ impl Client {
 
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<Listed>, StoreError> {
         let mut listed = self.note(Direction::Read, directory, self.backend.list(directory).await)?;
-        listed.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        ordered::sort_by(&mut listed, |one, other| one.key.cmp(&other.key));
         Ok(listed)
     }
 
     pub(crate) async fn list_directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
         let mut names = self.note(Direction::Read, directory, self.backend.list_directories(directory).await)?;
-        names.sort_unstable();
+        ordered::sort(&mut names);
         Ok(names)
     }
 
@@ -176,5 +176,23 @@ impl Client {
         let value = result.map_err(|failure| self.fail(direction, path, failure.cause))?;
         self.state.lock().failures[direction as usize] = None;
         Ok(value)
+    }
+}
+
+/// Makes a call up to `tries` times while the store is unavailable. A missing or damaged object is not tried again.
+///
+/// # Errors
+/// The error of the last try.
+pub async fn with_retries<T, F>(tries: u32, call: impl Fn() -> F) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    let mut failures = 0;
+    loop {
+        match call().await {
+            Err(error) if !error.is_damage() && failures + 1 < tries => failures += 1,
+            result => return result,
+        }
+        sleep_until(Instant::now() + STORE_BACKOFF.wait_after(failures)).await;
     }
 }

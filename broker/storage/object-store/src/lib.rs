@@ -25,7 +25,7 @@ mod transfers;
 mod url;
 
 pub use backend::Listed;
-pub use client::{STORE_BACKOFF, Sighting, Sightings, StoreStats};
+pub use client::{STORE_BACKOFF, Sighting, Sightings, StoreStats, with_retries};
 pub use error::{OptionsError, StoreError};
 pub use manifest::Entry;
 pub use object::{ObjectBuilder, ObjectFacts};

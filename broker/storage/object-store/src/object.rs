@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use levada_log::{AbortedTransaction, Batch, BatchHeader, crc32c};
+use levada_log::{AbortedTransaction, Batch, crc32c};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +98,7 @@ impl ObjectBuilder {
             largest_timestamp: NO_TIMESTAMP,
             bytes: Vec::with_capacity(BLOCK_BYTES as usize),
         });
-        if has_records(header) {
+        if header.has_records() {
             open.largest_timestamp = open.largest_timestamp.max(header.max_timestamp);
         }
         open.bytes.reserve_exact(header.size_bytes);
@@ -220,9 +220,4 @@ impl Footer {
         let begun = self.aborted.iter().filter(|aborted| aborted.first_offset < offsets.end);
         begun.filter(|aborted| aborted.last_offset >= offsets.start).copied().collect()
     }
-}
-
-/// Whether a batch has records of a client. Only these count in searches by time.
-pub(crate) fn has_records(header: &BatchHeader) -> bool {
-    header.record_count > 0 && !header.is_control()
 }

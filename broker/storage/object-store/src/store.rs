@@ -11,11 +11,10 @@ use bytes::Bytes;
 use levada_model::{StoreId, Timestamp};
 use levada_threads::{boxed, run_blocking};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep_until};
 
 use crate::backend::{Backend, Listed};
 use crate::cache::Cache;
-use crate::client::{Client, Direction, STORE_BACKOFF, Sighting, Sightings, StoreStats};
+use crate::client::{Client, Direction, Sighting, Sightings, StoreStats, with_retries};
 use crate::error::{OptionsError, StoreError};
 use crate::library::Library;
 use crate::options::StoreOptions;
@@ -170,13 +169,8 @@ impl Store {
     /// As [`check`](Self::check).
     #[boxed]
     pub async fn confirm(&self) -> Result<(), StoreError> {
-        for tries in 1..CONFIRM_TRIES {
-            if let Ok(marker) = self.client().get(&self.path_of(MARKER), None).await {
-                return self.check_marker(marker);
-            }
-            sleep_until(Instant::now() + STORE_BACKOFF.wait_after(tries)).await;
-        }
-        self.check().await
+        let path = self.path_of(MARKER);
+        self.check_marker(with_retries(CONFIRM_TRIES, || self.client().get(&path, None)).await?)
     }
 
     fn check_marker(&self, marker: Option<Bytes>) -> Result<(), StoreError> {

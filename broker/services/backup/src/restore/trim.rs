@@ -7,8 +7,7 @@ use std::ops::Range;
 
 use levada_metadata::TierRow;
 use levada_model::{Offset, PartitionIndex, TopicId};
-use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, Store, StoreError, Tier};
-use levada_threads::run_blocking;
+use levada_object_store::{Entry, Store, StoreError, Tier};
 
 use crate::fit::Fit;
 
@@ -54,18 +53,8 @@ impl Trim {
         if last.end > end {
             let mut chunk = tier.download(&last).await?;
             chunk.aborted.retain(|aborted| aborted.first_offset < end);
-            let object = run_blocking(move || {
-                let mut object = ObjectBuilder::default();
-                chunk
-                    .batches
-                    .iter()
-                    .filter(|batch| batch.header().base_offset < end)
-                    .for_each(|batch| object.push(batch));
-                object
-            });
-            let facts =
-                ObjectFacts { aborted: chunk.aborted, first_append: last.first_append, last_append: last.last_append };
-            last = tier.put_object(version, object.await, facts).await?;
+            chunk.batches.retain(|batch| batch.header().base_offset < end);
+            last = tier.put_copy(version, &last, chunk).await?;
         }
         let Some(all) = tier.put_manifest(version, self.row.manifest.as_deref(), start, vec![last]).await? else {
             return Ok(empty);

@@ -8,10 +8,9 @@ use levada_engine::RestoredLogs;
 use levada_log::{Batch, ReadChunk};
 use levada_metadata::{RestoredPartition, TierRow};
 use levada_model::{LeaderEpoch, MemoryBudget, Offset, PartitionIndex, Timestamp, TopicId};
-use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, STORE_BACKOFF, Store, StoreError, Tier};
+use levada_object_store::{Entry, Store, StoreError, Tier, with_retries};
 use levada_threads::{boxed, join_all, run_blocking};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::sleep;
 
 use super::RestoreTopicError;
 use super::source::Source;
@@ -101,9 +100,9 @@ impl<'a> TopicCopy<'a> {
     /// None are left if a bad manifest is skipped, and their footers do not show which they are.
     async fn list_objects(&self, from: &Tier, index: PartitionIndex) -> Result<Vec<Entry>, RestoreTopicError> {
         let facts = self.source.row(index).and_then(|row| manifest_facts(row, self.now)).expect("it has offsets");
-        match self.unless_skipped(retry(|| from.objects(&facts.name)).await)? {
+        match self.unless_skipped(with_retries(TRIES, || from.objects(&facts.name)).await)? {
             Some(objects) => Ok(objects),
-            None => Ok(retry(|| from.find_listed(&facts)).await?.unwrap_or_default()),
+            None => Ok(with_retries(TRIES, || from.find_listed(&facts)).await?.unwrap_or_default()),
         }
     }
 
@@ -120,10 +119,11 @@ impl<'a> TopicCopy<'a> {
         for object in objects {
             let _memory = self.reserve_memory(object).await;
             let chunk = self.read(from, object, copied).await?;
-            added.push(retry(|| put_object(&to, object, &chunk)).await?);
+            added.push(with_retries(TRIES, || to.put_copy(0, object, chunk.clone())).await?);
         }
-        let all =
-            retry(|| to.put_manifest(0, None, start, added.clone())).await?.expect("an object ends above the start");
+        let all = with_retries(TRIES, || to.put_manifest(0, None, start, added.clone()))
+            .await?
+            .expect("an object ends above the start");
         // The epoch of a gap is a guess.
         let ends_lost = copied.lost.last().is_some_and(|lost| lost.end == all.end);
         let last_epoch = if ends_lost { None } else { self.source.row(copied.index).and_then(|row| row.last_epoch) };
@@ -170,7 +170,7 @@ impl<'a> TopicCopy<'a> {
         object: &Entry,
         copied: &mut CopiedPartition,
     ) -> Result<ReadChunk, RestoreTopicError> {
-        if let Some(chunk) = self.unless_skipped(retry(|| from.download(object)).await)? {
+        if let Some(chunk) = self.unless_skipped(with_retries(TRIES, || from.download(object)).await)? {
             return Ok(chunk);
         }
         copied.lost.push(object.base.max(copied.offsets.start)..object.end);
@@ -192,29 +192,4 @@ impl<'a> TopicCopy<'a> {
             read => Ok(Some(read?)),
         }
     }
-}
-
-/// Writes the batches of an object as a new object, with the same times.
-async fn put_object(to: &Tier, old: &Entry, chunk: &ReadChunk) -> Result<Entry, StoreError> {
-    let batches = chunk.batches.clone();
-    let built = run_blocking(move || {
-        let mut object = ObjectBuilder::default();
-        batches.iter().for_each(|batch| object.push(batch));
-        object
-    });
-    let facts =
-        ObjectFacts { aborted: chunk.aborted.clone(), first_append: old.first_append, last_append: old.last_append };
-    to.put_object(0, built.await, facts).await
-}
-
-#[expect(clippy::disallowed_methods, reason = "the backoff between tries")]
-async fn retry<T, F: Future<Output = Result<T, StoreError>>>(call: impl Fn() -> F) -> Result<T, StoreError> {
-    for failures in 1..TRIES {
-        match call().await {
-            Err(error) if !error.is_damage() => {}
-            result => return result,
-        }
-        sleep(STORE_BACKOFF.wait_after(failures)).await;
-    }
-    call().await
 }

@@ -126,8 +126,7 @@ impl ColdBatches {
     }
 
     fn gather(&self, max_bytes: usize, bound: Offset, is_wanted: fn(&BatchHeader) -> bool) -> ReadChunk {
-        let mut chunk =
-            ReadChunk { batches: Vec::new(), gaps: Vec::new(), next_offset: self.from, aborted: Vec::new() };
+        let mut chunk = ReadChunk::empty_at(self.from);
         let mut bytes = 0;
         for (key, batches) in &self.blocks {
             let first = batches.partition_point(|batch| batch.header().next_offset() <= self.from);

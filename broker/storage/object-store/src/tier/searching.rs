@@ -10,7 +10,6 @@ use levada_threads::{CpuWork, boxed, run_for};
 use super::{Object, Tier};
 use crate::error::StoreError;
 use crate::manifest::Entry;
-use crate::object::has_records;
 
 /// The offset and timestamp of a record.
 type Stamp = (Offset, Timestamp);
@@ -120,7 +119,7 @@ impl Search {
     fn find_in(&self, batches: &[Batch], aborted: &[AbortedTransaction]) -> Option<Stamp> {
         batches.iter().find_map(|batch| {
             let header = batch.header();
-            let counts = has_records(header)
+            let counts = header.has_records()
                 && self.may_be_among(header.base_offset..header.next_offset(), header.max_timestamp)
                 && !aborted.iter().any(|aborted| aborted.holds(header));
             if counts { self.find_in_batch(batch) } else { None }

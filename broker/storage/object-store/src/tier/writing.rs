@@ -1,7 +1,8 @@
 //! New objects and manifests. None of them counts until a command in the metadata names the manifest.
 
+use levada_log::ReadChunk;
 use levada_model::{LeaderEpoch, Offset};
-use levada_threads::boxed;
+use levada_threads::{boxed, run_blocking};
 
 use super::Tier;
 use crate::error::StoreError;
@@ -39,6 +40,22 @@ impl Tier {
         let (entry, pieces) = object.finish(self.owner, names::file(version, BATCHES), facts);
         self.store.put_pieces(&self.key_of(&entry.name), pieces).await?;
         Ok(entry)
+    }
+
+    /// Writes batches of the object `old` as a new object, with the same times of appends.
+    ///
+    /// # Panics
+    /// If the chunk has no batch.
+    #[boxed]
+    pub async fn put_copy(&self, version: u64, old: &Entry, chunk: ReadChunk) -> Result<Entry, StoreError> {
+        let ReadChunk { batches, aborted, .. } = chunk;
+        let built = run_blocking(move || {
+            let mut object = ObjectBuilder::default();
+            batches.iter().for_each(|batch| object.push(batch));
+            object
+        });
+        let facts = ObjectFacts { aborted, first_append: old.first_append, last_append: old.last_append };
+        self.put_object(version, built.await, facts).await
     }
 
     /// Writes a manifest with the objects of `previous` and `added`, except those that end at or below `start`. Returns
