@@ -12,7 +12,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crc_fast::{CrcAlgorithm, Digest, checksum};
+use crc_fast::{CrcAlgorithm, Digest};
 use levada_extension::{Fields, ModuleDescription, ModuleDigest, ModuleWorld};
 use levada_model::CollectTree;
 use rustix::process::geteuid;
@@ -208,7 +208,9 @@ fn code_name(meter: Meter, engine: &Engine) -> String {
 }
 
 fn sum(bytes: &[u8]) -> u64 {
-    checksum(CrcAlgorithm::Crc64Nvme, bytes)
+    let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
+    digest.update(bytes);
+    digest.finalize()
 }
 
 /// The checksum of a file, which is read in chunks: a start reads many large files.

@@ -19,7 +19,7 @@ use levada_extension::{
 };
 use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST};
 
-use crate::contract::{CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports};
+use crate::contract::{AGGREGATOR_JSON, CONTINUE_AFTER_EXCEPTIONS, RECORDS, TRANSFORM, TRANSFORM_JSON, exports};
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
 use crate::host::Inner;
@@ -38,6 +38,8 @@ pub(crate) struct Version {
     schema: Arc<Schema>,
     template: InstanceTemplate,
     transforms: TransformExports,
+    /// Whether the module exports `aggregator-json`.
+    has_json_aggregator: bool,
     imports_records: bool,
     /// Whether it is a script whose interpreter continues after exceptions.
     continues: bool,
@@ -69,6 +71,7 @@ impl Version {
         let component = template.pre.component();
         let transforms =
             TransformExports { flat: exports(component, TRANSFORM), json: exports(component, TRANSFORM_JSON) };
+        let has_json_aggregator = exports(component, AGGREGATOR_JSON);
         let imports_records = component.component_type().imports(component.engine()).any(|(name, _)| name == RECORDS);
         let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
         Arc::new_cyclic(|this| Self {
@@ -79,6 +82,7 @@ impl Version {
             schema,
             template,
             transforms,
+            has_json_aggregator,
             imports_records,
             continues,
             record_ms: limits.record_ms.into(),
@@ -229,15 +233,15 @@ impl ModuleVersion for Version {
     }
 
     fn transform(&self, config: &str) -> Result<Arc<dyn Transform>, ModuleConfigError> {
-        self.extension(ModuleWorld::Transform, config).map(transform::transform)
+        Ok(Arc::new(self.extension(ModuleWorld::Transform, config)?))
     }
 
     fn aggregator(&self, config: &str) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
-        self.extension(ModuleWorld::Aggregator, config).map(aggregator::aggregator)
+        Ok(Arc::new(self.extension(ModuleWorld::Aggregator, config)?))
     }
 
     fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError> {
-        self.extension(ModuleWorld::Stateful, config).map(stateful::stateful)
+        Ok(Arc::new(self.extension(ModuleWorld::Stateful, config)?))
     }
 
     fn end_instances(&self, config: &str) {

@@ -2,7 +2,6 @@
 
 mod json;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,15 +13,9 @@ use levada_model::limits::MODULE_CALL_BYTES_MAX;
 use wasmtime::Store;
 
 use super::extension::{Extension, check_size};
-use crate::contract::{AGGREGATOR_JSON, AggregatorExports, AggregatorJsonExports, Exports, GuestResult, exports};
+use crate::contract::{AggregatorExports, AggregatorJsonExports, Exports, GuestResult};
 use crate::state::State;
 use crate::time_limits::Call;
-
-struct ModuleAggregator {
-    extension: Extension,
-    /// Whether the module exports `aggregator-json`.
-    takes_json: bool,
-}
 
 /// The head of a groups layout, which has the time.
 const GROUPS_HEAD_BYTES: usize = 24;
@@ -30,27 +23,22 @@ const GROUPS_HEAD_BYTES: usize = 24;
 /// The result of every function of an aggregator.
 type CallResult = wasmtime::Result<(GuestResult<Vec<u8>>,)>;
 
-pub(super) fn aggregator(extension: Extension) -> Arc<dyn Aggregator> {
-    let takes_json = exports(extension.version.template.pre.component(), AGGREGATOR_JSON);
-    Arc::new(ModuleAggregator { extension, takes_json })
-}
-
-impl Aggregator for ModuleAggregator {
+impl Aggregator for Extension {
     fn state_version(&self) -> u32 {
-        self.extension.version.description.state_version
+        self.version.description.state_version
     }
 
     fn reads_places(&self) -> bool {
-        self.extension.version.description.fields.contains(Fields::PLACE)
+        self.version.description.fields.contains(Fields::PLACE)
     }
 
     fn thread_cpu(&self) -> Duration {
-        self.extension.version.thread_cpu()
+        self.version.thread_cpu()
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         let (groups_bytes, _) = encode(groups)?;
-        let (bytes, call) = self.extension.encode(batch)?;
+        let (bytes, call) = self.encode(batch)?;
         // A record takes time in each of its windows.
         let call = Call {
             units: call.units.max(groups.fold_answers(true)),
@@ -59,9 +47,9 @@ impl Aggregator for ModuleAggregator {
         };
         let expected = groups.fold_answers(each_record);
         if let Some(accumulators) = self.json_accumulators(groups, groups_bytes.len() + bytes.len())
-            && let Some(values) = json::values(batch, self.extension.version.description.fields)
+            && let Some(values) = json::values(batch, self.version.description.fields)
         {
-            return self.extension.call_each(
+            return self.call_each(
                 call,
                 || subject(groups),
                 move |store, exports| {
@@ -87,13 +75,13 @@ impl Aggregator for ModuleAggregator {
         let decode = |answers| Ok(decode_values(answers, expected, &ModuleResultLimits::default())?);
         let are_alike = groups.groups.windows(2).all(|pair| pair[0].window.is_some() == pair[1].window.is_some());
         match self.json_accumulators(groups, bytes.len()) {
-            Some(accumulators) if are_alike => self.extension.call(
+            Some(accumulators) if are_alike => self.call(
                 call,
                 || subject(groups),
                 move |store, exports| json_exports(exports).result.call(store, (&bytes[..], &*accumulators)),
                 |lines| decode(json::answers(&lines?, expected)?),
             ),
-            _ => self.extension.call(
+            _ => self.call(
                 call,
                 || subject(groups),
                 move |store, exports| aggregator_exports(exports).result.call(store, (&bytes[..],)),
@@ -113,7 +101,7 @@ impl Aggregator for ModuleAggregator {
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
         let (groups_bytes, _) = encode(groups)?;
-        let (bytes, call) = self.extension.encode(batch)?;
+        let (bytes, call) = self.encode(batch)?;
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
             exports.subtract.call(store, (&groups_bytes[..], &bytes[..]))
         })
@@ -127,11 +115,12 @@ impl Aggregator for ModuleAggregator {
     }
 }
 
-impl ModuleAggregator {
+impl Extension {
     /// The accumulators for a function of `aggregator-json`, or none if the call must use `aggregator`. The texts of
     /// that interface are about as large as the layouts, which have `layout_bytes`.
     fn json_accumulators(&self, groups: &Groups, layout_bytes: usize) -> Option<String> {
-        (self.takes_json && 2 * layout_bytes <= MODULE_CALL_BYTES_MAX).then(|| json::accumulators(groups))?
+        (self.version.has_json_aggregator && 2 * layout_bytes <= MODULE_CALL_BYTES_MAX)
+            .then(|| json::accumulators(groups))?
     }
 
     fn accumulators(
@@ -141,7 +130,7 @@ impl ModuleAggregator {
         expected: usize,
         function: impl Fn(&mut Store<State>, &AggregatorExports) -> CallResult + Send + 'static,
     ) -> Result<Vec<Bytes>, ModuleCallError> {
-        self.extension.call_each(
+        self.call_each(
             call,
             || subject(groups),
             move |store, exports| function(store, aggregator_exports(exports)),
@@ -166,7 +155,7 @@ impl ModuleAggregator {
                 break;
             }
         }
-        self.extension.report(&certain, |index| {
+        self.report(&certain, |index| {
             format!("group {:?}", groups_of(groups, index).next().map_or("", |group| group.key.as_str()))
         });
         Err(ModuleCallError::Exceptions(certain))

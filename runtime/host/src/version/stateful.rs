@@ -14,29 +14,21 @@ use crate::contract::{Exports, StatefulExports};
 use crate::records::CallRecords;
 use crate::time_limits::Call;
 
-struct StatefulModule {
-    extension: Extension,
-}
-
-pub(super) fn stateful(extension: Extension) -> Arc<dyn Stateful> {
-    Arc::new(StatefulModule { extension })
-}
-
-impl Stateful for StatefulModule {
+impl Stateful for Extension {
     fn state_version(&self) -> u32 {
-        self.extension.version.description.state_version
+        self.version.description.state_version
     }
 
     fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
-        let text = encode_events(events, self.extension.version.json_fields()).map_err(form_error)?;
+        let text = encode_events(events, self.version.json_fields()).map_err(form_error)?;
         check_size(text.len())?;
-        let asked = if self.extension.version.imports_records { events.events.len() } else { 1 };
+        let asked = if self.version.imports_records { events.events.len() } else { 1 };
         let seeds: Vec<_> = events.events.iter().take(asked).map(|event| event.seed(events.moment.seed)).collect();
         // A module that cannot ask for seeds needs another one in each call.
         let moment = Moment { seed: seeds.first().map_or(0, |first| first.0), ..events.moment };
         let records = CallRecords::of_seeds(seeds);
         let lent = Arc::clone(&records);
-        self.extension.call(
+        self.call(
             Call { is_divisible: events.events.len() > 1, ..Call::new(moment, events.events.len(), text.len()) },
             || only_event(events),
             move |store, exports| {
@@ -46,7 +38,7 @@ impl Stateful for StatefulModule {
             |result| {
                 let mut reactions = decode_reactions(result?, events)?;
                 if let Some(types) = records.number_types() {
-                    self.extension.version.warn_if_guessed(types.restore_reactions(events, &mut reactions)?);
+                    self.version.warn_if_guessed(types.restore_reactions(events, &mut reactions)?);
                 }
                 Ok(reactions)
             },
@@ -56,7 +48,7 @@ impl Stateful for StatefulModule {
     fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
         let text = encode_states(states);
         check_size(text.len())?;
-        self.extension.call(
+        self.call(
             Call::new(moment, states.len(), text.len()),
             || (states.len() == 1).then(|| format!("a state of version {from_version}")),
             move |store, exports| stateful_exports(exports).migrate.call(store, (from_version, &*text)),
@@ -65,7 +57,7 @@ impl Stateful for StatefulModule {
     }
 
     fn thread_cpu(&self) -> Duration {
-        self.extension.version.thread_cpu()
+        self.version.thread_cpu()
     }
 }
 

@@ -17,23 +17,15 @@ use crate::contract;
 use crate::records::CallRecords;
 use crate::time_limits::Call;
 
-struct ModuleTransform {
-    extension: Extension,
-}
-
 /// A record as the module's log names it.
 struct Subject<'a> {
     section: &'a CallSection,
     offset: Offset,
 }
 
-pub(super) fn transform(extension: Extension) -> Arc<dyn Transform> {
-    Arc::new(ModuleTransform { extension })
-}
-
-impl Transform for ModuleTransform {
+impl Transform for Extension {
     fn first_call_records(&self) -> usize {
-        self.extension.version.first_records.load(Ordering::Relaxed)
+        self.version.first_records.load(Ordering::Relaxed)
     }
 
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
@@ -42,25 +34,29 @@ impl Transform for ModuleTransform {
 
     fn transform_each(&self, batch: &CallBatch) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
         let records = CallRecords::of_batch(batch);
-        let mut verdicts = self.call(batch, Arc::clone(&records))?;
+        let mut verdicts = self.call_transform(batch, Arc::clone(&records))?;
         verdicts.exceptions.dedup_by_key(|exception| exception.index);
         let mut subjects = subjects(batch).enumerate();
-        self.extension.report(&verdicts.exceptions, |failed| {
+        self.report(&verdicts.exceptions, |failed| {
             subjects.find(|(index, _)| *index == failed).map_or_else(String::new, |(_, subject)| subject.to_string())
         });
         if let (Some(types), Verdicts::Each(each)) = (records.number_types(), &mut verdicts.results) {
-            self.extension.version.warn_if_guessed(types.restore_verdicts(batch, each)?);
+            self.version.warn_if_guessed(types.restore_verdicts(batch, each)?);
         }
         Ok(verdicts)
     }
 }
 
-impl ModuleTransform {
-    fn call(&self, batch: &CallBatch, lent: Arc<CallRecords>) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
-        let exports = self.extension.version.transforms;
+impl Extension {
+    fn call_transform(
+        &self,
+        batch: &CallBatch,
+        lent: Arc<CallRecords>,
+    ) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
+        let exports = self.version.transforms;
         if exports.json {
             check_size(batch.sections.iter().map(|section| section.records.len()).sum())?;
-            match encode_json(batch, self.extension.version.json_fields()) {
+            match encode_json(batch, self.version.json_fields()) {
                 Ok(records) => return self.transform_json(batch, records, lent),
                 Err(_) if exports.flat => (),
                 Err(error @ JsonFormError::Record { part: "value", .. }) => {
@@ -70,9 +66,9 @@ impl ModuleTransform {
                 Err(error) => return Err(ModuleCallError::Failed { reason: error.to_string() }),
             }
         }
-        let (bytes, call) = self.extension.encode(batch)?;
+        let (bytes, call) = self.encode(batch)?;
         let count = batch.record_count();
-        let verdicts = self.extension.call(
+        let verdicts = self.call(
             call,
             || only_record(batch),
             move |store, exports| {
@@ -101,7 +97,7 @@ impl ModuleTransform {
         let stored_bytes: usize = batch.sections.iter().map(|section| section.records.len()).sum();
         let call = Call::of_batch(batch, stored_bytes.max(records.len()));
         let moment = batch.moment;
-        self.extension.call_each(
+        self.call_each(
             call,
             || only_record(batch),
             move |store, exports| {
