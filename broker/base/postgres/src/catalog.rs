@@ -1,5 +1,6 @@
 //! Reads a publication from the catalog, without a lock on any of its tables. The queries are in the folder `catalog`.
 
+use levada_model::ordered;
 use levada_threads::boxed;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
@@ -62,7 +63,7 @@ impl Connection {
             let table: CatalogTable = serde_json::from_str(json).map_err(PostgresError::protocol)?;
             tables.push(table.describe(publication, self.version)?);
         }
-        tables.sort_by(|left, right| (&left.schema, &left.name).cmp(&(&right.schema, &right.name)));
+        ordered::sort_by(&mut tables, |left, right| (&left.schema, &left.name).cmp(&(&right.schema, &right.name)));
         let refusal = (!first.is_true(1)).then(|| {
             let name = escape_identifier(publication);
             Finding::refusal(format!("the publication {name} has only some operations, so a mirror would miss changes"))

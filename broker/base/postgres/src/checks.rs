@@ -1,6 +1,7 @@
 //! Whether a server can have a mirror without harm. Not here: the findings of the login (`login`) and of tables
 //! (`tables`).
 
+use levada_model::ordered;
 use levada_threads::boxed;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
@@ -53,7 +54,7 @@ impl Connection {
             }
         }
         findings.extend(tables.iter().flat_map(|table| table.fault.iter().chain(&table.warnings)).cloned());
-        findings.sort_by_key(|finding| finding.severity);
+        ordered::sort_by_key(&mut findings, |finding| finding.severity);
         Ok(Report { findings, tables })
     }
 

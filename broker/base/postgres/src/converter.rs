@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::mem;
 use std::ops::Range;
 
-use levada_model::json;
 use levada_model::limits::MIRROR_ROW_BYTES_MAX;
+use levada_model::{json, ordered};
 
 use crate::frames::DROPPED_FIELD;
 use crate::pgoutput::Cell;
@@ -243,7 +243,7 @@ impl Converter {
 
     fn leave_out_largest(&mut self) {
         let mut places: Vec<_> = (0..self.fields.len()).filter(|place| !self.fields[*place].is_key).collect();
-        places.sort_by_key(|place| Reverse(self.members[*place].len()));
+        ordered::sort_by_key(&mut places, |place| Reverse(self.members[*place].len()));
         let mut size = self.value.len();
         for place in places {
             if size > MIRROR_ROW_BYTES_MAX && !self.members[place].is_empty() {

@@ -7,7 +7,7 @@ use levada_api::{FindingSeverity, MirrorColumn, MirrorFinding, MirrorTable, Mirr
 use levada_engine::EngineHandle;
 use levada_metadata::{Image, MirrorImage};
 use levada_model::limits::MIRROR_TABLES_MAX;
-use levada_model::{Principal, TopicName};
+use levada_model::{Principal, TopicName, ordered};
 use levada_postgres::Description;
 
 use crate::context::{Database, check_new_table, source_of, table_name, too_many_tables};
@@ -73,8 +73,8 @@ pub(crate) async fn check(
         }
         checked.tables.push(table);
     }
-    checked.tables.sort_by(|a, b| a.name.cmp(&b.name));
-    checked.findings.sort_by_key(|finding| finding.severity != FindingSeverity::Error);
+    ordered::sort_by(&mut checked.tables, |a, b| a.name.cmp(&b.name));
+    ordered::sort_by_key(&mut checked.findings, |finding| finding.severity != FindingSeverity::Error);
     if checked.has_error() { Err(MirrorError::CheckFailed(checked.findings)) } else { Ok(checked) }
 }
 

@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Timestamp, ordered};
 use levada_postgres::{Connection, Lsn, PostgresError, Publication};
 use levada_processors::{Comparison, DifferencePage, Side};
 use levada_streams::FileError;
@@ -117,7 +117,7 @@ impl Copier<'_> {
         let estimated_rows = turns.iter().filter_map(|turn| turn.estimated_rows).reduce(u64::saturating_add);
         self.progress.set_copy_size(turns.len(), estimated_rows);
         // A table that is truncated before its turn ends the copy. One that was just truncated has no estimate.
-        turns.sort_by_key(|turn| (!turn.is_locked, turn.estimated_rows));
+        ordered::sort_by_key(&mut turns, |turn| (!turn.is_locked, turn.estimated_rows));
         // The next `TRUNCATE` waits for an early lock. Only the newest lock can be released.
         for turn in turns.iter_mut().rev().filter(|turn| turn.is_locked) {
             self.catalog.set_early_locks(true);

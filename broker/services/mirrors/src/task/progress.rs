@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use levada_api::{MirrorCopy, MirrorState, MirrorStatus, MirrorTable, MirrorTableState};
-use levada_model::{Timestamp, TopicName};
+use levada_model::{Timestamp, TopicName, ordered};
 use levada_postgres::{Finding, Lsn, Slot};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -145,7 +145,7 @@ impl Progress {
     /// The tables keep the counts of their last copies.
     pub(super) fn set_tables(&self, mut tables: Vec<MirrorTable>) {
         let status = &mut self.state.lock().status;
-        tables.sort_by(|first, second| first.name.cmp(&second.name));
+        ordered::sort_by(&mut tables, |first, second| first.name.cmp(&second.name));
         for table in tables.iter_mut().filter(|table| table.state == MirrorTableState::Ready) {
             if let Some(old) = find_table(&mut status.tables, &table.name) {
                 table.copied_rows = old.copied_rows;
