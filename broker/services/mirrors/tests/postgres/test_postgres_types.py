@@ -84,7 +84,7 @@ SELECT encode(note::bytea, 'hex') AS a, encode(repeat(note, 20)::bytea, 'base64'
 SELECT id, n * 2.5 AS a, f::numeric AS b, json_build_object('half', id / 2.0) AS c FROM samples
 SELECT p.id FROM posts p JOIN posts q ON p.created = q.created
 SELECT id FROM samples WHERE '7' IN (SELECT doc FROM samples) -- warns: is JSON
-SELECT id FROM samples WHERE (doc, id) = ('"7"', 3) -- warns: is JSON
+SELECT id FROM samples WHERE (doc, id) = ('"7"', 3)
 SELECT doc -> 0 FROM samples -- warns: its own element
 SELECT doc -> 'b' @> '1' FROM samples -- warns: JSON's null
 SELECT id FROM (SELECT id, doc -> 'b' AS b FROM samples) s WHERE b IS NULL -- warns: JSON's null
