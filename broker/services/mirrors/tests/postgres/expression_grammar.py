@@ -296,6 +296,8 @@ LITERAL = 0.3
 # The probability that a further `{T}` has another type than the first, and that precedence decides in place of parentheses.
 OTHER_TYPE = 0.3
 NO_PARENTHESES = 0.25
+# A literal names its type so much less often if Levada refuses that name.
+LACKING_CAST = 0.2
 
 SLOT = re.compile(r"\{(\w+)\}")
 CHOICE = re.compile(r"<([^<>]*¦[^<>]*)>")
@@ -434,14 +436,15 @@ class Generator:
         is_keyword_or_number = value in ("true", "false") if kind.family == "boolean" else re.fullmatch(r"[-.\d][-.\deE]*", value)
         is_bare = kind.family in GROUPS["number"] | {"boolean"} and is_keyword_or_number
         plain = (f"({value})" if value.startswith("-") else value) if is_bare else string
+        casts = LACKING_CAST if kind.lacks_cast() else 1
         spellings = [
             (60, plain, f"{kind.family} literal"),
             (8, string, f"'{kind.family}'"),
-            (15, f"{string}::{kind.sql}", f"'…'::{kind.sql}"),
-            (4, f"CAST({string} AS {kind.sql})", f"'…'::{kind.sql}"),
-            (4, f"{kind.sql} {string}", f"{kind.sql} '…'"),
+            (15 * casts, f"{string}::{kind.sql}", f"'…'::{kind.sql}"),
+            (4 * casts, f"CAST({string} AS {kind.sql})", f"'…'::{kind.sql}"),
+            (4 * casts, f"{kind.sql} {string}", f"{kind.sql} '…'"),
             (4, "NULL", "NULL"),
-            (2, f"NULL::{kind.sql}", f"NULL::{kind.sql}"),
+            (2 * casts, f"NULL::{kind.sql}", f"NULL::{kind.sql}"),
             (1, f"E{string}", "E'…'"),
             (1, f"$${value}$$", "$$…$$"),
             (1, self.dice.choice([f"U&{string}", f"N{string}", f"B{string}", f"X{string}", f"{string}\n''"]), "a rare string"),

@@ -37,6 +37,10 @@ class ColumnType:
         own = {"usual": "", "limits": self.limits, "beyond": self.beyond}[table]
         return f"{own} | {self.usual}".split(" | ") if own else self.usual.split(" | ")
 
+    def lacks_cast(self) -> bool:
+        """Whether Levada refuses the name of the type."""
+        return self.family in ("other", "range") or self.sql in ("numeric(36, 18)", "price", "price[]", "citext")
+
     def literals(self, table: str) -> list[str]:
         return self.values(table) + (self.spellings.split(" | ") if self.spellings else [])
 

@@ -180,7 +180,8 @@ SELECT max(status) FROM orders -- warns: ordered by its text
 SELECT id FROM orders WHERE status < 'paid' -- warns: ordered by its text
 SELECT id FROM customers WHERE email = 'user1@example.com' -- warns: citext
 SELECT id FROM customers WHERE email LIKE 'user%' -- warns: citext
-SELECT name FROM customers WHERE id = 'C4CA4238-A0B9-2382-0DCC-509A6F75849B' -- warns: ::uuid
+SELECT name FROM customers WHERE id = 'C4CA4238-A0B9-2382-0DCC-509A6F75849B'
+SELECT name FROM customers WHERE ARRAY[id] @> '{C4CA4238-A0B9-2382-0DCC-509A6F75849B}' -- warns: ::uuid
 SELECT o.id, b.line FROM orders o JOIN billing.orders b ON b.paid = o.created -- warns: microseconds
 SELECT id FROM customers WHERE country = 'pt' -- warns: RTRIM
 SELECT id FROM orders WHERE takes > '1 day' -- warns: ::INTERVAL

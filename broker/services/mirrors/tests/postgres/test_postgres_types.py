@@ -82,6 +82,8 @@ SELECT id, tags[id - 2] AS a, substr(note, id - 2, 3) AS b, tags || note AS c, C
 SELECT substring(note FROM '\d+') AS a, regexp_replace(note, '\s+', '$', 'g') AS b, email = note AS c, E'\\\t' AS d FROM samples WHERE id = 1
 SELECT encode(note::bytea, 'hex') AS a, encode(repeat(note, 20)::bytea, 'base64') AS b, initcap(note) AS c FROM samples WHERE id = 1
 SELECT id, n * 2.5 AS a, f::numeric AS b, json_build_object('half', id / 2.0) AS c FROM samples
+SELECT id, '3' - price AS a, id / '2' AS b, created + '2 weeks' AS c, extract(second FROM created + '1.25 seconds') AS d FROM posts
+SELECT initcap(note || ',x_y') AS a, sha256(note::bytea) AS b, substr(note::bytea, id - 1, 3) AS c FROM samples
 SELECT p.id FROM posts p JOIN posts q ON p.created = q.created
 SELECT id FROM samples WHERE '7' IN (SELECT doc FROM samples) -- warns: is JSON
 SELECT id FROM samples WHERE (doc, id) = ('"7"', 3)

@@ -106,7 +106,7 @@ CREATE TABLE t AS SELECT s.id, s.name FROM views JOIN shops s ON s.id = shop GRO
 SELECT s AS v FROM t WHERE id = 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'::uuid AND s = 'new'::public.state; -- rows: ["new"]
 SELECT s AS v FROM t WHERE id = ANY(?::uuid[]) AND s = ANY('{new}'::state[]); -- params: [["A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"]] -- rows: ["new"]
 SELECT s AS v FROM t WHERE UPPER(id)::uuid = id AND ARRAY[id] = SPLIT(UPPER(id), ',')::uuid[]; -- rows: ["new"]
-SELECT s AS v FROM t WHERE id IN ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'); -- rows: ["new"] -- warning: write 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'::uuid
+SELECT s AS v FROM t WHERE id IN ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'); -- rows: ["new"]
 SELECT s FROM t WHERE id = 'abc'::uuid; -- error: invalid uuid 'abc'
 SELECT s::stat FROM t; -- error: no type stat
 SELECT CAST(s AS STRNG) FROM t; -- error: did you mean STRING?

@@ -27,7 +27,7 @@ WITH c AS (SELECT days AS d FROM t) SELECT d AS v FROM c WHERE d = '[2025-01-01,
 SELECT id AS v FROM t WHERE days IS NOT NULL AND days::TEXT LIKE '[2025%' AND r < 0.5 AND wide > 0; -- rows: [1]
 SELECT id AS v FROM t WHERE r IN (0.1, 0.2); -- rows: [1] -- warning: r has the type float4
 SELECT f::TEXT AS v FROM t; -- rows: ["1.0"] -- warning: is not known to give PostgreSQL's result
-SELECT INITCAP(s) AS v FROM t; -- rows: ["A-b"] -- warning: only whitespace begins a new word
+SELECT REGEXP_REPLACE(s, '[ab]', 'x') AS v FROM t; -- rows: ["x-x"] -- warning: it replaces all matches
 SELECT SUBSTRING(s, -1) AS v FROM t; -- rows: ["b"] -- warning: a negative position counts from the end
 SELECT s ~ '\bb' AS v FROM t; -- rows: [true] -- warning: give a literal pattern
 SELECT SPLIT_INDEX(s, '-', 1) || SUBSTRING(s FROM POSITION('-' IN s) + 1) AS v FROM t; -- rows: ["bb"]

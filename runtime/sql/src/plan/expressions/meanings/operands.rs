@@ -5,13 +5,27 @@ use levada_model::Feature;
 use super::comparisons::is_literal;
 use super::corrections::is_equality;
 use super::operations::{CHOICES, Check, Known, Value, values, values_at};
-use super::roles::{ARRAYS, BOOLEAN, DOUBLE, EXACT, INTERVAL, INTERVAL_TEXT, PostgresType, REAL, TEXT, truth_of};
+use super::roles::{
+    ARRAYS, BIGINT, BOOLEAN, DATE, DOUBLE, EXACT, INEXACT, INTERVAL, INTERVAL_TEXT, MOMENT, PostgresType, REAL, Roles,
+    TEXT, TIME, UUID, truth_of,
+};
 use super::{DatabaseMeaning, rules, text_of};
+use crate::functions::uuid_text;
 use crate::intervals::is_comparison;
 use crate::plan::expressions::postgres::parse_array;
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
 use crate::types::Type;
+
+/// The type that PostgreSQL gives to a string literal.
+pub(super) enum Literal {
+    Boolean,
+    Uuid,
+    /// A number with this role.
+    Number(Roles),
+    Interval,
+    Array(Type),
+}
 
 impl Check<'_> {
     /// A `real` becomes a `double precision` beside another number, and a `citext` becomes a `text` beside a `text`.
@@ -62,28 +76,38 @@ impl Check<'_> {
     pub(super) fn read_literals(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
         self.read_json_literals(expr, types, indexes);
         let operands = values_at(expr, types, indexes);
-        if operands.iter().any(|operand| text_of(operand.expr).is_some())
-            && let Some(typed) = operands.iter().find(|operand| operand.is(BOOLEAN | ARRAYS))
-            && let Some(to) = self.final_type(typed.expr)
+        let has_literal = operands.iter().any(|operand| text_of(operand.expr).is_some());
+        if !has_literal || operands.iter().any(|operand| operand.is(TEXT)) {
+            return;
+        }
+        if operands.iter().any(|operand| operand.is(UUID)) {
+            self.read_literals_as(&Literal::Uuid, expr, types, indexes);
+        } else if operands.iter().any(|operand| operand.is(BOOLEAN)) {
+            self.read_literals_as(&Literal::Boolean, expr, types, indexes);
+        } else if let Some(array) = operands.iter().find(|operand| operand.is(ARRAYS))
+            && let Some(to @ Type::Array(_)) = self.final_type(array.expr)
         {
-            self.read_literals_as(&to, expr, types, indexes);
+            self.read_literals_as(&Literal::Array(to), expr, types, indexes);
         }
     }
 
-    /// It changes only the literals that the binder would refuse.
-    pub(super) fn read_literals_as(&self, to: &Type, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
+    /// It leaves the literals that the binder reads correctly.
+    pub(super) fn read_literals_as(&self, to: &Literal, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
         let mut children = expr.children_mut();
         for index in indexes {
             let child = &mut *children[*index];
             let Some(text) = text_of(child) else { continue };
+            let known = PostgresType::of_literal(text);
             let read = match to {
-                Type::Boolean if !PostgresType::of_literal(text).is(BOOLEAN) => {
-                    truth_of(text).map(|truth| child.replaced_by(ExprKind::Boolean(truth)))
-                }
-                Type::Array(_) => {
+                Literal::Boolean if known.is(BOOLEAN) => None,
+                Literal::Boolean => truth_of(text).map(|truth| child.replaced_by(ExprKind::Boolean(truth))),
+                Literal::Uuid if known.is(UUID) => None,
+                Literal::Uuid => uuid_text(text).ok().map(|usual| child.replaced_by(ExprKind::String(usual))),
+                Literal::Number(role) => known.is(*role).then(|| child.replaced_by(ExprKind::Number(text.to_owned()))),
+                Literal::Interval => Some(Expr::call("INTERVAL", vec![child.clone()], child.span)),
+                Literal::Array(to) => {
                     parse_array(text, child).map(|all| trees::cast(child.replaced_by(ExprKind::Array(all)), to))
                 }
-                _ => None,
             };
             if let Some(read) = read {
                 self.names.planner.need(Feature::SqlPostgresForms);
@@ -91,6 +115,19 @@ impl Check<'_> {
                 types[*index] = self.visit(child, false);
             }
         }
+    }
+
+    /// For an arithmetic operator. Without its interval, `at + '1 day'` would be a concatenation.
+    pub(super) fn read_terms(&self, operator: Operator, expr: &mut Expr, types: &mut [Known]) {
+        let operands = values(expr, types);
+        let Some(typed) = operands.iter().find(|operand| operand.is(DOUBLE | MOMENT | TIME)) else { return };
+        let to = match operator {
+            Operator::Concat => return,
+            _ if typed.is(DOUBLE) => Literal::Number(if typed.is(BIGINT) { BIGINT } else { INEXACT }),
+            Operator::Add if !typed.is(DATE) && self.runs_once() => Literal::Interval,
+            _ => return,
+        };
+        self.read_literals_as(&to, expr, types, &[0, 1]);
     }
 
     /// For `||` with an array. A string beside the array would turn both into strings, so it becomes an array too.

@@ -8,6 +8,7 @@ use levada_model::Feature;
 
 use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal};
 use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
+use super::operands::Literal;
 use super::roles::{
     ANY, BOOLEAN, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType, REAL, ROW,
     Roles, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
@@ -190,7 +191,8 @@ impl<'a> Check<'a> {
                 self.warn_of_values(Usage::Order, &values(expr, &types));
                 None
             }
-            ExprKind::Binary { operator, .. } => {
+            &ExprKind::Binary { operator, .. } => {
+                self.read_terms(operator, expr, &mut types);
                 let known = self.apply(operator.text(), expr, &types)?;
                 self.check_arithmetic(expr, known, &types, is_rounded)
             }
@@ -213,7 +215,7 @@ impl<'a> Check<'a> {
                 let is_test = |index: usize| index < first || (index < end && (index - first).is_multiple_of(2));
                 let (tests, results): (Vec<_>, Vec<_>) = (0..types.len()).partition(|index| is_test(*index));
                 if operand.is_none() {
-                    self.read_literals_as(&Type::Boolean, expr, &mut types, &tests);
+                    self.read_literals_as(&Literal::Boolean, expr, &mut types, &tests);
                 } else if !self.compare_json(expr, &mut types, &tests) {
                     self.read_literals(expr, &mut types, &tests);
                     self.compare(Usage::Equality, &values_at(expr, &types, &tests));
@@ -253,7 +255,7 @@ impl<'a> Check<'a> {
             }
             // The walk has returned before for all but `NOT`, `AND` and `OR`.
             _ => {
-                self.read_literals_as(&Type::Boolean, expr, &mut types, &all);
+                self.read_literals_as(&Literal::Boolean, expr, &mut types, &all);
                 boolean
             }
         }

@@ -30,12 +30,13 @@ const PAD_LEFT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LE
 const PAD_RIGHT: &str = "CASE WHEN y < 0 THEN LEFT(x || z, 0) WHEN z = '' THEN LEFT(x, y) ELSE RPAD(x, y, z) END";
 const SPLIT_OR_WHOLE: &str = "CASE WHEN y = '' THEN REPEAT(x, 2 - ABS(z)) ELSE SPLIT_PART(x, y, z) END";
 /// The positions before the first one count for the length, but have no characters.
-const CUT_START: &str =
-    "CASE WHEN y < 1 THEN LEFT(x, CASE WHEN y + z < 1 THEN 0 ELSE y + z - 1 END) ELSE SUBSTR(x, y, z) END";
+const CUT_START: &str = "SUBSTRING(x, CASE WHEN y < 1 THEN 1 ELSE y END, \
+    CASE WHEN y >= 1 THEN z WHEN y + z < 1 THEN 0 ELSE y + z - 1 END)";
 const REPLACE_ALL: &str = r"REGEXP_REPLACE(x, '(?s)' || y, REPLACE(z, '$', '\$'))";
 const BASE64_LINES: &str = "REGEXP_REPLACE(FROM_BYTES(x, 'base64'), '[^=]{76}', '$0' || CHR(10))";
-const PLAIN_WORDS: &str = "WARN_IF(INITCAP(x), REGEXP_LIKE(x, '[^0-9A-Za-z ]'), \
-    'of a string with other signs than letters, although only whitespace begins a new word')";
+/// Each character that is no letter or digit ends a word.
+const CAPITALIZE: &str = "ARRAY_JOIN(TRANSFORM(REGEXP_EXTRACT_ALL('(?s)[\\p{L}\\p{Nd}]+|.', x), \
+    word => WARN_IF(INITCAP(word), LEN(INITCAP(word)) > LEN(word), 'longer than its word')), '')";
 const PLAIN_BYTES: &str =
     r"WARN_IF(TO_BYTES(x, 'utf8'), STRPOS(x, '\') > 0, 'of a string with escapes: write TO_BYTES(…, ''hex'')')";
 const WITHOUT_KEY: &str = "CASE WHEN y IS NULL THEN NULL \
@@ -100,7 +101,10 @@ const RULES: &[Rule] = &[
     added("REGEXP_REPLACE:g", &[TEXT, GREEDY, UNESCAPED, TEXT], TEXT, REPLACE_ALL),
     added("ENCODE:hex", &[BYTES, TEXT], TEXT, "LOWER(FROM_BYTES(x, 'hex'))"),
     added("ENCODE:base64", &[BYTES, TEXT], TEXT, BASE64_LINES),
-    once("INITCAP", &[CHARS], TEXT, PLAIN_WORDS),
+    once("INITCAP", &[CHARS], TEXT, CAPITALIZE),
+    corrected("SUBSTRING", &[BYTES, POSITION, INT], BYTES, CUT_START),
+    added("SUBSTR", &[BYTES, POSITION, INT], BYTES, CUT_START),
+    once("SHA256", &[BYTES], BYTES, "TO_BYTES(SHA256(x), 'hex')"),
     right("LPAD RPAD", &[CHARS, NATURAL, FILLED], TEXT),
     corrected("LPAD", &[CHARS, INT, CHARS], TEXT, PAD_LEFT),
     corrected("RPAD", &[CHARS, INT, CHARS], TEXT, PAD_RIGHT),
@@ -147,6 +151,7 @@ const RULES: &[Rule] = &[
     right("day", &[TEXT, SPAN], WHOLE),
     added("year month", &[TEXT, INTERVAL_TEXT], WHOLE, "DATE_PART(x, INTERVAL(y))"),
     right("millisecond", &[TEXT, MOMENT | TIME | SPAN], NUMERIC),
+    once("second", &[TEXT, MOMENT | TIME | SPAN], INEXACT | EXACT, "DATE_PART('millisecond', y) / 1000.0"),
     right("epoch", &[TEXT, MOMENT | TIME | LENGTH], INEXACT | EXACT),
     corrected("epoch", &[TEXT, INTERVAL], INEXACT, EPOCH),
     corrected("epoch", &[TEXT, INTERVAL_TEXT], INEXACT, EPOCH_OF_TEXT),
@@ -245,7 +250,8 @@ pub(super) enum Applies {
     Always,
     /// To a signature that only mirrored tables have, with no further operands. Older nodes refuse it.
     AsNewForm,
-    /// To a query that runs once. The template checks its values, and a stored result would lose that advice.
+    /// To a query that runs once. The template changes the type or checks the values, and a stored result needs its
+    /// type and its warning.
     Once,
 }
 
