@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::strict::{whole, whole_if_there};
-use crate::word::words;
 
 /// The cluster, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -132,15 +131,25 @@ pub struct NodeDisk {
 /// The free-space state of a disk. `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so
 /// producers are rejected.
 // Nodes also send it to each other, and those of older releases must be able to read it.
-words! {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-    pub enum DiskState {
-        /// The disk has enough free space.
-        Ok = "ok",
-        /// Free space is below `--disk-warn-free-bytes`.
-        Low = "low",
-        /// Free space is below `--disk-min-free-bytes`.
-        Critical = "critical",
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskState {
+    /// The disk has enough free space.
+    Ok,
+    /// Free space is below `--disk-warn-free-bytes`.
+    Low,
+    /// Free space is below `--disk-min-free-bytes`.
+    Critical,
+}
+
+impl DiskState {
+    /// The value as a string.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Low => "low",
+            Self::Critical => "critical",
+        }
     }
 }
 
