@@ -164,6 +164,14 @@ impl CallBatch {
     pub fn records(&self) -> CallRecords<'_> {
         CallRecords::new(&self.sections)
     }
+
+    /// Applies [`CallSection::retain`] to each section, and removes the sections without records.
+    pub fn retain(&mut self, is_kept: &mut dyn FnMut(Offset) -> bool) {
+        self.sections.retain_mut(|section| {
+            let _ = section.retain(is_kept);
+            section.record_count > 0
+        });
+    }
 }
 
 impl CallSection {
@@ -195,6 +203,26 @@ impl CallSection {
     /// The records, in order.
     pub fn read(&self) -> CallRecords<'_> {
         CallRecords::new(std::slice::from_ref(self))
+    }
+
+    /// Keeps the records for which `is_kept` returns true. It gets the offset of each record, in order.
+    ///
+    /// # Errors
+    /// If a record is malformed. The section then ends before that record.
+    pub fn retain(&mut self, is_kept: &mut dyn FnMut(Offset) -> bool) -> Result<(), MalformedRecord> {
+        let mut records = Vec::new();
+        let mut record_count = 0;
+        let result = self.read().try_for_each(|record| {
+            let record = record?;
+            if is_kept(record.offset) {
+                record.write_with([record.key, record.value], &[], &mut records);
+                record_count += 1;
+            }
+            Ok(())
+        });
+        self.record_count = record_count;
+        self.records = records.into();
+        result
     }
 
     /// Splits the section after `count` records; it must have more.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, PartitionHandle, Topic, TopicState};
-use levada_extension::{CallBatch, CallSection};
+use levada_extension::CallBatch;
 use levada_model::{LeaderEpoch, Offset, Principal};
 use levada_processors::{ProcessorService, ReadSize, StoredRecords};
 
@@ -74,20 +74,6 @@ impl Reader {
 
 pub(crate) fn batch_bytes(batch: &CallBatch) -> usize {
     batch.sections.iter().map(|section| section.records.len()).sum()
-}
-
-/// `is_kept` gets the offset of each record, in order.
-pub(crate) fn retain_records(batch: &mut CallBatch, is_kept: &mut dyn FnMut(Offset) -> bool) {
-    for section in &mut batch.sections {
-        let mut records = Vec::new();
-        let mut record_count = 0;
-        for record in section.read().flatten().filter(|record| is_kept(record.offset)) {
-            record.write_with([record.key, record.value], &[], &mut records);
-            record_count += 1;
-        }
-        *section = CallSection { record_count, records: records.into(), ..section.clone() };
-    }
-    batch.sections.retain(|section| section.record_count > 0);
 }
 
 fn epoch_and_dropped_end(partition: &PartitionHandle) -> (LeaderEpoch, Offset) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use levada_api::ProcessorDocument;
-use levada_extension::{CallBatch, CallSection};
+use levada_extension::CallBatch;
 use levada_model::{Offset, Warning};
 use levada_sql::plan::{Column, QueryPlan};
 use levada_sql::{Route, RoutingColumn};
@@ -44,7 +44,8 @@ impl MemoryRun {
             Some(earlier) => *earlier,
             None => (FlawedValues::new(columns.iter().map(|column| column.name.clone())), 0),
         };
-        let flawed = only_offsets(batch, &offsets);
+        let mut flawed = batch.clone();
+        flawed.retain(&mut |offset| offsets.contains(&offset));
         for Column { name, sql_type, .. } in columns {
             let mut routes = Vec::new();
             if values.knows(name)
@@ -60,20 +61,4 @@ impl MemoryRun {
         }
         self.tally.lock().counts.flawed_values = Some(Box::new((values, total + counted)));
     }
-}
-
-fn only_offsets(batch: &CallBatch, offsets: &BTreeSet<Offset>) -> CallBatch {
-    let mut sections = Vec::new();
-    for section in &batch.sections {
-        let mut records = Vec::new();
-        let mut record_count = 0;
-        for record in section.read().flatten().filter(|record| offsets.contains(&record.offset)) {
-            record.write_with([record.key, record.value], &[], &mut records);
-            record_count += 1;
-        }
-        if record_count > 0 {
-            sections.push(CallSection { records: records.into(), record_count, ..section.clone() });
-        }
-    }
-    CallBatch { moment: batch.moment, sections }
 }

@@ -202,22 +202,13 @@ fn encode_changed(encoder: &mut Decoder, stored: &Record, output: &mut Record) -
 }
 
 pub(super) fn without_faults(
-    section: CallSection,
+    mut section: CallSection,
     faults: &[(Offset, SchemaFault)],
 ) -> Result<CallSection, MalformedRecord> {
-    if faults.is_empty() {
-        return Ok(section);
+    if !faults.is_empty() {
+        section.retain(&mut |offset| faults.binary_search_by_key(&offset, |(faulty, _)| *faulty).is_err())?;
     }
-    let mut records = Vec::new();
-    let mut record_count = 0;
-    for record in section.read() {
-        let record = record?;
-        if faults.binary_search_by_key(&record.offset, |(offset, _)| *offset).is_err() {
-            record.write_with([record.key, record.value], &[], &mut records);
-            record_count += 1;
-        }
-    }
-    Ok(CallSection { record_count, records: records.into(), ..section })
+    Ok(section)
 }
 
 /// Counts the records that do not decode as read, and as rejected.

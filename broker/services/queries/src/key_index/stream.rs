@@ -23,7 +23,7 @@ use super::order::{OrderSelection, WantedRanks};
 use super::{IN_PLACE_MAX, KeyIndexes, READ_SIZE};
 use crate::error::QueryCause;
 use crate::memory::Share;
-use crate::reader::{Reader, retain_records};
+use crate::reader::Reader;
 
 /// The lists take at most this part (1/N) of an index's memory, and so do the copies.
 const LISTS_PART: usize = 4;
@@ -201,7 +201,7 @@ impl KeyIndexes {
                 let size = ReadSize { records: READ_SIZE.records.min((end.0 - reader.next.0) as usize), ..size };
                 let mut records = reader.read(&self.processors, who, end, size).await?;
                 let count = records.batch.record_count();
-                retain_records(&mut records.batch, &mut |offset| offsets.binary_search(&offset).is_ok());
+                records.batch.retain(&mut |offset| offsets.binary_search(&offset).is_ok());
                 selection.pass(count - records.batch.record_count());
                 Ok(records)
             }

@@ -26,7 +26,7 @@ use crate::error::QueryCause;
 use crate::hidden_records::HiddenSearch;
 use crate::key_index::{KeyForm, KeyHash, Place};
 use crate::query::table_scan::{RowSelection, TableScan};
-use crate::reader::{Reader, retain_records};
+use crate::reader::Reader;
 
 const READ_SIZE: ReadSize = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };
 /// How often a query begins again. Each attempt knows more versions than the one before.
@@ -123,7 +123,7 @@ impl Consistency {
         }
         let known = self.rows.get(&index).map_or(&[][..], Vec::as_slice);
         let count = batch.record_count();
-        retain_records(batch, &mut |offset| {
+        batch.retain(&mut |offset| {
             offset < end || known.binary_search_by_key(&(partition, offset), Place::at).is_ok()
         });
         (count - batch.record_count()) as u64

@@ -7,7 +7,6 @@ use levada_model::{Principal, TopicName};
 use levada_processors::RouteReader;
 use levada_sql::{Route, RouteValue, RoutedRecord, RoutingTerm};
 
-use crate::reader::retain_records;
 
 /// A routing term whose column is not in the value.
 pub(in crate::query) struct KeyFilter {
@@ -32,7 +31,7 @@ impl KeyFilter {
             return;
         }
         let mut routes = routes.iter();
-        retain_records(batch, &mut |_| routes.next().is_some_and(|record| self.keeps(record)));
+        batch.retain(&mut |_| routes.next().is_some_and(|record| self.keeps(record)));
     }
 
     fn keeps(&self, record: &RoutedRecord) -> bool {
