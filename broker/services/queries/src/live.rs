@@ -46,8 +46,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// How often a run asks whether a writer is still behind.
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 /// About the memory of a waiting run, that of each stage of its plan, and that for each byte of its request.
-const RUN_BYTES: usize = 10 << 10;
-const STAGE_BYTES: usize = 6 << 10;
+const RUN_BYTES: usize = 8 << 10;
+const STAGE_BYTES: usize = 4 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
 /// The same for the values of its memberships, which stay one text if they are many.
 const BYTES_PER_MEMBER_BYTE: usize = 6;
@@ -353,7 +353,8 @@ fn computed_topics(prepared: &Arc<PreparedQuery>, audience: Audience) -> Arc<[To
 
 async fn until_outer_news(outer: Option<&Outer>) {
     match outer {
-        Some(outer) => outer.member.until_news(outer.confirmed.as_deref()).await,
+        // Most runs have no outer run, and need no room for this future.
+        Some(outer) => Box::pin(outer.member.until_news(outer.confirmed.as_deref())).await,
         None => pending().await,
     }
 }

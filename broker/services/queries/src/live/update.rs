@@ -282,6 +282,7 @@ impl LiveQuery {
     /// permits.
     async fn watch_topics(&mut self) -> Result<(), QueryCause> {
         let Self { service, prepared, audience, topics, context, alarm, watches, .. } = self;
+        watches.reserve_exact(topics.len() - watches.len());
         for name in &topics[watches.len()..] {
             let topic = service.engine.readable_topic(&context.who, name).await?;
             let mut watch = service.watchers.watch(topic, &context.who, alarm).await?;

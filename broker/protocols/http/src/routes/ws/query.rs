@@ -75,22 +75,21 @@ async fn run(
     // The start may wait for writers, and the session must not wait for it with its commands. Its future is large, so
     // it is freed.
     let mut starting = Box::pin(async move { QueryLines::start(queries, who, *request, FieldsIn::Json).await });
-    let started = loop {
+    let mut output = loop {
         tokio::select! {
-            started = &mut starting => break started,
+            started = &mut starting => match started {
+                Ok(lines) if lines.is_live() && !knows_versions => {
+                    return Some(queue.fail(invalid_field("/versions", NEEDS_VERSIONS)));
+                }
+                Ok(lines) => break QueryOutput::new(lines, channels.throttle.clone()),
+                Err(problem) => return Some(queue.fail(problem)),
+            },
             command = channels.commands.recv() => if let Some(last) = queue.on_command(*command?) {
                 return Some(last);
             },
         }
     };
     drop(starting);
-    let mut output = match started {
-        Ok(lines) if lines.is_live() && !knows_versions => {
-            return Some(queue.fail(invalid_field("/versions", NEEDS_VERSIONS)));
-        }
-        Ok(lines) => QueryOutput::new(lines, channels.throttle.clone()),
-        Err(problem) => return Some(queue.fail(problem)),
-    };
     output.register(state, who, ReaderKind::Websocket, client, engine.now());
     loop {
         tokio::select! {
@@ -132,7 +131,8 @@ async fn next_chunk(output: &mut QueryOutput, is_needed: bool) -> Result<SqlChun
 /// A `sync` counts as a request, and waits for that quota.
 async fn admit(throttle: &Throttle) {
     while let Err(exceeded) = throttle.admit_request() {
-        pause(exceeded).await;
+        // Few queries ever wait here, so the others need no room for a timer.
+        Box::pin(pause(exceeded)).await;
     }
 }
 

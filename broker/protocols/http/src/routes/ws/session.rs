@@ -151,7 +151,8 @@ impl Session {
         if let Some((close, patience)) = close {
             tracing::debug!(close.code, close.reason, "a WebSocket is closed");
             tokio::select! {
-                () = self.socket.close(close, patience) => {}
+                // An open socket needs no room for this large future.
+                () = Box::pin(self.socket.close(close, patience)) => {}
                 () = until(&mut aborting, |phase| phase == Phase::Aborting) => {}
             }
         }

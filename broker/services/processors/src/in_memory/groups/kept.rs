@@ -18,6 +18,9 @@ use crate::in_memory::MemoryRun;
 use crate::in_memory::tally::{Place, Tally};
 use crate::steps::findings::WarningRule;
 
+/// Up to so many kept groups have no spare capacity. Copying more of them for each run would take too long.
+const TRIMMED_GROUPS_MAX: usize = 256;
+
 /// The groups of a bounded run, for the next run of the same document.
 pub struct KeptGroups(pub(in crate::in_memory) Box<Groups>);
 
@@ -206,6 +209,9 @@ impl Groups {
             }
             Expiry::Unknown => return None,
         }
+        if self.groups.len() <= TRIMMED_GROUPS_MAX {
+            self.groups.shrink_to_fit();
+        }
         self.finished = 0;
         self.groups.iter_mut().for_each(|group| group.has_row = false);
         Some(KeptGroups(self))
@@ -255,12 +261,16 @@ impl Partials {
     fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: Place) -> Option<&mut Partial> {
         let end = self.end_of(record)?;
         if place == self.of_groups.len() {
-            self.of_groups.push(VecDeque::with_capacity(1));
+            self.of_groups.push(VecDeque::new());
         }
         let of_group = &mut self.of_groups[place];
         let index = of_group.binary_search_by_key(&end, |partial| partial.end).unwrap_or_else(|index| {
             let partial = Partial { end, state: sql.new_state(), time: Timestamp(0) };
             self.bytes += partial.memory_bytes();
+            // Most groups have one or two ends, and a list would grow to four at once.
+            if of_group.len() == of_group.capacity() {
+                of_group.reserve_exact(of_group.len() / 2 + 1);
+            }
             of_group.insert(index, partial);
             index
         });
