@@ -61,7 +61,8 @@ pub use values::time::{
 pub use values::{csv, decimal, json};
 pub use work::backoff::Backoff;
 pub use work::cancellation::{
-    before_long_step, cancellation_point, cancellation_point_now, in_background, pause_point, run_briefly, run_while,
+    before_long_step, cancellation_point, cancellation_point_now, in_background, pause_point, run_briefly,
+    run_uninterrupted, run_while,
 };
 pub use work::clock::{Clock, ManualClock, SystemClock, TimeRange};
 pub use work::ordered::{self, CollectTree};

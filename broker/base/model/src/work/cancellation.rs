@@ -68,6 +68,14 @@ pub fn run_briefly<T>(time_max: Duration, work: impl FnOnce() -> T) -> Option<T>
     run_while(move || !IS_STEP_LONG.get() && Instant::now() < end, work)
 }
 
+/// Runs short work that neither pauses nor ends at its cancellation points.
+pub fn run_uninterrupted<T>(work: impl FnOnce() -> T) -> T {
+    let checks = CHECKS.take();
+    let result = work();
+    CHECKS.set(checks);
+    result
+}
+
 /// Marks a short step of a long loop, such as one record. The work may pause here, so it must hold no lock that other
 /// such work needs. If the work is cancelled, this call does not return: it unwinds the stack to [`run_while`].
 #[inline]
@@ -123,6 +131,18 @@ mod tests {
         assert_eq!(run_while(|| true, || run_while(|| false, cancellation_point_now)), Some(None));
         assert_eq!(run_while(|| false, || in_background(cancellation_point_now)), None);
         assert_eq!(run_while(|| false, pause_point), Some(()));
+    }
+
+    #[test]
+    fn cancelled_work_ends_only_after_its_uninterrupted_part() {
+        let mut has_passed = false;
+        let work = || {
+            run_uninterrupted(cancellation_point_now);
+            has_passed = true;
+            cancellation_point_now();
+        };
+        assert_eq!(run_while(|| false, work), None);
+        assert!(has_passed);
     }
 
     #[test]

@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine::Topic;
-use levada_model::Principal;
+use levada_model::{Principal, run_uninterrupted};
 use levada_state_file::PagedFile;
 use levada_streams::FileError;
-use levada_threads::{run_blocking, spawn_task};
+use levada_threads::{run_blocking, run_to_completion, spawn_task};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -30,7 +30,7 @@ const RESPELLED_BYTES_MAX: usize = 16 << 10;
 const DELETION_CHECK: Duration = Duration::from_secs(10);
 
 impl KeyIndexes {
-    /// Reads each partition up to the end that it has now.
+    /// Reads each partition up to the end that it has now. If its future is dropped, the index keeps what it has read.
     pub(super) async fn catch_up(
         self: Arc<Self>,
         who: Principal,
@@ -47,7 +47,7 @@ impl KeyIndexes {
                 let records = reader.read(&self.processors, &who, end, READ_SIZE).await?;
                 if reader.is_unclean() || reader.may_lack_tombstone() {
                     end = end.min(reader.partition.last_stable_offset());
-                    index.start_again(at);
+                    run_uninterrupted(|| index.start_again(at));
                     continue;
                 }
                 let routes = [
@@ -60,6 +60,7 @@ impl KeyIndexes {
                 }
                 index.partitions[at].reader = reader;
                 let this = self.clone();
+                let name = topic.name().clone();
                 let has_copies = form.has_column();
                 let mut form = form.keys.clone();
                 let has_slow_keys =
@@ -71,14 +72,18 @@ impl KeyIndexes {
                             this.copies.lock().offer(&this.memory, &origin, key, record);
                         }
                     });
-                    (added, index)
+                    added.map_err(|error| this.empty(&mut index, QueryCause::of_index(&name, error)))?;
+                    Ok::<_, QueryCause>(index)
                 };
-                let added;
-                (added, index) = if is_small { add() } else { self.processors.slices(&who).run(add).await };
-                added.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
+                index = if is_small {
+                    run_uninterrupted(add)?
+                } else {
+                    let slices = self.processors.slices(&who);
+                    run_to_completion(async move { slices.run(add).await }).await?
+                };
                 if self.count_memory(&topic, &mut index).is_err() {
                     self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
-                    index = self.clone().move_to_file(who.clone(), topic.clone(), index).await?;
+                    index = self.move_to_file(&who, &topic, index).await?;
                 }
                 // A long copy of a mirror may have committed meanwhile, and compaction may have used its records.
                 let reader = &index.partitions[at].reader;
@@ -91,27 +96,33 @@ impl KeyIndexes {
         // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other
         // indexes need it more.
         let is_large = index.file.is_some() && index.unwritten_bytes() > index.share.bytes_max() / CACHE_PART;
-        if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(who, topic, index).await } else { Ok(index) }
+        if is_large && self.check_disk(&topic).is_ok() {
+            self.move_to_file(&who, &topic, index).await
+        } else {
+            Ok(index)
+        }
     }
 
-    /// Moves the entries in memory to the file. Its future must not be dropped. An error empties the index.
+    /// Moves the entries in memory to the file, even if its future is dropped. An error empties the index.
     pub(super) async fn move_to_file(
-        self: Arc<Self>,
-        who: Principal,
-        topic: Arc<Topic>,
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
         mut index: LockedIndex,
     ) -> Result<LockedIndex, QueryCause> {
         let this = self.clone();
+        let topic = topic.clone();
         let write = move || {
             let file = index.file.take().map_or_else(|| this.create_file(index.share.bytes_max()), Ok);
-            (file.and_then(|file| index.move_entries(this.processors.engine(), file)), index)
+            let written = file.and_then(|file| index.move_entries(this.processors.engine(), file));
+            let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
+            match written.and_then(|()| this.count_memory(&topic, &mut index)) {
+                Ok(()) => Ok(index),
+                Err(error) => Err(this.empty(&mut index, error)),
+            }
         };
-        let (written, mut index) = self.processors.slices(&who).run(write).await;
-        let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
-        match written.and_then(|()| self.count_memory(&topic, &mut index)) {
-            Ok(()) => Ok(index),
-            Err(error) => Err(self.empty(&mut index, error)),
-        }
+        let slices = self.processors.slices(who);
+        run_to_completion(async move { slices.run(write).await }).await
     }
 
     /// Blocks.

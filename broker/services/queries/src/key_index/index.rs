@@ -220,11 +220,15 @@ impl KeyIndex {
         if candidates.len() > count_max {
             return Ok(None);
         }
-        let mut keys: Vec<_> = candidates.iter().map(|place| place.key).collect();
-        keys.sort_unstable();
-        keys.dedup();
         candidates.sort_unstable_by_key(Place::at);
+        // In this order of the keys, their rows are sorted already. A file has its keys in the order of their hashes.
+        let mut keys: Vec<_> = candidates.iter().map(|place| place.key).collect();
+        if self.file.is_some() {
+            keys.sort_unstable();
+            keys.dedup();
+        }
         let mut places = self.places_of(&keys)?;
+        places.rows.dedup();
         places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
         Ok(Some((places, wanted.bound)))
     }

@@ -100,12 +100,13 @@ impl KeyIndexes {
             *index = KeyIndex::of_mirror(self.memory.for_index());
         }
         index.follow_partitions(topic)?;
-        if index
-            .partitions
-            .iter()
-            .any(|partition| partition.reader.next < partition.reader.partition.last_stable_offset())
-        {
-            index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
+        let readers = index.partitions.iter().map(|partition| &partition.reader);
+        let lag: u64 =
+            readers.map(|reader| reader.partition.last_stable_offset().0.saturating_sub(reader.next.0)).sum();
+        if lag > 0 {
+            let reading = Box::pin(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index));
+            // A long build outlives its query. For a few records, the switch to another task costs more than they do.
+            index = if lag > IN_PLACE_MAX as u64 { run_to_completion(reading).await? } else { reading.await? };
         }
         let read = std::mem::take(&mut index.read);
         let rewind =
@@ -196,7 +197,7 @@ impl KeyIndexes {
         let in_memory_max = if index.file.is_some() { 0 } else { self.list_places_max() };
         if index.entries.len() > in_memory_max {
             self.check_disk(topic)?;
-            index = run_to_completion(self.clone().move_to_file(who.clone(), topic.clone(), index)).await?;
+            index = self.move_to_file(who, topic, index).await?;
         }
         let partitions = index.partitions.clone();
         let view = index.view();

@@ -123,9 +123,7 @@ impl Consistency {
         }
         let known = self.rows.get(&index).map_or(&[][..], Vec::as_slice);
         let count = batch.record_count();
-        batch.retain(&mut |offset| {
-            offset < end || known.binary_search_by_key(&(partition, offset), Place::at).is_ok()
-        });
+        batch.retain(&mut |offset| offset < end || known.binary_search_by_key(&(partition, offset), Place::at).is_ok());
         (count - batch.record_count()) as u64
     }
 

@@ -7,7 +7,6 @@ use levada_model::{Principal, TopicName};
 use levada_processors::RouteReader;
 use levada_sql::{Route, RouteValue, RoutedRecord, RoutingTerm};
 
-
 /// A routing term whose column is not in the value.
 pub(in crate::query) struct KeyFilter {
     reader: RouteReader,
