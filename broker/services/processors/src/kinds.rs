@@ -30,9 +30,9 @@ pub(crate) const AFTER_RULE: &str = "it needs join, table, rank, over or aggrega
 /// The fields of a public document that name an operator. A valid document has at most one.
 pub(crate) fn fields_of(document: &ProcessorDocument) -> Vec<&dyn KindField> {
     let fields = [
-        field(document.stateful.as_ref()),
+        field(document.stateful.as_deref()),
         field(document.aggregate.as_ref()),
-        field(document.join.as_ref()),
+        field(document.join.as_deref()),
         field(document.table.as_ref()),
         field(document.rank.as_ref()),
         field(document.over.as_ref()),

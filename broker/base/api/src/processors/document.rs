@@ -45,7 +45,7 @@ pub struct ProcessorDocument {
     /// Joins two sources before the steps run. A definition can have at most one of `join`, `table`, `aggregate`,
     /// `rank`, `over` and `stateful`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    pub join: Option<ProcessorJoin>,
+    pub join: Option<Box<ProcessorJoin>>,
     /// The steps that are applied to each record, in order.
     #[serde(default)]
     pub steps: Vec<ProcessorStep>,
@@ -69,7 +69,7 @@ pub struct ProcessorDocument {
     pub over: Option<ProcessorOver>,
     /// A stateful module, which keeps state and a timer for each group key. It runs after the steps.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
-    pub stateful: Option<ProcessorStateful>,
+    pub stateful: Option<Box<ProcessorStateful>>,
     /// When to emit results. Defaults to `changes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emit: Option<EmitWord>,

@@ -49,7 +49,7 @@ pub(super) fn sql_spec(document: &ProcessorDocument, errors: &mut Errors) -> Sql
 fn schema_field(document: &ProcessorDocument) -> Option<String> {
     let mut formats: Vec<_> = document.row.iter().map(|row| (String::new(), row.format)).collect();
     formats.extend(document.sink.row.iter().map(|row| ("/sink".to_owned(), row.format)));
-    if let Some(ProcessorJoin { left, right, .. }) = &document.join {
+    if let Some(ProcessorJoin { left, right, .. }) = document.join.as_deref() {
         formats.extend([("/join/left".to_owned(), left.row.format), ("/join/right".to_owned(), right.row.format)]);
     }
     for (reader, inputs) in input_lists(document) {

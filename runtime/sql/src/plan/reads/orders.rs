@@ -261,7 +261,7 @@ fn before_document(document: &ProcessorDocument, value: Expr) -> Option<(&String
         return None;
     }
     let value = before_lists(value, steps)?;
-    match (join, &inputs[..]) {
+    match (join.as_deref(), &inputs[..]) {
         (None, []) => Some((&sources.first()?.topic, value)),
         (None, [only]) => Some((&only.topic, before_lists(value, &only.steps)?)),
         (Some(ProcessorJoin { kind, left, right, .. }), []) => {

@@ -213,8 +213,9 @@ impl<'a> Stages<'a> {
         let [left, right] = sides.try_into().expect("a join has two inputs");
         let &Join { kind, grace_ms, keeps_left_time, within_ms, .. } = join;
         let (before_ms, after_ms) = within_ms.unzip();
-        joined.document.join =
-            Some(ProcessorJoin { kind, left, right, before_ms, after_ms, grace_ms, history_ms: None, keeps_left_time });
+        let part =
+            ProcessorJoin { kind, left, right, before_ms, after_ms, grace_ms, history_ms: None, keeps_left_time };
+        joined.document.join = Some(Box::new(part));
         if join.reads_table == [true, true] && relation.shape.kind != Kind::Table {
             joined.steps_after(Kind::Rows);
         }
