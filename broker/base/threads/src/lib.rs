@@ -13,6 +13,7 @@ mod scheduler;
 mod simulation;
 mod task_usage;
 mod watched;
+mod weak_map;
 mod work_time;
 
 pub use blocking::{join_all, run_blocking, run_in_parallel, run_to_completion, spawn_task};
@@ -25,4 +26,5 @@ pub use scheduler::{Scheduler, TIME_SLICE, core_count, work_clock};
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use task_usage::TaskUsage;
 pub use watched::WatchedValue;
+pub use weak_map::WeakMap;
 pub use work_time::{WorkKind, WorkTime, work_times};

@@ -15,7 +15,6 @@
 mod driving;
 
 use std::cell::Cell;
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::available_parallelism;
@@ -30,6 +29,7 @@ use crate::boxed;
 use crate::own_permit::OwnPermit;
 use crate::simulation::is_simulated;
 use crate::task_usage::{TaskUsage, thread_cpu_time};
+use crate::weak_map::WeakMap;
 use crate::work_time::{WorkKind, count_work};
 
 /// About how long a time slice takes.
@@ -55,9 +55,9 @@ struct Cores {
     own_permits: Arc<Semaphore>,
     /// For the further work of all principals.
     shared_permits: Arc<Semaphore>,
-    principals: Mutex<HashMap<Principal, Weak<ActivePrincipal>>>,
+    principals: WeakMap<Principal, ActivePrincipal>,
     /// The one permit of each subject that has work.
-    subjects: Mutex<HashMap<TicketSubject, Weak<Semaphore>>>,
+    subjects: WeakMap<TicketSubject, Semaphore>,
     queue: Mutex<Queue>,
     /// The number of time slices that have begun.
     slices_begun: AtomicU64,
@@ -103,8 +103,8 @@ impl Scheduler {
             count,
             own_permits: Arc::new(Semaphore::new(own_permits)),
             shared_permits: Arc::new(Semaphore::new(shared_permits)),
-            principals: Mutex::default(),
-            subjects: Mutex::default(),
+            principals: WeakMap::default(),
+            subjects: WeakMap::default(),
             queue: Mutex::default(),
             slices_begun: AtomicU64::new(0),
         }))
@@ -170,33 +170,15 @@ impl Scheduler {
 
 impl Cores {
     fn permit_of(&self, subject: &TicketSubject) -> Arc<Semaphore> {
-        let mut subjects = self.subjects.lock();
-        if let Some(permit) = subjects.get(subject).and_then(Weak::upgrade) {
-            return permit;
-        }
-        if subjects.len() == subjects.capacity() {
-            subjects.retain(|_, permit| permit.strong_count() > 0);
-            // Otherwise each new subject could repeat this scan.
-            let count = subjects.len();
-            subjects.reserve(count);
-        }
-        let permit = Arc::new(Semaphore::new(1));
-        subjects.insert(subject.clone(), Arc::downgrade(&permit));
-        permit
+        self.subjects.get_or_insert_with(subject.clone(), || Semaphore::new(1))
     }
 
     fn activate(&self, who: &Principal) -> Arc<ActivePrincipal> {
-        let mut principals = self.principals.lock();
-        if let Some(principal) = principals.get(who).and_then(Weak::upgrade) {
-            return principal;
-        }
-        if principals.len() == principals.capacity() {
-            principals.retain(|_, principal| principal.strong_count() > 0);
-        }
-        let last_served = AtomicU64::new(self.slices_begun.load(Ordering::Relaxed));
-        let principal = Arc::new(ActivePrincipal { who: who.clone(), own_permit: OwnPermit::default(), last_served });
-        principals.insert(who.clone(), Arc::downgrade(&principal));
-        principal
+        self.principals.get_or_insert_with(who.clone(), || ActivePrincipal {
+            who: who.clone(),
+            own_permit: OwnPermit::default(),
+            last_served: AtomicU64::new(self.slices_begun.load(Ordering::Relaxed)),
+        })
     }
 
     /// Gives the free time slices to waiting jobs: first to the principal with the fewest time slices, then to the one

@@ -19,14 +19,13 @@ use levada_engine::{EngineHandle, Fetched, Isolation, PermitPool, Topic, refresh
 use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_model::{MemoryBudget, Offset, Principal, TopicId};
 use levada_sql::{RoutingColumn, RoutingTerm};
-use levada_threads::{core_count, spawn_task};
+use levada_threads::{WeakMap, core_count, spawn_task};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-use crate::weak_map::WeakMap;
 use router::{Router, SubscriptionId};
 use tail::{Tail, TailEnd};
 use unrouted::{UnroutedSubscriptions, WakeBudget};

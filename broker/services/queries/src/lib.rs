@@ -39,7 +39,6 @@ mod views;
 mod waiting;
 mod warning_watches;
 mod watcher;
-mod weak_map;
 
 pub use error::{ApplyError, QueryCause, QueryError};
 pub use feed::{FedRead, FeedNews, FeedSubscription, Feeds};

@@ -10,6 +10,7 @@ use levada_model::{Principal, TopicName};
 use levada_processors::{CompiledDocument, ProcessorService};
 use levada_sql::limits::{SQL_LIVE_COMPUTATIONS_MAX, SQL_QUERIES_MAX, SQL_VIEWERS_MAX, SQL_WAIT_MS};
 use levada_sql::syntax::Statement;
+use levada_threads::WeakMap;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
@@ -21,7 +22,6 @@ use crate::mirrors::{MirrorProgress, Mirrors};
 use crate::runs::Runs;
 use crate::warning_watches::WarningWatches;
 use crate::watcher::Watchers;
-use crate::weak_map::WeakMap;
 
 /// The statements, queries and key indexes of a node. Its queries end when the engine closes.
 pub struct QueryService {

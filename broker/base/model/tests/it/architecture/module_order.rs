@@ -334,7 +334,6 @@ const ORDERS: &[Order] = &[
         modules: &[
             "error",
             "memory",
-            "weak_map",
             "reader",
             "key_index",
             "feed",

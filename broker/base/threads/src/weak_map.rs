@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 /// A value for each key, until its last user drops it.
-pub(crate) struct WeakMap<K, V>(Mutex<HashMap<K, Weak<V>>>);
+pub struct WeakMap<K, V>(Mutex<HashMap<K, Weak<V>>>);
 
 impl<K: Eq + Hash, V> WeakMap<K, V> {
-    pub(crate) fn get_or_insert_with(&self, key: K, new: impl FnOnce() -> V) -> Arc<V> {
+    pub fn get_or_insert_with(&self, key: K, new: impl FnOnce() -> V) -> Arc<V> {
         let mut values = self.0.lock();
         if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
             return value;
@@ -26,11 +26,11 @@ impl<K: Eq + Hash, V> WeakMap<K, V> {
         value
     }
 
-    pub(crate) fn find(&self, key: &K) -> Option<Arc<V>> {
+    pub fn find(&self, key: &K) -> Option<Arc<V>> {
         self.0.lock().get(key)?.upgrade()
     }
 
-    pub(crate) fn get(&self, key: K) -> Arc<V>
+    pub fn get(&self, key: K) -> Arc<V>
     where
         V: Default,
     {
