@@ -17,15 +17,17 @@ use crate::response::{is_catalog_path, is_confluent_path, is_registry_path};
 use crate::routes;
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the document is no file of the broker")]
 fn the_committed_document_is_the_generated_one() {
     let described =
         routes::api().descriptions.into_iter().fold(OpenApiRouter::with_openapi(skeleton()), OpenApiRouter::routes);
     let text = to_text(complete(&described.into_openapi()));
     if std::env::var_os("LEVADA_BLESS").is_some() {
-        #[expect(clippy::disallowed_methods, reason = "the document is no file of the broker")]
         std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../openapi/v1.json"), text).expect("it is written");
-    } else {
-        assert!(text == DOCUMENT, "openapi/v1.json is not up to date; run `.ci/generate` and commit it");
+    } else if text != DOCUMENT {
+        let generated = std::env::temp_dir().join("levada-openapi.json");
+        std::fs::write(&generated, text).expect("it is written");
+        panic!("openapi/v1.json differs from {}; run `.ci/generate` and commit it", generated.display());
     }
 }
 
