@@ -33,13 +33,21 @@ pub(crate) fn toml_mistake(text: &str, mut error: toml::de::Error) -> (usize, St
     // The error would quote the line, which can have a secret.
     error.set_input(None);
     let byte = text.floor_char_boundary(error.span().unwrap_or_default().start);
+    let value = error.span().and_then(|span| text.get(span)).unwrap_or_default().trim_matches(['"', '\'']);
     let cause = match text[byte..].chars().next() {
         Some('‘' | '’' | '“' | '”' | '„') => "TOML has no curly quotes; use straight ones".to_owned(),
         Some('\u{a0}') => "TOML has no non-breaking spaces; use a plain one".to_owned(),
         _ if text.starts_with("```") => "this line belongs to Markdown; remove it".to_owned(),
+        _ if may_have_password(value) => error.to_string().replace(value, "…"),
         _ => error.to_string(),
     };
     (byte, in_plain_words(cause.trim_end()))
+}
+
+/// Whether a message must not quote this value.
+pub(crate) fn may_have_password(text: &str) -> bool {
+    let is_address = text.contains('@') && !text.starts_with('@');
+    is_address || text.contains("://") || text.to_lowercase().contains("password=")
 }
 
 /// The message of a parser, without Rust's words.

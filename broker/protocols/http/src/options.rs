@@ -44,9 +44,9 @@ pub struct OptionError {
 }
 
 impl OptionError {
-    /// An error of this option.
+    /// An error of this option. If the value is a URL, the error omits its password.
     pub fn new(name: &'static str, value: impl Display, rule: impl Into<String>) -> Self {
-        Self { name, value: value.to_string(), rule: rule.into() }
+        Self { name, value: without_password(&value.to_string()), rule: rule.into() }
     }
 
     /// Checks a number.
@@ -236,7 +236,7 @@ impl ServerOptions {
         let Some(text) = &self.public_url else { return Ok(None) };
         let origin = Url::parse(text).ok().filter(|url| is_plain_url(url) && url.path() == "/");
         let rule = "expected http:// or https://, a host and an optional port, such as https://broker.example.org";
-        let origin = origin.ok_or_else(|| OptionError::new("--public-url", without_user(text), rule))?;
+        let origin = origin.ok_or_else(|| OptionError::new("--public-url", text, rule))?;
         Ok(Some(origin.origin().ascii_serialization()))
     }
 
@@ -269,7 +269,7 @@ impl OidcOptions {
     fn check(&self) -> Result<(), OptionError> {
         if !Url::parse(&self.issuer).is_ok_and(|url| is_plain_url(&url) && is_safe_url(&url)) {
             let rule = "expected a URL with https and without a query, such as https://login.example.org; http only on loopback";
-            return Err(OptionError::new("--oidc-issuer", without_user(&self.issuer), rule));
+            return Err(OptionError::new("--oidc-issuer", &self.issuer, rule));
         }
         if self.client_id.is_empty() {
             return Err(OptionError::new("--oidc-client-id", "", "expected the broker's id at the provider"));
@@ -301,9 +301,13 @@ fn is_plain_url(url: &Url) -> bool {
     matches!(url.scheme(), "http" | "https") && !url.as_str().contains(['@', '?', '#'])
 }
 
-/// A URL for an error, without a password.
-pub(crate) fn without_user(url: &str) -> String {
-    url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, rest)| format!("…@{rest}"))
+/// A value for an error, without the user and the password of a URL.
+fn without_password(value: &str) -> String {
+    match (value.split_once("password="), value.rsplit_once('@')) {
+        (Some((start, _)), _) => format!("{}password=…", without_password(start)),
+        (None, Some((_, rest))) => format!("…@{rest}"),
+        (None, None) => value.to_owned(),
+    }
 }
 
 /// A host of `allowed_hosts`, in lower case.

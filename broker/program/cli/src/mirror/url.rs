@@ -10,6 +10,7 @@ use levada_api::SecretText;
 use levada_model::CollectTree;
 
 use crate::failure::Usage;
+use crate::mistakes::may_have_password;
 use crate::input::{QUOTES, read_text};
 
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
@@ -72,11 +73,6 @@ fn in_line(line: &str) -> Option<&str> {
 
 fn has_scheme(text: &str) -> bool {
     SCHEMES.iter().any(|scheme| text.contains(scheme))
-}
-
-fn may_have_password(text: &str) -> bool {
-    let is_address = text.contains('@') && !text.starts_with('@');
-    is_address || text.contains("://") || text.to_lowercase().contains("password=")
 }
 
 #[cfg(test)]

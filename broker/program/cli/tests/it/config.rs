@@ -286,6 +286,30 @@ fn an_error_in_a_file_has_its_name_and_line() {
 }
 
 #[test]
+fn an_error_about_a_file_has_no_password() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let file = dir.path().join("levada.toml");
+    for text in [
+        r#"mirror-allow = ["postgresql://u:hunter2@127.0.0.1:5432/x"]"#,
+        r#"mirror-allow = ["postgresql://127.0.0.1/x?password=hunter2"]"#,
+        r#"mirror-allow = "postgresql://u:hunter2@127.0.0.1:5432/x""#,
+    ] {
+        write_file(&file, text);
+        let error = run(serve().arg("--config").arg(&file).arg("--data-dir").arg(dir.path()), b"").failed(2);
+        assert!(error.contains("expected") && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn a_data_directory_that_begins_with_a_tilde_must_exist() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let flags = ["--print-config", "--data-dir=~/x"];
+    assert!(run(serve().current_dir(dir.path()).args(flags), b"").failed(2).contains("write the full path"));
+    std::fs::create_dir_all(dir.path().join("~/x")).expect("a directory");
+    assert_eq!(printed(serve().current_dir(dir.path()).arg(flags[1]))["data-dir"].as_str(), Some("~/x"));
+}
+
+#[test]
 fn wrong_values_are_usage_errors() {
     for (flags, hint) in [
         (["--listen", "localhost"], "--listen"),

@@ -11,7 +11,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::Value;
 
-use crate::options::{OptionError, is_safe_url, without_user};
+use crate::options::{OptionError, is_safe_url};
 
 /// Longest time for one request to the provider, and longest wait for a turn to send one.
 pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_millis(OIDC_PROVIDER_TIMEOUT_MS);
@@ -32,7 +32,7 @@ impl KeysUrl {
         // The log names the URL, so it must have no password.
         let Some(url) = Url::parse(text).ok().filter(|url| is_safe_url(url) && !url.authority().contains('@')) else {
             let rule = "expected a file, or a URL with https and without a user; http only on loopback";
-            return Err(OptionError::new("--jwt-keys", without_user(text), rule));
+            return Err(OptionError::new("--jwt-keys", text, rule));
         };
         Ok(Self { http: new_client("--jwt-keys", url.as_str())?, url })
     }
