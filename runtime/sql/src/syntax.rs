@@ -36,6 +36,7 @@ pub(crate) use columns::check_unique;
 pub(crate) use foreign::rejected_join;
 pub(crate) use functions::{CreateFunction, FunctionCode};
 pub(crate) use groups::{UNITS, Window, WindowKind};
+pub(crate) use hashes::REMOVE_FIELD;
 pub use hashes::{check_text_to_store, parse_request};
 pub use name::{Name, closest, differs_only_by_case};
 pub(crate) use outline::string_literal;

@@ -412,6 +412,11 @@ fn plain_json(text: &str) -> Value<'_> {
     }
 }
 
+/// Whether a string is the JSON of an object or an array.
+pub(crate) fn spells_container(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '[']) && json::check(text.as_bytes()).is_ok()
+}
+
 /// JSON text as a value of another type. The values in an array or an object stay JSON.
 pub(crate) fn open_json(text: &str) -> Value<'_> {
     match text.as_bytes().first() {

@@ -13,6 +13,10 @@ use super::tree::{Expr, ExprKind, Precedence};
 use crate::error::{Span, SqlError};
 use crate::types::Type;
 
+/// The remedy for `-` and `#-`, which remove a field of JSON in PostgreSQL.
+pub(crate) const REMOVE_FIELD: &str =
+    "remove a field with FILTER(CAST(data AS MAP<STRING, JSON>), (k, v) => k <> 'name')";
+
 /// Parses the statements that a client sends. `#>` and `#>>` are operators in them.
 ///
 /// # Errors
@@ -43,7 +47,8 @@ impl Parser<'_> {
     pub(super) fn hash_operation(&mut self, mut value: Expr) -> Result<ExprKind, SqlError> {
         let symbol = self.advance();
         if !symbol.is("#>") && !symbol.is("#>>") {
-            let detail = format!("there is no operator {}: for a comment, write --", symbol.text);
+            let remedy = if symbol.is("#-") { format!("{REMOVE_FIELD}; ") } else { String::new() };
+            let detail = format!("there is no operator {}: {remedy}for a comment, write --", symbol.text);
             return Err(SqlError::syntax(symbol.span, detail));
         }
         let start = value.span;

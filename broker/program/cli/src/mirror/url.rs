@@ -10,8 +10,8 @@ use levada_api::SecretText;
 use levada_model::CollectTree;
 
 use crate::failure::Usage;
-use crate::mistakes::may_have_password;
 use crate::input::{QUOTES, read_text};
+use crate::mistakes::may_have_password;
 
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
 

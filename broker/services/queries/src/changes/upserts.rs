@@ -164,6 +164,11 @@ impl Change<'_> {
                 suspicions::check(self.context, self.statement, selected.len(), &self.warnings)?;
             }
             self.reserve_returned(&selected)?;
+        } else if !existing.is_empty() {
+            // The query of `DO NOTHING` selects no row, but warns of a record that is in the way and that queries skip.
+            let keys = existing.into_keys().collect();
+            let prepared = self.prepare(Some(&keys)).await?;
+            self.select(&prepared).await?;
         }
         self.pending_rows = selected.len() + outdated.len() + appends.iter().map(Vec::len).sum::<usize>();
         for rows in self.divide(selected) {

@@ -14,6 +14,7 @@ use crate::faults::excerpt;
 use crate::functions::{Evaluates, Means, built_in};
 use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance, SelectItem, SubqueryKind, WrittenType, parse_type};
 use crate::types::Type;
+use crate::value::spells_container;
 
 const PARSE: &str = "PARSE_JSON";
 const CONCAT_VALUES: &str = "CONCAT_VALUES";
@@ -174,10 +175,6 @@ fn is_meant_to_merge(arguments: &[Expr], is_column: bool, names: &Names<'_>) -> 
     });
     (has_container || (is_column && !has_literal))
         && arguments.iter().any(|argument| type_of(argument, names) == Some(Type::Json))
-}
-
-fn spells_container(text: &str) -> bool {
-    json::check(text.as_bytes()).is_ok_and(|spelled| spelled.starts_with(['{', '[']))
 }
 
 /// A string literal in an operand is not the whole value, so it is not parsed without a cast.

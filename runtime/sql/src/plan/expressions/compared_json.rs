@@ -1,7 +1,8 @@
 //! A string that is cast to `JSON` and compared with a JSON value, as in `data->'tags' = '[]'::jsonb`.
 //!
 //! In a statement that is not stored, it is the JSON that it spells, as in PostgreSQL. A definition or a ticket is
-//! planned again from its text, so there it stays a JSON string, and gets a warning.
+//! planned again from its text, so there it stays a JSON string, and gets a warning. So does a string without a
+//! cast, because it also finds the JSON strings that have its text.
 //! Not here: queries over mirrored tables (`meanings`), and assigned values (`assigned_json`).
 
 use levada_model::json;
@@ -11,6 +12,7 @@ use super::trees;
 use crate::plan::planner::Mode;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
 use crate::types::Type;
+use crate::value::spells_container;
 
 /// For one node of a resolved expression.
 pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) {
@@ -74,11 +76,13 @@ fn quantified_values(operand: &mut Expr) -> Vec<&mut Expr> {
     if matches!(array.kind, ExprKind::Array(_)) { array.children_mut() } else { vec![array] }
 }
 
-/// The JSON in the cast of a string, or in a literal such as `'"x"'`. The binder reads the other literals itself.
+/// The JSON in the cast of a string, or in a string such as `'"x"'` or `'[1, 2]'`. The binder reads numbers and
+/// booleans itself, and the text of an empty object or array finds that value.
 fn spelled_json(operand: &Expr) -> Option<&str> {
     let text = match &operand.kind {
         ExprKind::Cast { value, to: Type::Json } if let ExprKind::String(text) = &value.kind => text,
         ExprKind::String(text) if text.starts_with('"') && operand.parameter().is_none() => text,
+        ExprKind::String(text) if spells_container(text) && !matches!(text.as_str(), "[]" | "{}") => text,
         _ => return None,
     };
     json::check(text.as_bytes()).ok()

@@ -105,6 +105,16 @@ impl PathFinder<'_> {
     }
 
     fn call(&mut self, name: &Name, arguments: &[Expr]) -> Option<FieldPath> {
+        if (name.is("ARRAY_CONTAINS") || name.is("ARRAY_ANY"))
+            && let [keys, Expr { kind: ExprKind::String(field), .. }]
+            | [Expr { kind: ExprKind::String(field), .. }, _, keys] = arguments
+            && let ExprKind::Call { name: function, arguments: objects, .. } = &keys.kind
+            && function.is("JSON_KEYS")
+        {
+            let path = [self.follow(objects.first()?)?, vec![Name::exact(field)]].concat();
+            self.found.push(path);
+            return None;
+        }
         let (first, others) = arguments.split_first()?;
         let path = self.follow(first);
         match others {

@@ -82,7 +82,7 @@ fn a_value_for_a_json_column_or_for_a_field_stays_json() {
             &node,
             r#"INSERT INTO t VALUES ('a', '{"a":1}', ''), ('b', '[1]'::JSON || '2', ''), ('c', '1'::JSON || '2', '');
             SELECT data AS v FROM t ORDER BY id; -- rows: [{"a":1},[1,2],[1,2]]
-            SELECT data || '[3]' AS v FROM t WHERE id = 'b'; -- rows: ["[1,2][3]"]
+            SELECT data::TEXT || '[3]' AS v FROM t WHERE id = 'b'; -- rows: ["[1,2][3]"]
             UPDATE t SET data = CONCAT(data, '{"z":1}') WHERE id = 'a'; -- warning: write || to merge
             UPDATE t SET data = CONCAT(data, data) WHERE id = 'b'; -- warning: write || to merge
             UPDATE t SET data = CONCAT(data, ' ', name) WHERE id = 'c';
@@ -107,6 +107,10 @@ fn a_compared_cast_to_json_parses_its_string_unless_the_text_is_stored() {
         node.sql(JSON_ROWS).await;
         for condition in [
             "data->'tags' <> '[]'::jsonb",
+            "data->'tags' <> '[]'",
+            r#"data->>'tags' = '["p"]'"#,
+            r#"data->'tags' = PARSE_JSON('[ "p" ]') AND data->'s' <> '[x]'"#,
+            "data->'s' || '[1]' = 'x[1]' AND 'tags: ' || data->'tags' <> ''",
             "jsonb 'true' = data->'done'",
             r#"data->'tags' = ANY(ARRAY['["p"]'::jsonb, '{}'::jsonb])"#,
             "data->'tags' <> ANY(ARRAY['[]']::jsonb[])",
@@ -121,6 +125,8 @@ fn a_compared_cast_to_json_parses_its_string_unless_the_text_is_stored() {
         }
         for (sql, remedy) in [
             (r#"SELECT id FROM w WHERE data->'s' <> '"x"'"#, "PARSE_JSON"),
+            (r#"SELECT id FROM w WHERE data = '{"s": "x"}'"#, "PARSE_JSON"),
+            ("SELECT id FROM w WHERE data->'tags' NOT IN ('[1, 2]')", "PARSE_JSON"),
             ("SELECT id FROM w WHERE data->'s' = 'null'::jsonb", "IS NULL"),
             ("CREATE VIEW v AS SELECT id FROM w WHERE data->'done' <> 'true'::jsonb", "PARSE_JSON"),
             ("CREATE MATERIALIZED VIEW m AS SELECT id FROM w WHERE data->'done' <> 'true'::jsonb", "PARSE_JSON"),
@@ -141,6 +147,14 @@ fn mistakes_with_json_get_a_warning_or_a_remedy() {
         node.sql(JSON_ROWS).await;
         for (sql, warning) in [
             (r#"SELECT id FROM w WHERE NOT data @> '{"dne":true}'"#, "did you mean done?"),
+            ("SELECT id FROM w WHERE NOT ARRAY_CONTAINS(JSON_KEYS(data), 'dne')", "did you mean done?"),
+            ("SELECT id FROM w WHERE 'dne' = ANY(JSON_KEYS(data))", "did you mean done?"),
+            (r#"SELECT data || '{"z":1}' FROM w"#, "write JSONB_CONCAT"),
+            ("UPDATE w SET data = data RETURNING '[1]' || data", "write JSONB_CONCAT"),
+            (
+                "UPDATE w SET data = (SELECT d FROM (SELECT data || '{}' AS d FROM w WHERE id = 2) x) WHERE id = 1",
+                "write JSONB_CONCAT",
+            ),
             (r#"UPDATE w SET data = REPLACE(data::text, '"p"', '"q"') WHERE id = 1"#, "replaces the JSON in data"),
             (r#"UPDATE w SET data = '{"done":true,}' WHERE id = 1"#, "is not valid JSON"),
             ("INSERT INTO w VALUES (1, '[1')", "is not valid JSON"),
@@ -153,12 +167,17 @@ fn mistakes_with_json_get_a_warning_or_a_remedy() {
         }
         for (sql, remedy) in [
             ("SELECT data - 'a' FROM w", "remove a field with FILTER"),
+            ("UPDATE w SET data = data #- '{a}'", "remove a field with FILTER"),
             ("UPDATE w SET data = jsonb_set(data, '{z}', '1')", "data || "),
             ("UPDATE w SET data['z'] = 1", "c || "),
             ("SELECT id FROM w WHERE data ? 'k'", "JSON_KEYS"),
             ("SELECT id FROM w WHERE data @@ 'k'", "no operator @@"),
         ] {
             assert!(node.error(sql).await.to_string().contains(remedy), "{sql}");
+        }
+        for sql in ["INSERT INTO w VALUES ('many', NULL)", "SELECT 'many' * id FROM w"] {
+            let error = node.error(sql).await.to_string();
+            assert!(error.contains("is expected") && !error.contains("CAST"), "{error}");
         }
     });
 }

@@ -43,6 +43,20 @@ fn key(key: &str) -> Idempotence {
 }
 
 #[test]
+fn do_nothing_warns_if_a_record_that_queries_skip_has_the_key() {
+    on_one_node(async |node| {
+        node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 'x')")).await;
+        node.write("t", &[("b", "junk", 1)]).await;
+        check(
+            &node,
+            "INSERT INTO t VALUES ('a', 2, ''), ('c', 2, '') ON CONFLICT DO NOTHING;
+            INSERT INTO t VALUES ('b', 2, '') ON CONFLICT DO NOTHING; -- warning: 1 record skipped",
+        )
+        .await;
+    });
+}
+
+#[test]
 fn the_response_counts_the_changed_rows_and_then_has_them_as_a_result() {
     on_one_node(async |node| {
         node.sql(&format!("{TABLE}; INSERT INTO t VALUES ('a', 1, 'x')")).await;
