@@ -48,7 +48,7 @@ impl Operand {
             let remedy = match (self.ty(), to) {
                 (Type::Bytes, Type::String) => format!(": write {BYTES_AS_TEXT}"),
                 (Type::String, Type::Bytes) => ": write TO_BYTES(…, 'utf8')".to_owned(),
-                (from, _) if from.casts_to(to) => format!(": write CAST(… AS {to})"),
+                _ if self.can_cast(to) => format!(": write CAST(… AS {to})"),
                 _ => String::new(),
             };
             return Err(self.error(&format!("{to} is expected{remedy}")));
@@ -101,6 +101,12 @@ impl Operand {
         }
     }
 
+    /// Whether `CAST` can give a value of this type. It cannot for a constant such as `'many'` and `INT`.
+    fn can_cast(&self, to: &Type) -> bool {
+        self.ty().casts_to(to)
+            && self.bound.constant().is_none_or(|value| Conversion::Cast(to.clone()).failure(value).is_none())
+    }
+
     /// Checks that `CAST` allows it.
     pub(crate) fn check_cast(&mut self, to: &Type) -> Result<(), SqlError> {
         match (self.ty(), to) {
@@ -136,7 +142,9 @@ impl Operand {
             ty if ty.is_time() => {
                 return Err(self.error("a number is expected: add an INTERVAL, or use UNIX_TIMESTAMP"));
             }
-            Type::String => return Err(self.error("a number is expected: write CAST(… AS DOUBLE)")),
+            Type::String if self.can_cast(&Type::Double) => {
+                return Err(self.error("a number is expected: write CAST(… AS DOUBLE)"));
+            }
             _ => return Err(self.error("a number is expected")),
         }
         Ok(())

@@ -15,9 +15,9 @@ use crate::faults::{Faults, excerpt};
 use crate::intervals::{INTERVAL, TimeOperation, is_comparison};
 use crate::like::LikePattern;
 use crate::limits::SQL_VALUE_BYTES_MAX;
-use crate::syntax::{Expr, ExprKind, Name, Operator, check_unique};
+use crate::syntax::{Expr, ExprKind, Name, Operator, REMOVE_FIELD, check_unique};
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
-use crate::value::{Failure, Value};
+use crate::value::{Failure, Value, spells_container};
 
 /// The fewest digits after the point that a quotient of decimals has.
 const QUOTIENT_SCALE_MIN: u8 = 6;
@@ -253,10 +253,7 @@ fn binary(operator: Operator, mut left: Operand, mut right: Operand, wants_inter
 /// Checks the operands of an arithmetic operator, and returns the type of its result.
 pub(crate) fn expect_numbers(operator: Operator, mut operands: [&mut Operand; 2]) -> Result<Type, SqlError> {
     if operator == Operator::Subtract && *operands[0].ty() == Type::Json && *operands[1].ty() == Type::String {
-        return Err(operands[1].error(
-            "- subtracts only numbers: write CAST(… AS DOUBLE), or remove a field with \
-             FILTER(CAST(data AS MAP<STRING, JSON>), (k, v) => k <> 'name')",
-        ));
+        return Err(operands[1].error(&format!("- subtracts only numbers: write CAST(… AS DOUBLE), or {REMOVE_FIELD}")));
     }
     operands.iter_mut().for_each(|operand| operand.measure_interval());
     let ty = arithmetic_type(operator, operands[0].ty(), operands[1].ty());
@@ -294,17 +291,16 @@ fn quotient_scale(dividend_scale: u8, (divisor_whole, divisor_scale): (u8, u8)) 
 
 fn concatenate(mut left: Operand, mut right: Operand) -> Typed {
     // The planner writes ARRAY_CONCAT if a type shows an array. Of JSON, only the records show that.
-    let may_be_lists = [&left, &right].iter().all(|operand| matches!(operand.ty(), Type::Json | Type::Array(_)));
+    let has_json = [&left, &right].iter().any(|operand| matches!(operand.ty(), Type::Json | Type::Array(_)));
     let label = format!("{} || {}", left.bound.label(), right.bound.label());
     left.cast(&Type::String)?;
     right.cast(&Type::String)?;
     let function = Function::new(Type::String, move |arguments| {
         let left = arguments.text(0)?;
         let right = arguments.text(1)?;
-        if may_be_lists && [&left, &right].iter().all(|text| text.starts_with(['[', '{']) && text.ends_with([']', '}']))
-        {
-            let reason =
-                "that are joined as texts: write ARRAY_CONCAT for arrays, or CAST(… AS STRING) for their texts";
+        if has_json && spells_container(&left) && spells_container(&right) {
+            let reason = "that are joined as texts: write JSONB_CONCAT to merge them, ARRAY_CONCAT for arrays, or \
+                          CAST(… AS STRING) for their texts";
             arguments.faults().doubt(&format!("arrays or objects in {label}"), reason, &Value::String(left.clone()));
         }
         if left.len() + right.len() > SQL_VALUE_BYTES_MAX {

@@ -66,6 +66,13 @@ impl ServeConfig {
         defaults.check_memory().map_err(|error| Usage(error.to_string()))?;
         let mut config = given.with_defaults(defaults);
         config.check_fits_toml()?;
+        if config.data_dir.starts_with("~") && !config.data_dir.exists() {
+            let dir = config.data_dir.display();
+            return Err(Usage(format!(
+                "invalid value {dir} for --data-dir: only a shell expands ~; write the full path"
+            ))
+            .into());
+        }
         config.auto_create_topics = Some(config.options().creates_topics());
         Ok(config)
     }
