@@ -304,7 +304,7 @@ fn producer_state_uses_no_more_memory_than_is_counted() {
         for sequence in 0..6 {
             let producer_id = Some(ProducerId(n.cast_signed()));
             let header = BatchHeader { producer_id, base_sequence: Sequence(sequence), ..one };
-            record(&mut producers, &header, None, Offset(n), n.cast_signed());
+            record(producers, &header, None, Offset(n), n.cast_signed());
         }
     });
     assert!(producer <= PRODUCER_BYTES && 2 * producer > PRODUCER_BYTES, "{producer} bytes, of a producer");
