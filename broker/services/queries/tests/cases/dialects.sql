@@ -75,7 +75,7 @@ SELECT 0 || ARRAY[1.5] || NULL AS v; -- rows: [[0.0,1.5]]
 SELECT ARRAY[ARRAY[1]] || ARRAY[2] AS v; -- rows: [[[1],[2]]]
 WITH q AS (SELECT SPLIT('a,b', ',') AS parts) SELECT parts || parts AS v FROM q; -- rows: [["a","b","a","b"]]
 SELECT a || ARRAY[3] AS v FROM x; -- rows: [[1,3]]
-SELECT a || b AS v FROM x; -- rows: ["[1][2]"] -- warning: write ARRAY_CONCAT
+SELECT a || b AS v FROM x; -- rows: ["[1][2]"] -- warning: ARRAY_CONCAT for arrays
 SELECT s || 1 || CAST(a AS STRING) AS v FROM x; -- rows: ["[x]1[1]"]
 SELECT ARRAY['a'] || 'b' AS v; -- rows: ["[\"a\"]b"] -- warning: concatenates strings
 SELECT TO_BYTES('a', 'utf8') || TO_BYTES('b', 'utf8') AS v; -- rows: ["YQ==Yg=="] -- warning: FROM_BYTES for BYTES
