@@ -10,6 +10,7 @@ use levada_model::{Offset, TransactionalId};
 use levada_queries::QueryCause;
 use levada_soak::soak;
 use serde_json::json;
+use tokio::task::yield_now;
 
 use crate::support::{Cluster, Node, on_one_node, record_at, sql_request, warnings_of};
 
@@ -43,6 +44,26 @@ fn changes(dice: &mut Dice, step: usize) -> Vec<(String, String)> {
         (dice.below(KEYS).to_string(), value)
     });
     changes.collect()
+}
+
+#[test]
+fn a_look_up_that_is_dropped_while_its_index_catches_up_loses_no_record() {
+    on_one_node(async |node| {
+        for turns in 0..20 {
+            let topic = format!("t{turns}");
+            node.create_table(&topic, 1).await;
+            // The index adds the second record in a job of the scheduler, because it also sweeps its entries.
+            for key in ["a", "b"] {
+                node.write(&topic, &[(key, "1", 0)]).await;
+                tokio::select! {
+                    biased;
+                    _ = look_up(&node, &topic, key) => {}
+                    () = async { for _ in 0..turns { yield_now().await } } => {}
+                }
+                assert_eq!(look_up(&node, &topic, key).await.as_deref(), Some("1"), "{key} after {turns} turns");
+            }
+        }
+    });
 }
 
 #[test]
