@@ -46,7 +46,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// How often a run asks whether a writer is still behind.
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 /// About the memory of a waiting run, that of each stage of its plan, and that for each byte of its request.
-const RUN_BYTES: usize = 8 << 10;
+const RUN_BYTES: usize = 7 << 10;
 const STAGE_BYTES: usize = 4 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
 /// The same for the values of its memberships, which stay one text if they are many.

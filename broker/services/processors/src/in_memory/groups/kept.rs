@@ -196,6 +196,7 @@ impl Groups {
             Expiry::Never => (),
             Expiry::Tracked(partials) => {
                 partials.ends.clear();
+                trim(&mut partials.of_groups);
                 let rules: Vec<_> =
                     self.counts.as_ref()?.warnings_with_rules(Timestamp(0)).map(|(_, rule)| rule).collect();
                 // The other rules need the number of all records, which falls when some leave.
@@ -209,9 +210,7 @@ impl Groups {
             }
             Expiry::Unknown => return None,
         }
-        if self.groups.len() <= TRIMMED_GROUPS_MAX {
-            self.groups.shrink_to_fit();
-        }
+        trim(&mut self.groups);
         self.finished = 0;
         self.groups.iter_mut().for_each(|group| group.has_row = false);
         Some(KeptGroups(self))
@@ -282,5 +281,11 @@ impl Partial {
     /// With the spare room of its list.
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.state.memory_bytes()
+    }
+}
+
+fn trim<T>(of_groups: &mut Vec<T>) {
+    if of_groups.len() <= TRIMMED_GROUPS_MAX {
+        of_groups.shrink_to_fit();
     }
 }
