@@ -295,7 +295,8 @@ fn an_error_about_a_file_has_no_password() {
         r#"mirror-allow = "postgresql://u:hunter2@127.0.0.1:5432/x""#,
     ] {
         write_file(&file, text);
-        let error = run(serve().arg("--config").arg(&file).arg("--data-dir").arg(dir.path()), b"").failed(2);
+        let flags = ["--listen=127.0.0.1:0", "--config=levada.toml", "--data-dir=data"];
+        let error = run(serve().current_dir(dir.path()).args(flags), b"").failed(2);
         assert!(error.contains("expected") && !error.contains("hunter2"), "{error}");
     }
 }
