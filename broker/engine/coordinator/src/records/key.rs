@@ -165,7 +165,8 @@ mod tests {
     fn the_bytes_match_the_format_document() {
         let group = GroupName::new("g").expect("within the rule");
         let at = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 3];
-        let (member, slot) = ([0, 1, b'm'], [0, 0, 1, 2]);
+        let member = [0, 1, b'm'];
+        let slot = [0, 0, 1, 2];
         let fields: [&[u8]; 11] = [&at, &[], &member, &member, &at[..16], &[], &[], &at, &slot, &slot, &member];
         for ((version, key), fields) in (1..).zip(keys(258, 3, "m", 258)).zip(fields) {
             assert_eq!(key.record(&group, None).key, [&[version, 0, 1, b'g'], fields].concat());
