@@ -176,6 +176,7 @@ SELECT count(*) AS a, sum(n) AS b FROM readings
 SELECT id, f, at, day, clock, grid, fs FROM extremes WHERE id = 1
 SELECT n FROM extremes WHERE id = 1 -- warns: rounded to 10 digits
 SELECT id FROM orders ORDER BY status, id -- warns: ordered by its text
+SELECT 'paid' < 'cancelled'::order_status FROM orders -- warns: not known
 SELECT max(status) FROM orders -- warns: ordered by its text
 SELECT id FROM orders WHERE status < 'paid' -- warns: ordered by its text
 SELECT id FROM customers WHERE email = 'user1@example.com' -- warns: citext

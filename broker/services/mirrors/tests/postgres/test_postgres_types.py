@@ -95,6 +95,12 @@ SELECT '[1]' || jsonb_concat(doc, doc) FROM samples -- warns: is JSON
 SELECT doc || coalesce(NULL, '[1]') FROM samples -- warns: is JSON
 SELECT uid FROM samples UNION ALL SELECT 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' FROM samples -- warns: not known
 SELECT power(19.0, -id * 2) FROM samples -- warns: too small
+SELECT id FROM samples WHERE cbrt(id / 8.0) = 0.5 -- warns: a short root
+SELECT doc || doc -> 'a' FROM samples -- warns: binds tighter
+SELECT coalesce(date_part('doy', day), price)::text FROM posts -- warns: not known
+SELECT id FROM samples WHERE big = sign(id) + 9007199254740991 -- warns: PostgreSQL rounds it
+SELECT 'C4CA4238A0B923820DCC509A6F75849B' IN ('c4ca4238-a0b9-2382-0dcc-509a6f75849b', uid) FROM samples -- warns: two literals
+SELECT array_length(greatest(tags, '{a}'), 1) / n FROM samples -- warns: loses digits
 SELECT ln(n) FROM samples -- warns: too small
 SELECT cos(stddev(cents)) FROM posts -- warns: last digits of its operand
 SELECT sum(f) FROM samples -- warns: smaller than its terms

@@ -151,7 +151,9 @@ fn cast(value: &Expr, to: &NamedType<'_>, span: Span, names: &Names<'_>) -> Resu
             Expr::call("TRANSFORM", vec![trees::cast(value.clone(), &strings), lambda], span)
         }
     };
-    if trees::is_constant(&result) {
+    // A constant needs its type only beside other constants, and a `?` must keep its provenance.
+    let has_parameter = result.parts().iter().any(|part| part.parameter().is_some());
+    if trees::is_constant(&result) && (has_parameter || !names.reads_database()) {
         return Ok(result);
     }
     Ok(Expr::new(result.kind, span).with(Provenance::DatabaseCast(names.planner.notes.add_cast(meaning))))

@@ -80,6 +80,15 @@ impl Check<'_> {
         }
     }
 
+    /// `ROUND` and `SIGN` give integers where PostgreSQL has a `double precision`, which rounds the large ones.
+    pub(super) fn watch_whole_double(&self, expr: &mut Expr, known: Option<&PostgresType>) {
+        if known.is_some_and(|known| known.is(DOUBLE) && !known.is(INEXACT | PRINTED))
+            && self.final_type(expr) == Some(Type::BigInt)
+        {
+            self.watch(expr, "WARN_IF(x, x NOT BETWEEN -9e15 AND 9e15, 'so large that PostgreSQL rounds it')");
+        }
+    }
+
     /// Applies the template to each argument that lacks the role.
     fn vary(&self, mut call: Expr, types: &[Known], role: Roles, template: &str) -> Expr {
         for (argument, known) in call.children_mut().into_iter().zip(types) {

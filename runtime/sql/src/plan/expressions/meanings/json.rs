@@ -51,6 +51,18 @@ impl Check<'_> {
         Some(PostgresType::new(JSON))
     }
 
+    /// PostgreSQL reads `a || b -> 'c'` as `(a || b) -> 'c'`. The tree does not show whether the query has parentheses.
+    pub(super) fn check_json_precedence(&self, expr: &Expr) {
+        let ExprKind::Binary { operator: Operator::Concat, left, right } = &expr.kind else { return };
+        let part = if let ExprKind::Cast { value, .. } = &right.kind { value } else { right };
+        if matches!(part.kind, ExprKind::Field { .. } | ExprKind::Index { .. })
+            && self.may_be_json(part)
+            && self.may_be_json(left)
+        {
+            self.warn_of_result(expr, Some("-> binds tighter than || here, so write JSONB_CONCAT or CONCAT"));
+        }
+    }
+
     /// Lets the query warn of JSON's `null` in the operands, if the expression can tell that from NULL.
     pub(super) fn watch_json_nulls(&self, expr: &mut Expr, types: &mut [Known]) {
         let function = match &expr.kind {
@@ -177,6 +189,17 @@ impl Check<'_> {
                 self.fill(STRICT_ELEMENT, &[value, array, index])
             }
             _ => None,
+        }
+    }
+
+    /// For an expression that has not been walked yet.
+    fn may_be_json(&self, value: &Expr) -> bool {
+        match &value.kind {
+            ExprKind::String(text) => json::check(text.as_bytes()).is_ok(),
+            ExprKind::Binary { operator: Operator::Concat, left, right } => {
+                self.may_be_json(right) && self.may_be_json(left)
+            }
+            _ => self.names.result_type(value).is_ok_and(|sql_type| sql_type == Type::Json),
         }
     }
 

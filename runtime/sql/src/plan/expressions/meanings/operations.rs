@@ -104,6 +104,9 @@ impl<'a> Check<'a> {
             ExprKind::Null => return Some(PostgresType::new(ANY)),
             ExprKind::Boolean(_) => return Some(PostgresType::new(BOOLEAN)),
             ExprKind::Number(digits) => return Some(PostgresType::of_number(digits)),
+            ExprKind::String(_) if let Some(origin) = notes.cast_type(expr) => {
+                return Some(PostgresType::of_sql(&Type::String, Some(&Meaning::Database(origin))));
+            }
             ExprKind::String(text) => return Some(PostgresType::of_literal(text)),
             ExprKind::Parameter(_) | ExprKind::Lambda { .. } | ExprKind::Map(_) => return None,
             // The literal of a `?` with an array or an object.
@@ -114,6 +117,7 @@ impl<'a> Check<'a> {
             }
             _ => (),
         }
+        self.check_json_precedence(expr);
         let rounded_type = self.rounded_type(expr);
         let is_rounded = is_rounded || rounded_type.is_some() || is_comparison(expr);
         let types: Vec<_> = expr.children_mut().into_iter().map(|child| self.visit(child, is_rounded)).collect();
@@ -125,6 +129,7 @@ impl<'a> Check<'a> {
         if let Some(sql_type) = rounded_type {
             known = self.finish_rounding(expr, known, operand.as_ref(), &sql_type);
         }
+        self.watch_whole_double(expr, known.as_ref());
         if matches!(expr.provenance, Provenance::Plain | Provenance::Cast(_)) {
             expr.provenance = Provenance::Checked(notes.add_checked_type(known.as_ref()));
         }
@@ -155,15 +160,15 @@ impl<'a> Check<'a> {
         let all: Vec<_> = (0..types.len()).collect();
         self.watch_json_nulls(expr, &mut types);
         self.convert_operands(expr, &mut types);
+        if compares_literals(expr, &types) {
+            self.warn_of_result(expr, Some("PostgreSQL compares two literals as strings, so cast the first one"));
+            return boolean;
+        }
         let tests_json = is_equality(expr) || matches!(expr.kind, ExprKind::IsNull { .. });
         if tests_json && self.compare_json(expr, &mut types, &all) {
             return boolean;
         }
         match &expr.kind {
-            ExprKind::Between { value, low, high, .. } if was_string(value) && was_string(low) != was_string(high) => {
-                self.warn_of_result(expr, Some("PostgreSQL compares two literals as strings, so cast the first one"));
-                boolean
-            }
             _ if is_equality(expr) || is_comparison(expr) => {
                 let usage = if is_equality(expr) { Usage::Equality } else { Usage::Order };
                 self.read_literals(expr, &mut types, &all);
@@ -449,6 +454,15 @@ impl<'a> Check<'a> {
         let meaning = meaning.filter(Meaning::is_of_database)?;
         Some(PostgresType::of_sql(&self.names.result_type(expr).ok()?, Some(&meaning)))
     }
+}
+
+/// Whether `BETWEEN` or `IN` compares a literal with another literal, and also with a value that is no `text`.
+fn compares_literals(expr: &Expr, types: &[Known]) -> bool {
+    let operands = values(expr, types);
+    matches!(expr.kind, ExprKind::Between { .. } | ExprKind::In { .. })
+        && was_string(operands[0].expr)
+        && operands[1..].iter().any(|other| was_string(other.expr))
+        && operands[1..].iter().any(|other| !was_string(other.expr) && other.roles() & TEXT == 0)
 }
 
 /// Whether it can have been written as a string literal. By now, one beside an array is the cast of its elements.

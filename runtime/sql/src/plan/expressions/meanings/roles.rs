@@ -187,7 +187,7 @@ impl PostgresType {
             }
         }
         // Levada gives all numbers the same number of digits.
-        if roles & (TEXT | BIGINT) == 0 && roles & NUMERIC != 0 {
+        if roles & (TEXT | BIGINT) == 0 && roles & DOUBLE != 0 {
             roles &= !PRINTED;
         }
         if let (Some(DatabaseMeaning::Padded(one)), Some(DatabaseMeaning::Padded(two))) = (&self.origin, &other.origin)

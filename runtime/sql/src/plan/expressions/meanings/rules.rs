@@ -165,6 +165,7 @@ const RULES: &[Rule] = &[
     right("CONTAINS_ALL CONTAINS_ANY", &[JSON | ARRAYS], BOOLEAN),
     right("ARRAY_ANY", &[ANY], BOOLEAN),
     right("CARDINALITY", &[ARRAYS], NATURAL),
+    right("ARRAY_LENGTH", &[ANY], NATURAL),
     passes("GENERATE_ARRAY", &[NUMERIC], Gives::Array),
     right("GENERATE_ARRAY", &[MOMENT, MOMENT, INTERVAL], with_arrays(ZONED) & ARRAYS),
     passes("[]", &[ARRAYS, NATURAL], Gives::Element),
@@ -224,7 +225,8 @@ const REMEDIES: [(&str, &str); 10] = [
 
 /// The functions that are right for most results with these roles. Their query checks each result `x`, and its first
 /// operand `y`.
-const WATCHED: [(&str, Roles, &str); 6] = [
+const WATCHED: [(&str, Roles, &str); 7] = [
+    ("CBRT", DOUBLE, "WARN_IF(x, x = ROUND(x, 6) AND ABS(x) NOT IN (0, 1), 'a short root, which PostgreSQL can miss')"),
     ("STDDEV_SAMP STDDEV_POP", INEXACT, "WARN_IF(x, x >= 1000000, 'so large that PostgreSQL rounds it')"),
     ("EXP", INEXACT, "WARN_IF(x, x < 1e-300, 'too small for a DOUBLE')"),
     ("POWER", INEXACT, "WARN_IF(x, ABS(x) < 1e-4 AND y <> 0, 'too small to have the digits of PostgreSQL')"),
