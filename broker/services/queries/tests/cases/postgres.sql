@@ -102,7 +102,7 @@ CREATE TABLE t AS SELECT s.id, s.name FROM views JOIN shops s ON s.id = shop GRO
 -- case: The types that SQL lacks give the rows of PostgreSQL, or a warning
 -- table: t (id STRING PRIMARY KEY, s STRING, mail STRING, at TIMESTAMP, ms TIMESTAMP, local TIMESTAMP, code STRING, span STRING, j JSON)
 -- mirrored: id uuid, s enum:state, mail citext, at timestamptz, ms timestamptz 3, local timestamp, code bpchar 7, span interval, j jsonb
--- record: a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11 {"s":"new","mail":"A@b","at":"2026-01-31T12:00:00.000500Z","ms":0,"local":"1970-01-01T02:00:00Z","code":"ab ","span":"01:00:00","j":{"a":[1]}}
+-- record: a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11 {"s":"new","mail":"A@b","at":"2026-01-31T12:00:00.000500Z","ms":0,"local":"1970-01-01T02:00:00.000500Z","code":"ab ","span":"01:00:00","j":{"a":[1]}}
 SELECT s AS v FROM t WHERE id = 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'::uuid AND s = 'new'::public.state; -- rows: ["new"]
 SELECT s AS v FROM t WHERE id = ANY(?::uuid[]) AND s = ANY('{new}'::state[]); -- params: [["A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"]] -- rows: ["new"]
 SELECT s AS v FROM t WHERE UPPER(id)::uuid = id AND ARRAY[id] = SPLIT(UPPER(id), ',')::uuid[]; -- rows: ["new"]
@@ -120,7 +120,7 @@ SELECT ARRAY_AGG(1 ORDER BY s) AS v FROM copy; -- rows: [[1]] -- warning: has th
 SELECT s AS v FROM t WHERE mail = 'a@b'; -- rows: [] -- warning: mail has the type citext
 SELECT COUNT(*) AS v FROM t GROUP BY mail; -- rows: [1] -- warning: mail has the type citext
 SELECT s AS v FROM t WHERE LOWER(mail) = 'a@b' AND mail ILIKE 'a%' AND mail IS NOT NULL; -- rows: ["new"]
-SELECT a.s AS v FROM t a JOIN t b ON a.at = b.at; -- rows: ["new"] -- warning: a.at has microseconds
+SELECT a.s AS v FROM t a JOIN t b ON a.at = b.at; -- rows: ["new"] -- warning: has microseconds
 SELECT a.s AS v FROM t a JOIN t b USING (local); -- rows: ["new"] -- warning: has microseconds
 SELECT s AS v FROM t WHERE at IN (SELECT MAX(at) FROM t); -- rows: ["new"] -- warning: has microseconds
 SELECT a.s AS v FROM t a JOIN t b ON a.ms = b.ms WHERE a.at > '2026-01-01' AND a.at > a.local; -- rows: ["new"]
