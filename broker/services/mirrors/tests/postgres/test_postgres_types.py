@@ -26,6 +26,7 @@ INSERT INTO settings VALUES (1, 'null', '(,)', 0), (2, NULL, NULL, 5000000001), 
 INSERT INTO samples VALUES
     (1, '{"a": "{\\"a\\": 1}", "b": null}', md5('1')::uuid, 0.1, 0.000001, 9007199254740993, 'a 12', '{x,y}', 'A 12'),
     (2, '["a", 1, null]', NULL, 0.2, 1.0000001, 1, chr(160), '{}', 'b'), (3, '"7"', NULL, -0.3, 2, 2, NULL, NULL, NULL);
+ALTER TABLE samples ADD words tsvector DEFAULT 'a';
 INSERT INTO countries VALUES ('ab');
 INSERT INTO cities VALUES (1, 'ab')
 """
@@ -101,6 +102,11 @@ SELECT coalesce(date_part('doy', day), price)::text FROM posts -- warns: not kno
 SELECT id FROM samples WHERE big = sign(id) + 9007199254740991 -- warns: PostgreSQL rounds it
 SELECT 'C4CA4238A0B923820DCC509A6F75849B' IN ('c4ca4238-a0b9-2382-0dcc-509a6f75849b', uid) FROM samples -- warns: two literals
 SELECT array_length(greatest(tags, '{a}'), 1) / n FROM samples -- warns: loses digits
+SELECT ceil(sqrt(id) * sqrt(id)) FROM samples -- warns: whole but for its last digits
+SELECT CASE WHEN id = 1 THEN '0' ELSE 12 END FROM samples -- warns: not known
+SELECT greatest('f', false) FROM samples -- warns: not known
+SELECT ARRAY['0.1', 0.5] FROM samples -- warns: not known
+SELECT words || 'b a' FROM samples -- warns: tsvector
 SELECT ln(n) FROM samples -- warns: too small
 SELECT cos(stddev(cents)) FROM posts -- warns: last digits of its operand
 SELECT sum(f) FROM samples -- warns: smaller than its terms

@@ -200,6 +200,15 @@ pub(super) fn is_literal(expr: &Expr) -> bool {
     }
 }
 
+/// Whether a string literal comes first among constants of other types. The binder then makes strings of them all.
+pub(super) fn turns_into_strings(choices: &[Value<'_>]) -> bool {
+    let first = choices.iter().find(|choice| !matches!(choice.expr.kind, ExprKind::Null));
+    first.is_some_and(|first| text_of(first.expr).is_some())
+        && choices.iter().any(|choice| {
+            choice.is(DOUBLE | REAL | BOOLEAN) && !choice.is(TEXT) && trees::columns(choice.expr).is_empty()
+        })
+}
+
 /// Why most operations on a value of this type are not known to be right, and the remedy.
 pub(super) fn difference(shown: &str, known: &PostgresType) -> Option<String> {
     let (name, cause) = match &known.origin {

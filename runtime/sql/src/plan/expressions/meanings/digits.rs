@@ -22,6 +22,8 @@ const QUOTIENT_SCALE: u8 = 6;
 const FRACTIONS: &str = "CAST(y % 1 AS DECIMAL(14, 13)) * CAST(z % 1 AS DECIMAL(14, 13))";
 const SHORT_CAST: &str = "WARN_IF(x, CAST(x AS DOUBLE) <> CAST(y AS DOUBLE) OR ABS(x) >= 1e12, \
     'rounded, so it loses digits that PostgreSQL keeps: write DECIMAL(28,13) as its type')";
+const NEARLY_WHOLE: &str = "WARN_IF(x, y % 1 <> 0 AND LEAST(ABS(y % 1), 1 - ABS(y % 1)) < ABS(y) * 1e-14, \
+    'of a number that is whole but for its last digits')";
 /// A zero can have a sign in PostgreSQL.
 const ON_AXIS: &str = "WARN_IF(x, y = 0 AND z <= 0, 'of a computed zero, whose sign can differ')";
 pub(super) const SMALL_QUOTIENT: &str = "WARN_IF(x, ABS(x) < 0.1 AND x <> ROUND(x, 10), 'too small for its type: write CAST(… AS DOUBLE) around one operand')";
@@ -75,6 +77,8 @@ impl Check<'_> {
             self.watch_with(call, SMALL_SUM, &[self.vary(original, types, NUMERIC, "ABS(x)")]);
         } else if rules::amplifies_errors(name) && !all_have(types, EXACT) {
             self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
+        } else if matches!(name, "FLOOR" | "CEIL" | "TRUNC") && !all_have(types, EXACT) {
+            self.watch(call, NEARLY_WHOLE);
         } else if name == "ATAN2" && trees::depth(call) > 2 && !all_have(types, NUMERIC) {
             self.watch(call, ON_AXIS);
         }

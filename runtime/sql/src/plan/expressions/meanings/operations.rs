@@ -6,12 +6,12 @@
 
 use levada_model::Feature;
 
-use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal};
+use super::comparisons::{Usage, check_keys, check_order, common_type, difference, is_literal, turns_into_strings};
 use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
 use super::operands::Literal;
 use super::roles::{
-    ANY, BOOLEAN, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType, REAL, ROW,
-    Roles, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    ANY, BOOLEAN, CANONICAL, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType,
+    REAL, ROW, Roles, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
 use super::rules::{self, Applies, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -184,6 +184,14 @@ impl<'a> Check<'a> {
                 }
                 let elements = values(expr, &types).into_iter().map(|value| value.with(PostgresType::into_element));
                 self.unite(&elements.collect::<Vec<_>>()).map(PostgresType::into_array)
+            }
+            // A type such as `tsvector` can have its own `||`.
+            ExprKind::Binary { operator: Operator::Concat, .. }
+                if values(expr, &types).iter().any(|value| value.is(CANONICAL | OTHER))
+                    && !values(expr, &types).iter().any(|value| value.is(TEXT)) =>
+            {
+                self.warn_of_values(Usage::Equality, &values(expr, &types));
+                None
             }
             // With a string literal, only `jsonb` would be merged. A declaration does not tell it from `json`.
             ExprKind::Binary { operator: Operator::Concat, left, right }
@@ -442,7 +450,7 @@ impl<'a> Check<'a> {
         let mut common = common_type(choices)?;
         // A choice among literals is a `text`.
         common.roles &= !role_if(common.is(TEXT), DOCUMENT | JSON);
-        if common.roles & TYPES == 0 {
+        if common.roles & TYPES == 0 || turns_into_strings(choices) {
             self.warn_of_values(Usage::Equality, choices);
             return None;
         }
