@@ -22,7 +22,7 @@ const QUOTIENT_SCALE: u8 = 6;
 const FRACTIONS: &str = "CAST(y % 1 AS DECIMAL(14, 13)) * CAST(z % 1 AS DECIMAL(14, 13))";
 const SHORT_CAST: &str = "WARN_IF(x, CAST(x AS DOUBLE) <> CAST(y AS DOUBLE) OR ABS(x) >= 1e12, \
     'rounded, so it loses digits that PostgreSQL keeps: write DECIMAL(28,13) as its type')";
-const NEARLY_WHOLE: &str = "WARN_IF(x, y % 1 <> 0 AND LEAST(ABS(y % 1), 1 - ABS(y % 1)) < ABS(y) * 1e-14, \
+const NEARLY_WHOLE: &str = "WARN_IF(x, 0.5 - ABS(ABS(y % 1) - 0.5) BETWEEN 1e-300 AND (ABS(x) + 1) * 1e-14, \
     'of a number that is whole but for its last digits')";
 /// A zero can have a sign in PostgreSQL.
 const ON_AXIS: &str = "WARN_IF(x, y = 0 AND z <= 0, 'of a computed zero, whose sign can differ')";
