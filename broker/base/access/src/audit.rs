@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditEntry {
-    /// When it happened; for a sum, when it happened first.
+    /// The time of the action; for an entry that counts repetitions, the time of the first one.
     pub time: Timestamp,
     /// The name of the principal; none if a login has failed.
     pub principal: Option<String>,
@@ -30,9 +30,9 @@ pub struct AuditEntry {
     /// The object of the action, such as `orders`.
     pub resource: String,
     pub outcome: AuditOutcome,
-    /// The id of the HTTP request; for a sum, of the first one.
+    /// The id of the HTTP request; for an entry that counts repetitions, that of the first one.
     pub request_id: Option<String>,
-    /// How often it happened.
+    /// The number of times that the action happened.
     pub count: u64,
 }
 
@@ -51,7 +51,7 @@ pub enum AuditOutcome {
 pub struct AuditImage {
     /// The number of the first entry. The entries of a cluster are numbered from 0.
     pub first: u64,
-    /// In the order of their commands.
+    /// The entries, in the order of their commands.
     pub entries: VecDeque<Arc<AuditEntry>>,
 }
 

@@ -20,13 +20,13 @@ pub enum AccessChange {
     PutPrincipal { name: Subject, groups: Option<BTreeSet<Subject>>, disabled: Option<bool> },
     /// Deletes a subject with its credentials, grants and quotas.
     DeleteSubject(Subject),
-    /// Adds operations.
+    /// Adds the operations of a grant to a subject.
     Grant(Subject, Grant),
     /// Removes those operations that a grant about exactly the same resources has.
     Revoke(Subject, Grant),
     /// Sets or removes one limit.
     SetQuota(Subject, Quota, Option<NonZeroU64>),
-    /// Sets or removes the most bytes of the topics with a prefix.
+    /// Sets or removes the storage quota, in bytes, of the topics with a prefix.
     SetStorageQuota(String, Option<u64>),
     /// Stores a credential. A new session also removes the sessions that have expired by its time.
     PutCredential(CredentialId, Arc<Credential>),
@@ -64,7 +64,7 @@ pub enum AccessRefusal {
 }
 
 impl AccessChange {
-    /// The feature that a node needs to read it.
+    /// Returns the feature that a node needs to read this change.
     pub fn feature(&self) -> Feature {
         match self {
             Self::RememberLogin(..) | Self::ForgetLogins(_) => Feature::OwnerGroups,
@@ -72,7 +72,7 @@ impl AccessChange {
         }
     }
 
-    /// Whether the change stores a principal or a group, and so turns the login on.
+    /// Whether the change stores a principal or a group, and so enables authentication.
     pub fn stores_subject(&self) -> bool {
         match self {
             Self::PutPrincipal { .. } | Self::Grant(..) | Self::SetQuota(_, _, Some(_)) => true,

@@ -18,27 +18,27 @@ const CHECKSUM_CHARS: usize = 8;
 const ID_CHARS: usize = 16;
 const SECRET_CHARS: usize = 64;
 
-/// A text that must reach no log. `Debug` does not show it. Its serialized form is the text.
+/// A string that must not reach any log. `Debug` hides it, but serialization writes it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(String);
 
 /// Where a client sends a secret. Each kind is accepted only in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretKind {
-    /// In a header, a frame or SASL.
+    /// A token, which is sent in a header, a frame or SASL.
     Token,
-    /// In a cookie.
+    /// A session, which is sent in a cookie.
     Session,
-    /// In a link, once.
+    /// A single-use code, which is sent in a link.
     LoginCode,
 }
 
 /// A new token, session or login code.
 #[derive(Clone, Debug)]
 pub struct Token {
-    /// Its public part.
+    /// The public part of the token.
     pub id: CredentialId,
-    /// All of it.
+    /// The whole token.
     pub secret: Secret,
 }
 
@@ -48,31 +48,31 @@ pub struct Credential {
     /// The name of its principal.
     pub principal: String,
     pub created_at: Timestamp,
-    /// When it ends; none: never.
+    /// The expiry time; `None` means that the credential never expires.
     pub expires: Option<Timestamp>,
-    /// What checks it.
+    /// The data against which a secret is checked.
     pub verifier: Verifier,
 }
 
-/// What checks a credential of each kind.
+/// The stored data against which each kind of credential is checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Verifier {
     Token {
-        /// Of the whole token.
+        /// The digest of the whole token.
         #[serde(with = "base64_bytes")]
         digest: Bytes,
-        /// For each mechanism, with the token as the password.
+        /// The SCRAM keys for each mechanism, with the token as the password.
         scram: Vec<ScramKeys>,
-        /// What it is for, in the words of its creator.
+        /// The purpose of the token, in the words of its creator.
         description: String,
-        /// What it was before its first rotation.
+        /// The token's properties before its first rotation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         original: Option<OriginalToken>,
     },
-    /// A session of the dashboard, or the token of a company login.
+    /// A session of the dashboard, or the token of a single sign-on (SSO).
     Session {
-        /// Of the whole cookie.
+        /// The digest of the whole cookie.
         #[serde(with = "base64_bytes")]
         digest: Bytes,
         /// The credential with which the user logged in. The session ends with it.
@@ -102,7 +102,7 @@ impl Secret {
         &self.0
     }
 
-    /// Whether this is its text. The time of the comparison depends only on the lengths.
+    /// Whether `text` equals the secret. The time of the comparison depends only on the lengths.
     pub fn matches(&self, text: &str) -> bool {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), text.as_bytes()).is_ok()
     }
@@ -171,7 +171,7 @@ impl Token {
         }
     }
 
-    /// The verifier of a token. It takes milliseconds.
+    /// Computes the verifier of a token, which takes milliseconds.
     pub fn verifier(&self, description: String) -> Verifier {
         // A salt need only be unique.
         let salt = Bytes::from(self.id.to_string());
@@ -198,7 +198,7 @@ impl Credential {
         CredentialId(u64::from_be_bytes(*mechanism.hash(user.as_bytes()).first_chunk().expect("a digest is longer")))
     }
 
-    /// Which of the credentials of a principal a new one replaces: the oldest, if there are `max` of them.
+    /// Returns the credential of a principal that a new one replaces: the oldest, if the principal has `max` of them.
     pub fn oldest_at_limit(
         own: &mut dyn Iterator<Item = (&CredentialId, &Arc<Self>)>,
         max: usize,
@@ -219,7 +219,7 @@ impl Credential {
         constant_time::verify_slices_are_equal(sent.as_ref(), stored).is_ok()
     }
 
-    /// Its keys for a mechanism.
+    /// Returns the credential's SCRAM keys for a mechanism.
     pub fn scram_keys(&self, mechanism: ScramMechanism) -> Option<&ScramKeys> {
         let all = match &self.verifier {
             Verifier::Token { scram, .. } => scram,
@@ -229,7 +229,7 @@ impl Credential {
         all.iter().find(|keys| keys.mechanism == mechanism)
     }
 
-    /// The lifetime with which it was created; none: no end.
+    /// Returns the lifetime with which the credential was created; `None` means no expiry.
     pub fn lifetime_ms(&self) -> Option<u64> {
         let expires = match self.verifier {
             Verifier::Token { original: Some(original), .. } => original.expires,
@@ -238,7 +238,7 @@ impl Credential {
         expires.map(|end| end.0.abs_diff(self.created_at.0))
     }
 
-    /// Gives it an earlier end.
+    /// Moves the expiry to an earlier time.
     pub(crate) fn shorten(&mut self, end: Timestamp) {
         if let Verifier::Token { original, .. } = &mut self.verifier {
             original.get_or_insert(OriginalToken { expires: self.expires });

@@ -12,9 +12,9 @@ const ADMIN: &str = "admin";
 /// What a new cluster stores before it serves a client. Afterwards these are usual grants and a usual token.
 #[derive(Clone, Debug, Default)]
 pub struct FirstAdmins {
-    /// Empty if there is no administrator.
+    /// The changes that create the administrators; empty if there is none.
     pub changes: Vec<AccessChange>,
-    /// The same for the audit topic.
+    /// The entries that record these changes in the audit topic.
     pub entries: Vec<Arc<AuditEntry>>,
 }
 

@@ -74,7 +74,7 @@ impl Grant {
         matches && self.resource == resource.kind() && self.operations.iter().any(|own| own.includes(operation))
     }
 
-    /// Whether both are about the same resources.
+    /// Whether both grants cover the same resources.
     pub fn has_resources_of(&self, other: &Self) -> bool {
         (self.resource, self.pattern, &self.name) == (other.resource, other.pattern, &other.name)
     }
@@ -110,8 +110,8 @@ impl fmt::Display for Grant {
 }
 
 impl Preset {
-    /// Its grants for the names that begin with `prefix`. Those of [`Monitor`](Self::Monitor) and
-    /// [`Admin`](Self::Admin) do not depend on it.
+    /// Returns the preset's grants for the names that begin with `prefix`. The grants of [`Monitor`](Self::Monitor) and
+    /// [`Admin`](Self::Admin) do not depend on the prefix.
     pub fn grants(self, prefix: &str) -> Vec<Grant> {
         use ResourceKind::{Group, Module, Processor, Topic, TransactionalId};
         let (kinds, prefix, operations): (&[_], _, &[_]) = match self {

@@ -17,9 +17,9 @@ pub struct AccessImage {
     pub subjects: Arc<BTreeMap<Subject, Arc<SubjectImage>>>,
     /// Tokens, sessions and passwords.
     pub credentials: Arc<BTreeMap<CredentialId, Arc<Credential>>>,
-    /// What belongs to no subject.
+    /// The settings that belong to no subject.
     pub settings: Arc<AccessSettings>,
-    /// The company logins whose groups are remembered.
+    /// The single sign-ons whose groups are remembered.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_logins: Arc<BTreeMap<Subject, Arc<LastLogin>>>,
 }
@@ -32,19 +32,19 @@ pub struct SubjectImage {
     pub groups: BTreeSet<Subject>,
     /// Whether a principal can neither log in nor run processors.
     pub disabled: bool,
-    /// In order, and no two about the same resources.
+    /// The grants, sorted. No two cover the same resources.
     pub grants: Vec<Grant>,
-    /// Its own limits. Those of a group count for each member alone.
+    /// The subject's own quotas. A group's quotas apply to each member separately.
     pub quotas: Quotas,
 }
 
-/// What belongs to no subject.
+/// The access settings that belong to no subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessSettings {
-    /// Most bytes of all topics together whose names begin with a prefix.
+    /// The storage quotas by prefix: the maximum total bytes of the topics whose names begin with it.
     pub storage_quotas: BTreeMap<String, u64>,
-    /// Created with the first ticket.
+    /// The key that signs tickets. It is created with the first ticket.
     pub ticket_key: Option<TicketKey>,
 }
 

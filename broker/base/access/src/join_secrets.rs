@@ -8,7 +8,7 @@ use levada_model::is_blank;
 
 use crate::{Fingerprint, ScramMechanism, Secret};
 
-/// Any server at a listed address gets a proof, and can then try secrets without a limit.
+/// The minimum length of a secret. Any server at a listed address gets a proof, and can then guess without a limit.
 const SECRET_CHARS_MIN: usize = 32;
 const SECRETS_MAX: usize = 4;
 
@@ -16,7 +16,7 @@ const SECRETS_MAX: usize = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JoinSecrets(Vec<Secret>);
 
-/// Which end of a connection makes a proof.
+/// The end of a connection that makes a proof.
 #[derive(Clone, Copy, Debug)]
 pub enum Prover {
     /// The node that has connected.

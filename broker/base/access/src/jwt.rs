@@ -29,7 +29,7 @@ pub struct JwtAlgorithm {
     algorithm: Algorithm,
 }
 
-/// What a JWT must say.
+/// The requirements that a JWT must meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtRules {
     /// The value of `iss`.
@@ -38,7 +38,7 @@ pub struct JwtRules {
     pub audience: String,
     /// The allowed values of `alg`.
     pub algorithms: Vec<JwtAlgorithm>,
-    /// Where it names its user.
+    /// The claims that identify the user.
     pub claims: UserClaims,
 }
 
@@ -67,7 +67,7 @@ pub struct JwksError(String);
 #[derive(Clone, Debug)]
 struct Key {
     id: Option<String>,
-    /// The allowed algorithms that fit it; at least one.
+    /// The allowed algorithms that fit the key; at least one.
     algorithms: Vec<JwtAlgorithm>,
     key: DecodingKey,
 }
@@ -269,7 +269,7 @@ impl JwtVerifier for JwtIssuer {
     }
 }
 
-/// None if it is no key for signatures with an allowed algorithm.
+/// Parses a public key. Returns `None` if it is not a signing key for an allowed algorithm.
 fn read_key(key: &Value, rules: &JwtRules) -> Result<Option<Key>, String> {
     let kind = if text(key, "kty")? == "RSA" { "RSA" } else { key["crv"].as_str().unwrap_or_default() };
     let fitting = rules.algorithms.iter().copied().filter(|allowed| allowed.key_kind == kind);
@@ -306,7 +306,7 @@ fn number(key: &Value, name: &str) -> Result<Vec<u8>, String> {
     Ok(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-/// A number of a key with exactly so many bytes, in Base64 for URLs.
+/// Reads a fixed-length number of a key, in Base64 for URLs.
 fn coordinate(key: &Value, name: &str, bytes: usize) -> Result<String, String> {
     let number = number(key, name)?;
     let zeros = bytes.checked_sub(number.len()).ok_or_else(|| format!("expected {bytes} bytes in the field {name}"))?;
@@ -330,7 +330,7 @@ fn text<'a>(key: &'a Value, name: &str) -> Result<&'a str, String> {
     key[name].as_str().ok_or_else(|| format!("expected a string in the field {name}"))
 }
 
-/// One text, or the texts of a list.
+/// Returns a single string, or the strings of a list.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
 }

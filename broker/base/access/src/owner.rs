@@ -14,7 +14,7 @@ use crate::{AccessImage, Subject, SubjectKind};
 #[derive(Clone, Debug)]
 pub struct Owner(Principal);
 
-/// The last company login of a principal. Its groups count for the work that the principal owns, and never for a
+/// The last single sign-on of a principal. Its groups count for the work that the principal owns, and never for a
 /// client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 /// The bytes of a key's hash. Two of 2^32 rows have the same one with a probability of 2^-57.
 const HASH_BYTES: usize = 15;
 
-/// The keys of one query with its parameters. It is small, because each viewer keeps one.
+/// The keys of one query with its parameters. The struct is small, because each subscriber keeps one.
 pub struct QuerySecret {
     for_keys: [u8; 32],
     for_cursors: [u8; 32],

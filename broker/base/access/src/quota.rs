@@ -12,34 +12,34 @@ use levada_model::{Tick, share_of};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// While a quota stays the same, the rounding of the seconds must not make them count instead of the amount.
+/// A margin for rounding, so that a balance's amount counts, and not its seconds, while the quota stays the same.
 const ROUNDING_FACTOR: f64 = 1.0 + 1e-9;
 
 /// One limit of a principal at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Quota {
-    /// Bytes a second that it sends.
+    /// The bytes per second that the principal sends.
     BytesIn,
-    /// Bytes a second that it receives.
+    /// The bytes per second that the principal receives.
     BytesOut,
-    /// Requests a second.
+    /// Requests per second.
     Requests,
-    /// Milliseconds a second in which modules run for it.
+    /// The milliseconds per second in which modules run for the principal.
     ModuleMs,
     /// Open connections. This one has no balance.
     Connections,
 }
 
-/// The limits of a subject, in the order of [`Quota::ALL`]; none: no limit.
+/// The limits of a subject, in the order of [`Quota::ALL`]. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quotas([Option<NonZeroU64>; Quota::ALL.len()]);
 
-/// A principal has to wait.
+/// The error that makes a principal wait, because it has exceeded a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub struct QuotaExceeded {
     pub quota: Quota,
-    /// Its value.
+    /// The value of the quota.
     pub limit: NonZeroU64,
     /// The time after which a request passes again.
     pub wait: Duration,
@@ -52,7 +52,7 @@ pub struct QuotaExceeded {
 #[derive(Clone, Debug, Default)]
 pub struct Balances {
     each: [Balance; Quota::ALL.len()],
-    /// For the small requests that pass while the balance of incoming bytes is used up.
+    /// The balance for small requests, which still pass while the balance of incoming bytes is used up.
     reserve: Balance,
 }
 
@@ -108,12 +108,12 @@ impl Quotas {
         Self(self.0.map(|limit| Some(reserve_of(limit?).unwrap_or(NonZeroU64::MIN))))
     }
 
-    /// These limits, and those of `defaults` where there is none.
+    /// Returns these quotas, with each missing limit taken from `defaults`.
     pub(crate) fn or(self, defaults: Self) -> Self {
         Self(Quota::ALL.map(|quota| self.get(quota).or(defaults.get(quota))))
     }
 
-    /// The higher of each two limits, or the only one.
+    /// Returns the higher limit for each quota, or the only one that is set.
     pub(crate) fn highest(self, other: Self) -> Self {
         Self(Quota::ALL.map(|quota| self.get(quota).max(other.get(quota))))
     }
@@ -190,7 +190,7 @@ impl Balances {
 }
 
 impl Balance {
-    /// None while the balance is positive.
+    /// Returns the time until the balance is positive again, or `None` if it is positive now.
     fn wait(&mut self, limit: NonZeroU64, now: Tick) -> Option<Duration> {
         let debt = self.refill(limit, now) - limit.get() as f64;
         (debt >= 0.0).then(|| Duration::from_millis(((debt * 1000.0 / limit.get() as f64) as u64).saturating_add(1)))

@@ -39,7 +39,7 @@ pub struct ScramKeys {
 impl ScramMechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Its name in SASL.
+    /// Returns the name of the mechanism in SASL.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",

@@ -94,7 +94,7 @@ impl Subject {
         Self::new(&format!("{CERTIFICATE}{name}"))
     }
 
-    /// Whether this is the name of a principal with a company login.
+    /// Whether this is the name of a principal that uses single sign-on.
     pub fn is_of_jwt(name: &str) -> bool {
         name.starts_with(JWT)
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{AccessRefusal, ScramMechanism, Secret};
 
 const INVITATION_PREFIX: &str = "lvi_";
-/// By this, an invitation without its beginning is told from a shared secret.
+/// The suffix that distinguishes an invitation from a shared secret, even if its beginning was cut off.
 const INVITATION_SUFFIX: &str = ".invitation";
 
 /// A SHA-256 digest in Base64 for URLs, such as of a node's public key.
@@ -81,7 +81,7 @@ pub struct Invitation {
     pub addresses: Vec<String>,
     /// The keys of its nodes.
     pub nodes: Arc<NodeKeys>,
-    /// It can be used once.
+    /// The single-use secret.
     pub secret: String,
 }
 

@@ -25,7 +25,7 @@ pub(crate) use shapes::{shape, text_for};
 use types::{Type, TypeId};
 
 pub(crate) struct Avro {
-    /// Also those of the referenced schemas.
+    /// All types, including those of the referenced schemas.
     types: Vec<Type>,
     root: TypeId,
     /// The types that Kafka Connect has named, each with the precision of a decimal.
@@ -34,8 +34,8 @@ pub(crate) struct Avro {
     reference_forms: Vec<String>,
     pub(crate) normal_form: Vec<u8>,
     pub(crate) size_bytes: usize,
-    /// What the text has that is ignored, or that some libraries reject.
+    /// Warnings about parts of the text that are ignored, or that some libraries reject.
     pub(crate) warnings: Vec<String>,
-    /// What it has that nodes below feature level 15 reject.
+    /// The feature for syntax that nodes below feature level 15 reject, if the schema has such syntax.
     pub(crate) newer_syntax: Option<Feature>,
 }

@@ -15,7 +15,7 @@ use crate::types::Input;
 /// The form in which a reader wants the logical types in a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// As they are decoded.
+    /// The values as they are decoded.
     Stored,
     /// A time as text.
     Time,
@@ -23,9 +23,9 @@ pub enum Wanted {
     Number,
     /// Each decimal in it as a number.
     Json,
-    /// The same for each of these members, whose names may have another case.
+    /// A form for each of these fields, whose names may differ in case.
     Fields(Vec<(String, Self)>),
-    /// The same for all elements of an array, or all values of a map.
+    /// One form for all elements of an array, or all values of a map.
     Each(Box<Self>),
 }
 
@@ -34,12 +34,12 @@ pub(crate) struct Storing {
     pub(crate) input: Input,
     /// Whether a value had the other form.
     pub(crate) has_changed: bool,
-    /// About the first number that is probably in another unit.
+    /// The warning about the first number that is probably in another unit.
     pub(crate) doubt: Option<Mismatch>,
 }
 
 impl Wanted {
-    /// For two readers of the same text. Where they differ, the value stays as it is decoded.
+    /// Combines the forms that two readers of the same text want. Where they differ, the value stays as it is decoded.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
@@ -157,7 +157,7 @@ impl Storing {
     }
 }
 
-/// None if the shape has no logical type.
+/// Finds the logical types in a shape. Returns `None` if it has none.
 pub(crate) fn places_of(shape: &Shape) -> Option<ConnectPlaces> {
     match shape {
         Shape::Connect(connect) => Some(ConnectPlaces::Value(connect.kind)),

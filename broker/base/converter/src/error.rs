@@ -47,7 +47,7 @@ impl Mismatch {
         self
     }
 
-    /// For JSON that has the wrong type or value.
+    /// Creates the error for JSON that has the wrong type or value.
     #[cold]
     pub(crate) fn expected(wanted: &str, json: &str) -> Self {
         let found = match json.as_bytes().first() {
@@ -58,7 +58,7 @@ impl Mismatch {
         Self::new(format!("expected {wanted}, found {found}"))
     }
 
-    /// For bytes that the schema cannot have written.
+    /// Creates the error for bytes that the schema cannot have written.
     #[cold]
     pub(crate) fn corrupt(finding: impl fmt::Display) -> Self {
         Self::new(format!("{finding}: check that the producer used this schema"))

@@ -7,7 +7,7 @@ use levada_model::{SchemaGuid, SchemaId, SchemaReference};
 use md5::{Digest as _, Md5};
 use uuid::Uuid;
 
-/// What a frame says.
+/// The reference to a schema that a frame contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaKey {
     Id(SchemaId),

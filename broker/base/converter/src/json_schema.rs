@@ -43,7 +43,7 @@ pub(crate) struct JsonSchema {
     pub(crate) normal_form: Vec<u8>,
     graph: Graph,
     rules: SchemaRules,
-    /// False for a version from below feature level 15 whose rules were never applied.
+    /// Whether the rules apply. They do not for a version from below feature level 15 whose rules were never applied.
     pub(crate) applies_rules: bool,
 }
 

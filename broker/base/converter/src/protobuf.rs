@@ -40,7 +40,7 @@ pub(crate) struct Protobuf {
     types: Types,
     /// The encoded `FileDescriptorProto` with full names, and with its options as they are written.
     resolved: Vec<u8>,
-    /// The same with the values of its options. None if the schema breaks a rule of the linker.
+    /// The descriptor with the values of its options. `None` if the schema breaks a rule of the linker.
     linked: Option<Vec<u8>>,
     /// The text of the linked descriptor. Unlike its bytes, the text has one order for the entries of maps in options.
     /// Without such a descriptor, it is the tokens of the schema.
@@ -98,7 +98,7 @@ impl Protobuf {
         }
     }
 
-    /// For each message that has other indexes in a schema with the same outline, whether it is the type of a field.
+    /// For each message whose indexes differ in `other`, which has the same outline: whether it is the type of a field.
     pub(crate) fn moved_messages(&self, other: &Self) -> Vec<bool> {
         let fields = self.types.own().iter().flat_map(|message| &message.fields);
         let used: HashSet<_> = fields.filter(|field| field.has_message()).map(|field| field.target).collect();
@@ -243,7 +243,7 @@ fn read(text: &str, references: &[Reference]) -> Result<Vec<FileDescriptorProto>
     guard(|| files::read(text, references)).ok_or_else(compiler_failed)?
 }
 
-/// None if the texts need no repair, or have other errors too.
+/// Repairs the texts and parses them. Returns `None` if they need no repair, or have other errors too.
 fn read_repaired(text: &str, references: &[Reference]) -> Option<Vec<FileDescriptorProto>> {
     let own = repairs::repair(text);
     let others = references
@@ -254,7 +254,7 @@ fn read_repaired(text: &str, references: &[Reference]) -> Option<Vec<FileDescrip
     if is_unchanged { None } else { read(&own, &others).ok() }
 }
 
-/// As in Java, a file that has only one public import stands for the imported file.
+/// Returns the file that defines the records. As in Java, a file with only one public import stands for that import.
 fn file_of_records<'a>(files: &'a [FileDescriptorProto], own: &'a FileDescriptorProto) -> &'a FileDescriptorProto {
     let has_types = !own.message_type.is_empty() || !own.enum_type.is_empty();
     match (&own.dependency[..], &own.public_dependency[..]) {

@@ -19,13 +19,13 @@ pub(crate) const SECONDS_PER_DAY: i64 = 86_400;
 /// The days since 1970 of the years 0 to 9999, which RFC 3339 can express.
 const CALENDAR_DAYS: std::ops::Range<i64> = -719_528..2_932_897;
 
-/// Takes so many bytes from the start.
+/// Takes `length` bytes from the start.
 #[inline]
 pub(crate) fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Result<&'a [u8], Mismatch> {
     bytes.split_off(..length).ok_or_else(cut_short)
 }
 
-/// The same for a fixed number of bytes.
+/// Takes a fixed number of bytes from the start.
 #[inline]
 pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Mismatch> {
     let (first, rest) = bytes.split_first_chunk().ok_or_else(cut_short)?;
@@ -155,7 +155,7 @@ pub(crate) fn write_date(days: i64, out: &mut Vec<u8>) {
     write_padded(date.day() as u32, 2, out);
 }
 
-/// Writes a text like `12:00:05.250`, without quotes. `fraction` is the part of a second, and gets so many `digits`.
+/// Writes a time like `12:00:05.250`, without quotes. `fraction` is the part of a second, with `digits` digits.
 pub(crate) fn write_time(second_of_day: u32, fraction: u32, digits: u32, out: &mut Vec<u8>) {
     write_padded(second_of_day / 3_600, 2, out);
     out.push(b':');
@@ -165,7 +165,7 @@ pub(crate) fn write_time(second_of_day: u32, fraction: u32, digits: u32, out: &m
     write_fraction(fraction, digits, out);
 }
 
-/// Writes a point and so many digits; nothing for 0 digits.
+/// Writes a point and `digits` digits; nothing if `digits` is 0.
 #[inline]
 pub(crate) fn write_fraction(fraction: u32, digits: u32, out: &mut Vec<u8>) {
     if digits > 0 {

@@ -21,7 +21,7 @@ use crate::protobuf::{self, Protobuf};
 use crate::shape::Shape;
 use crate::types::{Message, Reference, Strictness};
 
-/// Most warnings of one schema.
+/// The maximum number of warnings for one schema.
 pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// A compiled schema. Its functions that take `out` append to it, and after an error they may have appended a part.
@@ -112,7 +112,7 @@ impl Schema {
         }
     }
 
-    /// Roughly the memory that it uses.
+    /// Returns the approximate memory of the schema.
     pub fn size_bytes(&self) -> usize {
         let compiled_bytes = match &self.compiled {
             Compiled::Avro(avro) => avro.size_bytes,
@@ -122,7 +122,7 @@ impl Schema {
         self.text.len() + compiled_bytes
     }
 
-    /// Sentences for its author: what the broker ignores in it, or cannot check.
+    /// Returns warnings for the schema's author about what the broker ignores or cannot check.
     pub fn warnings(&self) -> Vec<String> {
         let own = match &self.compiled {
             Compiled::Avro(avro) => avro.warnings.clone(),
@@ -256,7 +256,7 @@ impl fmt::Debug for Schema {
     }
 }
 
-/// If `text` is a Protobuf descriptor, it becomes the text of that descriptor.
+/// Compiles a schema. If `text` is a Protobuf descriptor, it is replaced by the source text of that descriptor.
 fn compile(
     kind: SchemaType,
     text: &mut Arc<str>,

@@ -14,14 +14,14 @@ pub enum Shape {
     Double,
     /// An exact number.
     Decimal {
-        /// Most digits.
+        /// The maximum number of digits.
         precision: u32,
         /// The digits after the point.
         scale: u32,
     },
     /// Text, also the symbol of an enum.
     String,
-    /// Base64.
+    /// Bytes, as a base64 string.
     Bytes,
     /// A time as in RFC 3339.
     Timestamp,
@@ -40,10 +40,10 @@ pub enum Shape {
     Connect(Box<ConnectShape>),
 }
 
-/// A value whose JSON is not what it means.
+/// The type of a value whose meaning differs from its JSON representation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectShape {
-    /// What it means.
+    /// The logical type.
     pub kind: ConnectType,
     /// The type of its decoded JSON.
     pub stored: Shape,
@@ -51,7 +51,7 @@ pub struct ConnectShape {
     pub column: Shape,
 }
 
-/// Most nested fields of one shape. A small schema can use a type that uses another one twice, and so on.
+/// The maximum number of nested fields in a shape. A small schema can expand exponentially by reusing its types.
 pub(crate) const NESTED_FIELDS_MAX: usize = 10_000;
 /// The precision of a decimal that declares none, as in Kafka Connect's converters.
 pub(crate) const DEFAULT_PRECISION: u32 = 64;
@@ -61,7 +61,7 @@ const DATE_FIELDS: &[&str] = &["year", "month", "day"];
 const TIME_FIELDS: &[&str] = &["hours", "minutes", "seconds", "nanos"];
 
 impl Shape {
-    /// The same with the type of its decoded JSON for each logical type of Connect.
+    /// Replaces each logical type of Connect by the type of its decoded JSON.
     #[must_use]
     pub fn into_stored(self) -> Self {
         match self {
@@ -70,7 +70,7 @@ impl Shape {
         }
     }
 
-    /// The same with the types that Connect reads as dates and times in this language.
+    /// Returns the shape with the types that Connect reads as dates and times in this language.
     #[must_use]
     pub fn with_connect_times(self, language: SchemaType) -> Self {
         let (kind, stored) = match (language, &self) {
@@ -88,8 +88,8 @@ impl Shape {
         Self::Connect(Box::new(ConnectShape { kind, stored, column: self }))
     }
 
-    /// For a JSON Schema of values that are copied from `origin`: each part that is any JSON here, and a decimal there,
-    /// is a decimal.
+    /// Makes each part a decimal that is any JSON here and a decimal in `origin`. This serves a JSON Schema of values
+    /// that are copied from `origin`.
     #[must_use]
     pub fn with_decimals_of(self, origin: &Self) -> Self {
         let (precision, scale) = match (&self, origin) {

@@ -128,7 +128,7 @@ impl Time {
         }
     }
 
-    /// Those after the seconds.
+    /// Returns the number of fractional digits of the seconds.
     fn digits(self) -> u32 {
         match self {
             Self::Date => 0,

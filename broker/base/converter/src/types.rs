@@ -7,7 +7,7 @@ use crate::schema::Schema;
 /// Another schema that a schema uses.
 #[derive(Clone, Debug)]
 pub struct Reference {
-    /// What the schemas call it.
+    /// The name by which the schemas refer to it.
     pub name: String,
     pub text: Arc<str>,
 }
@@ -15,10 +15,10 @@ pub struct Reference {
 /// How carefully a schema is checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strictness {
-    /// By all rules, as for a new schema.
+    /// All rules apply, as for a new schema.
     #[default]
     New,
-    /// Without the rules for Avro's names and defaults and for JSON Schema's patterns, which other registries do not
+    /// Skips the rules for Avro's names and defaults and for JSON Schema's patterns, which other registries do not
     /// check.
     Stored,
 }
@@ -33,7 +33,7 @@ pub enum Input {
     /// What decoding gives. A time may also be a number, and a union may be wrapped as in Avro's own JSON.
     #[default]
     Plain,
-    /// The same, but the fields that the schema lacks are ignored. A missing field of Avro takes the member of one of
+    /// Like `Plain`, but fields that the schema lacks are ignored. A missing field of Avro takes the value of one of
     /// its aliases.
     WithSurplus,
     /// The input of REST Proxy. In Avro, bytes and decimals are strings with one character for each byte.
@@ -50,12 +50,12 @@ pub enum Origin<'a> {
     /// A producer has written it. A union takes the first branch that fits.
     #[default]
     Producer,
-    /// It was made from this payload. What is unchanged keeps its bytes, and what has moved keeps its branch.
+    /// The JSON was made from this payload. An unchanged value keeps its bytes, and a moved one keeps its branch.
     Payload(&'a Schema, Message, &'a [u8]),
-    /// The same, but a value may have taken the place of another one. If both have the same JSON, its branch is not
+    /// Like `Payload`, but a value may have taken the place of another. If both have the same JSON, its branch is not
     /// known.
     Rearranged(&'a Schema, Message, &'a [u8]),
-    /// It may be made from payloads that are not known. A value that fits several branches of a union is an error.
+    /// The JSON may come from unknown payloads. A value that fits several branches of a union is an error.
     Unknown,
 }
 

@@ -30,7 +30,7 @@ pub trait Aggregator: Send + Sync {
     /// The version of the accumulators.
     fn state_version(&self) -> u32;
 
-    /// As [`ModuleVersion::thread_cpu`](crate::ModuleVersion::thread_cpu). It decides the size of the next call.
+    /// Like [`ModuleVersion::thread_cpu`](crate::ModuleVersion::thread_cpu). It decides the size of the next call.
     fn thread_cpu(&self) -> Duration {
         Duration::ZERO
     }
@@ -73,27 +73,27 @@ pub trait Aggregator: Send + Sync {
         true
     }
 
-    /// Its faster way to fold, and to compute results. Modules have none.
+    /// Returns the aggregator's fast path for folding and for computing results. Modules have none.
     fn as_borrowed_calls(&self) -> Option<&dyn BorrowedCalls> {
         None
     }
 
-    /// Its faster way to add each record to many accumulators. Modules have none.
+    /// Returns the aggregator's fast path for adding each record to many accumulators. Modules have none.
     fn as_range_fold(&self) -> Option<&dyn RangeFold> {
         None
     }
 
-    /// Its calls for groups of any size. Only aggregates of SQL that keep all values of a group have them.
+    /// Returns the calls for groups of any size. Only SQL aggregates that keep all values of a group have them.
     fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
         None
     }
 
-    /// Itself, if it stands for a rank or for `OVER`.
+    /// Returns the aggregator as ordered rows, if it stands for a rank or for `OVER`.
     fn as_ordered_rows(&self) -> Option<&dyn OrderedRows> {
         None
     }
 
-    /// Itself, if it stands for a stateful module.
+    /// Returns the aggregator as a stateful module, if it stands for one.
     fn as_stateful(&self) -> Option<&StatefulAggregator> {
         None
     }
@@ -111,11 +111,11 @@ pub struct Groups {
 /// A group in a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Its key as text.
+    /// The group key, as a string.
     pub key: String,
-    /// Its window, only for `result`: in other calls an accumulator may belong to several windows.
+    /// The group's window, only for `result`: in other calls an accumulator may belong to several windows.
     pub window: Option<GroupWindow>,
-    /// The number depends on the call.
+    /// The accumulators. Their number depends on the call.
     pub accumulators: Vec<Bytes>,
     /// The indexes of its records in the batch, in ascending order. Only for `fold` and `subtract`.
     pub records: Vec<u32>,
@@ -123,9 +123,9 @@ pub struct Group {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct GroupWindow {
-    /// Its first millisecond.
+    /// The first millisecond of the window.
     pub start: Timestamp,
-    /// Its end. Whether the end belongs to the window depends on the kind of window.
+    /// The end of the window. The kind of window decides whether the end is inclusive.
     pub end: Timestamp,
 }
 

@@ -98,9 +98,9 @@ pub enum ModuleCallError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopCause {
     Trap,
-    /// It exceeded its time limit.
+    /// The module exceeded its time limit.
     Deadline,
-    /// It exceeded its memory limit.
+    /// The module exceeded its memory limit.
     Memory,
 }
 
@@ -257,7 +257,7 @@ impl Fields {
     /// record. No module can declare it: `plugins/interpreter/interpreter.wit` says who gets it.
     pub const UNREADABLE: Self = Self(1 << 5);
 
-    /// No part.
+    /// Returns the empty set.
     pub fn none() -> Self {
         Self::default()
     }

@@ -15,15 +15,15 @@ use crate::{
     CallBatch, EmittedRecord, Events, ModuleResultError, Part, Reaction, Seed, Update, Verdict, check_reactions,
 };
 
-/// A double keeps any number with so many digits.
+/// The number of digits that a double always preserves.
 const EXACT_DIGITS: usize = 15;
 
 /// The numbers that a module's language reads from JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NumberTypes {
-    /// It has one type for `1` and `1.0`.
+    /// The language has one type for `1` and `1.0`.
     Doubles,
-    /// It tells `1` from `1.0`.
+    /// The language distinguishes `1` from `1.0`.
     IntegersAndDoubles,
 }
 
@@ -48,7 +48,7 @@ struct Restorer {
 /// The numbers of one input.
 #[derive(Default)]
 struct Originals<'a> {
-    /// By a place and the bits of their double.
+    /// The original spellings, by location and by the bits of their double.
     texts: HashMap<(Place, u64), VecDeque<&'a str>>,
     /// The doubles that stand for several exact values.
     ambiguous: HashSet<u64>,
@@ -67,7 +67,7 @@ struct Number<'a> {
     text: &'a str,
     start: usize,
     bits: u64,
-    /// The most exact one is first.
+    /// The locations of the number, the most specific first.
     places: [Place; 3],
 }
 
@@ -77,7 +77,7 @@ struct Level {
     path: u64,
     /// The name of the nearest member.
     member: u64,
-    /// None in an object.
+    /// The index of the current element of an array; `None` in an object.
     index: Option<u64>,
 }
 
@@ -250,7 +250,7 @@ fn significant_digits(number: &str) -> impl Iterator<Item = u8> {
     mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit)
 }
 
-/// Both zeros have the same bits here, because JavaScript writes both as 0.
+/// Returns the bits of a number's double. Both zeros get the same bits, because JavaScript writes both as 0.
 fn double_bits(number: &str) -> Option<u64> {
     number.parse::<f64>().ok().map(|double| (double + 0.0).to_bits())
 }
@@ -281,7 +281,7 @@ fn numbers(text: &[u8]) -> impl Iterator<Item = Number<'_>> {
     })
 }
 
-/// Languages differ in the characters that they escape.
+/// Hashes a name without its escapes, because languages differ in the characters that they escape.
 fn name_hash(quoted: &[u8]) -> u64 {
     if quoted.contains(&b'\\')
         && let Ok(name) = serde_json::from_slice::<String>(quoted)

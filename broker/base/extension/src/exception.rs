@@ -17,7 +17,7 @@ pub struct Exception {
 pub struct WithExceptions<T> {
     /// A record with an exception has a valid result too, which means nothing.
     pub results: T,
-    /// At most one for each record, in order.
+    /// The exceptions in order, at most one for each record.
     pub exceptions: Vec<Exception>,
 }
 

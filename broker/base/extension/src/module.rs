@@ -46,7 +46,7 @@ pub enum ModuleWork {
     Read,
 }
 
-/// For whom a job runs. Principals take turns on the threads, and so do the uses of one principal.
+/// The caller for whom a job runs. The threads serve principals round-robin, and likewise the uses of one principal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ModuleCaller {
     pub who: Principal,
@@ -58,14 +58,14 @@ pub struct ModuleCaller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ModuleTimeLimits {
     pub record_ms: u64,
-    /// For the start of an instance, and for work that an instance does only once.
+    /// The limit for starting an instance, and for work that an instance does only once.
     pub start_ms: u64,
 }
 
 impl ModuleTimeLimits {
-    /// Those of a module that has no others.
+    /// The limits of a module that has none of its own.
     pub const DEFAULT: Self = Self { record_ms: MODULE_RECORD_MS, start_ms: MODULE_START_MS };
-    /// The largest ones, unless the operator sets others.
+    /// The maximum limits, unless the operator sets others.
     pub const DEFAULT_MAX: Self = Self { record_ms: MODULE_RECORD_MS_MAX, start_ms: MODULE_START_MS_MAX };
 
     /// Lowers each limit to its maximum.
@@ -79,8 +79,8 @@ impl ModuleTimeLimits {
 ///
 /// Rules for implementations: a module never uses more than the host's limits allow. It affects other modules and the
 /// caller only through typed errors. Modules run only on the host's own threads. A host has a [cancellation
-/// point](levada_model::cancellation_point_now) before each call, and [offers its turn](levada_model::pause_point)
-/// every few milliseconds during the call.
+/// point](levada_model::cancellation_point_now) before each call, and a [pause point](levada_model::pause_point) every
+/// few milliseconds during the call.
 pub trait ModuleHost: Send + Sync {
     /// Checks, compiles and describes a module: a component, or a core module with the section that `wit-bindgen`
     /// writes. Only one module is compiled at a time, and the call blocks until this is done. The host stores the

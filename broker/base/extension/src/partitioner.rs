@@ -44,9 +44,9 @@ pub enum PartitionerError {
     /// The number of partitions is not the number of keys.
     #[error("the partitioner returned {got} partitions for {expected} keys")]
     Length {
-        /// The keys.
+        /// The number of keys.
         expected: usize,
-        /// The partitions.
+        /// The number of returned partitions.
         got: usize,
     },
     /// A partition does not exist.

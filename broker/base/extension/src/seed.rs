@@ -15,7 +15,7 @@ impl Seed {
         Self(SplitMix::new(SplitMix::mix(self.0)).skip(number).draw())
     }
 
-    /// The same for a thing that a name or a key identifies.
+    /// Derives the seed for something that a name or a key identifies.
     #[must_use]
     pub fn with_bytes(self, bytes: &[u8]) -> Self {
         let (words, rest) = bytes.as_chunks();
@@ -24,7 +24,7 @@ impl Seed {
             .with(last)
     }
 
-    /// The same for a stored record.
+    /// Derives the seed for a stored record.
     #[must_use]
     pub fn with_position(self, topic: &str, partition: PartitionIndex, offset: Offset) -> Self {
         self.with_bytes(topic.as_bytes()).with(partition.0.into()).with(offset.0)
@@ -32,7 +32,7 @@ impl Seed {
 }
 
 impl Event<'_> {
-    /// Its seed, in a use that has this one.
+    /// Derives the seed of the event from the seed of the module's use.
     pub fn seed(&self, of_use: u64) -> Seed {
         let of_key = Seed(of_use).with_bytes(self.key.as_bytes());
         match self.record {

@@ -32,7 +32,7 @@ pub trait Stateful: Send + Sync {
     /// If the call has no result. [`Unsupported`](ModuleCallError::Unsupported) if the module cannot read that version.
     fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError>;
 
-    /// As [`ModuleVersion::thread_cpu`](crate::ModuleVersion::thread_cpu). A caller with many calls ends its job by it.
+    /// Like [`ModuleVersion::thread_cpu`](crate::ModuleVersion::thread_cpu). It tells a caller when to end its job.
     fn thread_cpu(&self) -> Duration {
         Duration::ZERO
     }
@@ -43,18 +43,18 @@ pub trait Stateful: Send + Sync {
 pub struct Events<'a> {
     /// The time and the random seed.
     pub moment: Moment,
-    /// Those of the processor.
+    /// The topic aliases of the processor.
     pub names: &'a TopicAliases,
     /// The largest state that a reaction may set.
     pub state_bytes_max: usize,
-    /// At most [`STATEFUL_CALL_EVENTS_MAX`](levada_model::limits::STATEFUL_CALL_EVENTS_MAX).
+    /// The events: at most [`STATEFUL_CALL_EVENTS_MAX`](levada_model::limits::STATEFUL_CALL_EVENTS_MAX).
     pub events: &'a [Event<'a>],
 }
 
 /// The names by which a module knows the topics of its processor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicAliases {
-    /// In the order of the document. A source that is not here has the name of its topic.
+    /// The source aliases, in the order of the definition. A source without an entry has the name of its topic.
     pub sources: Vec<(TopicName, String)>,
     /// The outputs besides the sink.
     pub outputs: Vec<String>,
@@ -67,15 +67,15 @@ pub struct Event<'a> {
     pub key: &'a str,
     /// The event time of the record, or the time of the timer.
     pub time: Timestamp,
-    /// JSON text.
+    /// The key's state, as JSON text.
     pub state: Option<&'a [u8]>,
-    /// None also in the event of that timer.
+    /// The key's timer. It is also `None` in the event that this timer causes.
     pub timer: Option<Timestamp>,
-    /// None in the event of a timer.
+    /// The record; `None` in a timer's event.
     pub record: Option<EventRecord<'a>>,
     /// The number of records that the steps have made of the same stored record before this one.
     pub place: u32,
-    /// Only for a timer after a long row of timers that were all due when they were set: the time that they must reach.
+    /// The time that timers must reach. Set only after a long chain of timers that were all due when they were set.
     pub must_reach: Option<Timestamp>,
 }
 
@@ -86,34 +86,34 @@ pub struct EventRecord<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// Its own key, which may differ from the group key.
+    /// The record's own key, which may differ from the group key.
     pub key: Option<&'a [u8]>,
-    /// None is a tombstone.
+    /// The value; `None` is a tombstone.
     pub value: Option<&'a [u8]>,
-    /// In order.
+    /// The headers, in order.
     pub headers: &'a [Header],
 }
 
 /// What a module does for one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reaction {
-    /// JSON text.
+    /// The change of the key's state, which is JSON text.
     pub state: Update<Bytes>,
     /// The key's only timer.
     pub timer: Update<Timestamp>,
-    /// In order. Each has the index of its [output](TopicAliases::outputs), or none for the sink.
+    /// The records in order, each with the index of its [output](TopicAliases::outputs), or `None` for the sink.
     pub emit: Vec<(Option<usize>, EmittedRecord)>,
 }
 
 /// What happens to a stored value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Update<T> {
-    /// It stays as it is.
+    /// The value stays as it is.
     #[default]
     Keep,
-    /// It is removed.
+    /// The value is removed.
     Remove,
-    /// It is replaced or created.
+    /// The value is replaced or created.
     Set(T),
 }
 
@@ -121,7 +121,7 @@ pub enum Update<T> {
 /// the key has only a timer. So both kinds of modules have the same versions and migrations.
 pub struct StatefulAggregator {
     pub module: Arc<dyn Stateful>,
-    /// For its calls.
+    /// The topic aliases for the module's calls.
     pub names: TopicAliases,
     /// The largest state of a key, also after a migration.
     pub state_bytes_max: usize,
@@ -133,7 +133,7 @@ impl TopicAliases {
         self.sources.iter().find(|(source, _)| source.as_str() == topic).map_or(topic, |(_, name)| name)
     }
 
-    /// The place of the source with this topic in the document.
+    /// Returns the index of the source with this topic in the processor's definition.
     pub fn index_of(&self, topic: &str) -> usize {
         self.sources.iter().position(|(source, _)| source.as_str() == topic).unwrap_or(0)
     }

@@ -36,7 +36,7 @@ pub trait Transform: Send + Sync {
         self.transform(batch).map(WithExceptions::none)
     }
 
-    /// Most records for the first call of a job. A module that was slow in its last call takes fewer.
+    /// Returns the maximum number of records for a job's first call. A module whose last call was slow takes fewer.
     fn first_call_records(&self) -> usize {
         levada_model::limits::MODULE_SLICE_RECORDS_FIRST
     }
@@ -70,7 +70,7 @@ impl Verdicts {
 pub enum Verdict {
     Pass,
     Drop,
-    /// These records replace it, in order.
+    /// These records replace the input record, in order.
     Emit(Vec<EmittedRecord>),
     /// The record is invalid, for this reason.
     Reject(String),
@@ -92,10 +92,10 @@ pub struct EmittedRecord {
 /// The source of a part of an emitted record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Part<T> {
-    /// The replaced record.
+    /// The part is copied from the replaced record.
     #[default]
     Input,
-    /// The module.
+    /// The module has supplied the part.
     Given(T),
 }
 

@@ -18,8 +18,8 @@ pub(crate) struct Envelopes {
     /// The envelope that is open, and the line in which it begins.
     text: String,
     pub(crate) line: u64,
-    /// For each step that has begun: where the values are that it has found, and that are not taken yet. The first has
-    /// the envelope.
+    /// For each step that has begun, the ranges of the values that it has found and that are not taken yet. The first
+    /// entry has the envelope.
     found: Vec<VecDeque<Range<usize>>>,
 }
 

@@ -8,7 +8,7 @@ use levada_model::limits::ECHO_CHARS_MAX;
 /// remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct InputError {
-    /// Counted from 1. None if the error is about the input as a whole.
+    /// The line number, from 1. `None` if the error is about the input as a whole.
     pub line: Option<u64>,
     /// What the error means for the rest of the input.
     pub kind: ErrorKind,
@@ -26,7 +26,7 @@ pub enum ErrorKind {
     Value,
     /// The input is ambiguous or damaged.
     Input,
-    /// A value or the unpacked input is above its limit.
+    /// A value or the decompressed input exceeds its limit.
     TooLarge,
     /// The input is another kind of file, such as a spreadsheet.
     Unsupported,
@@ -40,7 +40,7 @@ pub enum Door {
     Flags,
     /// `?header_line=2`
     Query,
-    /// In the `options` of an inlet.
+    /// The `options` of an inlet.
     Inlet,
 }
 

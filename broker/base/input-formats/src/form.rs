@@ -9,7 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{Encoding, InputError, encoding};
 
-/// A field takes much more memory than `a&`.
+/// The maximum number of fields. A field takes much more memory than the two bytes of `a&`.
 const FIELDS_MAX: usize = 10_000;
 
 /// The object has its names in alphabetical order. `stated` is the encoding of the bytes after their escapes are

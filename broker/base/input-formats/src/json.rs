@@ -20,10 +20,10 @@ use crate::error::Remedy;
 use crate::source::{Source, line_breaks};
 use crate::{ErrorKind, Format, InputError, Options};
 
-/// It is before each value of a JSON text sequence (RFC 7464).
+/// The byte before each value of a JSON text sequence (RFC 7464).
 const RECORD_SEPARATOR: u8 = 0x1e;
 
-/// So many bytes of a line decide whether its `[` begins an array.
+/// The number of bytes of a line that decide whether its `[` begins an array.
 const LOG_PREFIX_BYTES_MAX: usize = 128;
 
 /// A value with the line in which it begins.

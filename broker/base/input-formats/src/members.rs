@@ -5,7 +5,7 @@ use levada_model::json::{self, JsonPointer};
 
 use crate::envelope::steps_of;
 
-/// Which members of an envelope are kept, and what the open envelope has there.
+/// The fields of an envelope that are kept, with their values in the open envelope.
 #[derive(Clone, Debug, Default)]
 pub struct KeptMembers(Vec<Member>);
 
@@ -15,7 +15,7 @@ struct Member {
     depth: usize,
     /// The part of the pointer after the last `*`.
     step: JsonPointer,
-    /// It has no value while the envelope lacks the member.
+    /// The header for the field. It has no value while the envelope lacks the field.
     header: Header,
 }
 
@@ -58,7 +58,7 @@ impl KeptMembers {
 }
 
 impl Member {
-    /// None unless the pointer leaves the path of the values before its end. Otherwise each value would get all values.
+    /// Returns `None` unless the pointer branches off the path of the values, or each value would get all values.
     fn new(pointer: &JsonPointer, value_steps: &[JsonPointer]) -> Option<Self> {
         let mut steps = steps_of(pointer);
         let step = steps.pop()?;

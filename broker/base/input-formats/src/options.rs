@@ -14,7 +14,7 @@ pub struct Options {
     pub format: Format,
     /// The encoding of input without a byte order mark. Without one it is UTF-8, or UTF-16 if it looks so.
     pub encoding: Option<Encoding>,
-    /// For [`Format::Csv`].
+    /// The options for [`Format::Csv`].
     pub csv: CsvOptions,
     /// Where the values are in each JSON value: the elements of an array, or one other value. `*` is each element of an
     /// array on the way.
@@ -37,9 +37,9 @@ pub struct Options {
     pub keeps_cr: bool,
     /// Whether an empty value after a key is a tombstone.
     pub has_tombstones: bool,
-    /// Most bytes of one line, row or value. It bounds the memory.
+    /// The maximum size of one line, row or value. It bounds the memory.
     pub value_bytes_max: usize,
-    /// Most bytes that packed input has when it is unpacked.
+    /// The maximum size of compressed input after decompression.
     pub unpacked_bytes_max: u64,
 }
 
@@ -49,7 +49,7 @@ pub enum Format {
     /// elements.
     #[default]
     Json,
-    /// The same, but each array gives its elements, and can have any length.
+    /// Like `Json`, but each array gives its elements, and can have any length.
     Array,
     /// A table with a header. Each row becomes a JSON object.
     Csv,
@@ -57,16 +57,16 @@ pub enum Format {
     Text,
     /// An HTML form, `application/x-www-form-urlencoded`. It becomes one JSON object.
     Form,
-    /// One value with all bytes of the input. They are neither unpacked nor decoded.
+    /// One value with all bytes of the input, neither decompressed nor decoded.
     Whole,
 }
 
-/// What a table does not always show by itself.
+/// The properties of a table that cannot always be detected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CsvOptions {
-    /// What is between the cells.
+    /// The delimiter between cells.
     pub delimiter: Option<Delimiter>,
-    /// What is before the fraction of a number.
+    /// The decimal mark of numbers.
     pub decimal: Option<DecimalMark>,
     /// What a double quote at the start of a cell means.
     pub quoting: Quoting,
@@ -80,11 +80,11 @@ pub struct CsvOptions {
     pub schema: CsvSchema,
 }
 
-/// What is between the cells of a row: one ASCII character.
+/// The delimiter between the cells of a row: one ASCII character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delimiter(pub(crate) u8);
 
-/// What is before the fraction of a number. The other mark separates thousands.
+/// The mark before the fraction of a number. The other mark separates thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecimalMark {
     /// `1,234.5`
@@ -99,7 +99,7 @@ pub enum Quoting {
     /// The cell ends at the next quote that is not doubled (RFC 4180).
     #[default]
     Double,
-    /// It is text, as in many files with tabs.
+    /// The quote is ordinary text, as in many tab-separated files.
     None,
 }
 

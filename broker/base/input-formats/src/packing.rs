@@ -36,7 +36,7 @@ const OTHER_KINDS: &[(usize, &[u8], &str, &str)] = &[
     (0, b"\0\0\xfe\xff", "UTF-32", "save it as UTF-8"),
 ];
 
-/// The unpacked bytes, of which more than `bytes_max` are an error. Input that is not packed has no limit.
+/// Decompresses the input. More than `bytes_max` bytes are an error, but uncompressed input has no limit.
 pub(crate) fn unpack(mut source: Source<'_>, bytes_max: u64) -> Result<Source<'_>, InputError> {
     let mut source = match source.head()?[..] {
         [0x1f, 0x8b, 0x08, ..] => Unpacked::source("gzip", MultiGzDecoder::new(source), bytes_max),
@@ -61,7 +61,7 @@ fn reject_other_kinds(head: &[u8]) -> Result<(), InputError> {
     }
 }
 
-/// A decoder with a limit, and with errors that name the packing.
+/// A decompressor with a size limit, whose errors name the compression format.
 struct Unpacked<R> {
     packing: &'static str,
     decoder: R,

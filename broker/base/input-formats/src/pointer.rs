@@ -14,7 +14,7 @@ pub(crate) fn text_at<'a>(pointer: &JsonPointer, value: &'a str) -> Result<Optio
     pointer.find(value.as_bytes()).map(json::text).ok_or_else(|| missing(pointer, value))
 }
 
-/// Without a `unit`, the size of a number shows it.
+/// Reads the time at a pointer. Without a `unit`, the magnitude of a number determines its unit.
 pub(crate) fn time_at(pointer: &JsonPointer, value: &str, unit: Option<TimeUnit>) -> Result<Timestamp, InputError> {
     let text = text_at(pointer, value)?;
     let text = text.ok_or_else(|| InputError::value(format!("{pointer} is null: expected a time")))?;
@@ -50,7 +50,7 @@ pub(crate) fn key_note(pointer: &JsonPointer, value: &str, key: &str) -> Option<
     is_number.then(|| format!("{pointer} gives the key {}: keys are text, so 1 and 1.0 are two keys", quoted(key)))
 }
 
-/// The error names a member that differs only in case or spaces.
+/// Creates the error for a missing field. It names a field that differs only in case or spaces.
 pub(crate) fn missing(pointer: &JsonPointer, value: &str) -> InputError {
     if let Err(cause) = json::check(value.as_bytes()) {
         return InputError::value(format!("the value is not JSON ({cause}), so it has no {pointer}"));

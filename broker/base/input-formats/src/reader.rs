@@ -28,7 +28,7 @@ use crate::{ErrorKind, Format, InputError, Options, encoding, form, packing};
 /// # Ok::<(), levada_input_formats::InputError>(())
 /// ```
 pub struct Reader<'a> {
-    /// None after the end.
+    /// The source of the values; `None` after the end of the input.
     values: Option<Values<'a>>,
     options: Options,
     envelopes: Option<Envelopes>,
@@ -41,22 +41,22 @@ pub struct Reader<'a> {
 pub struct Entry {
     /// The line in which it begins, counted from 1.
     pub line: u64,
-    /// By the separator or the pointer.
+    /// The key, from the key separator or the key pointer.
     pub key: Option<Vec<u8>>,
     /// The value itself.
     pub value: Value,
-    /// By the pointer.
+    /// The timestamp, from the time pointer.
     pub timestamp: Option<Timestamp>,
 }
 
 /// The value of an [`Entry`].
 #[derive(Clone, Debug)]
 pub enum Value {
-    /// As it was written. If it had several lines, it is without the white space between its tokens.
+    /// JSON as it was written. A value that spanned several lines loses the white space between its tokens.
     Json(Box<RawValue>),
     /// A line that is UTF-8.
     Text(String),
-    /// Another line.
+    /// A line that is not UTF-8.
     Bytes(Vec<u8>),
     /// An empty value after a key, with [`Options::has_tombstones`].
     Tombstone,
@@ -66,7 +66,7 @@ enum Values<'a> {
     Lines(Source<'a>),
     Json(JsonValues<'a>),
     Table(Box<Table<'a>>),
-    /// None after it is returned.
+    /// The whole input as one value; `None` once it has been returned.
     Whole(Option<Result<Value, InputError>>),
 }
 
@@ -222,7 +222,7 @@ impl Value {
         String::from_utf8(bytes).map_or_else(|error| Self::Bytes(error.into_bytes()), Self::Text)
     }
 
-    /// None for a tombstone.
+    /// Returns the bytes of the value, or `None` for a tombstone.
     pub fn into_bytes(self) -> Option<Vec<u8>> {
         match self {
             Self::Json(json) => Some(Box::<str>::from(json).into_boxed_bytes().into_vec()),

@@ -11,7 +11,7 @@ pub(crate) struct Source<'a> {
     input: BufReader<Box<dyn Read + Send + 'a>>,
     /// Bytes that come before the input, from the last entry to the first. No entry is at its end.
     returned: Vec<Cursor<Vec<u8>>>,
-    /// A terminal can be read again after its end, and would then block.
+    /// Whether the input has ended. A terminal can be read again after its end, and would then block.
     is_at_end: bool,
     /// The number of the line that the next byte belongs to.
     pub(crate) line: u64,

@@ -14,18 +14,18 @@ const TABLES: &str = include_str!("catalog/tables.sql");
 /// A publication at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publication {
-    /// Its `oid`. A publication that was created again has another one.
+    /// The publication's `oid`. A publication that was created again has a new one.
     pub id: u32,
     /// Why none of its tables can be mirrored.
     pub refusal: Option<Finding>,
-    /// In the order of their schemas and names.
+    /// The tables, ordered by schema and name.
     pub tables: Vec<Description>,
 }
 
 /// A cheap summary of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogState {
-    /// While it stays the same, so does the [`Publication`].
+    /// A checksum. While it stays the same, so does the [`Publication`].
     pub sum: String,
     /// The first transaction that had not ended, and the earlier ones that were running.
     next_xid: u32,
@@ -34,7 +34,7 @@ pub struct CatalogState {
 
 /// Each of these calls can fail as [`query`](Self::query) does.
 impl Connection {
-    /// Ask for it before [`describe`](Self::describe), so that no change between the two is missed.
+    /// Reads the catalog's state. Call it before [`describe`](Self::describe), so that no change is missed.
     #[boxed]
     pub async fn catalog_state(&mut self, publication: &str) -> Result<CatalogState, PostgresError> {
         // To plan the query takes longer than to run it.
@@ -53,7 +53,7 @@ impl Connection {
         Ok(CatalogState { sum: row.text(0)?.to_owned(), next_xid: *next_xid, running: running.to_vec() })
     }
 
-    /// None if the publication does not exist.
+    /// Reads a publication with its tables. Returns `None` if it does not exist.
     #[boxed]
     pub async fn describe(&mut self, publication: &str) -> Result<Option<Publication>, PostgresError> {
         let rows = self.query(&query_of(TABLES, publication)).await?;

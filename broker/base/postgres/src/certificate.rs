@@ -21,7 +21,7 @@ pub struct Certificate<'a> {
     pub(crate) signed: &'a [u8],
     /// The identifier of the signature's algorithm, and its parameters.
     pub(crate) algorithm: Vec<&'a [u8]>,
-    /// Only its bits.
+    /// The bits of the signature, without their DER header.
     pub(crate) signature: Vec<u8>,
     pub(crate) issuer: &'a [u8],
     pub(crate) subject: &'a [u8],
@@ -32,7 +32,7 @@ pub struct Certificate<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    /// None if a field is missing or damaged.
+    /// Parses a certificate. Returns `None` if a field is missing or damaged.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let mut certificate = Self { whole: der, ..Self::default() };
         parse_der(der, |reader| reader.read_sequence(|fields| certificate.read(fields))).ok()?;

@@ -8,16 +8,16 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use crate::connection::Protection;
 use crate::{Connection, Description, Finding, PostgresError, missing_publication};
 
-/// A mirror's own slot, and the temporary one of a copy.
+/// The slots that a mirror needs: its own, and a temporary one for a copy.
 const SLOTS: i64 = 2;
-/// The stream, the catalog, and a copy.
+/// The WAL senders that a mirror needs: for the stream, the catalog, and a copy.
 const SENDERS: i64 = 3;
 const RELOAD: &str = "SELECT pg_reload_conf();";
 
 /// All that a check has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Those of the server, the publication and its tables. The refusals come first.
+    /// The findings about the server, the publication and its tables. The refusals come first.
     pub findings: Vec<Finding>,
     /// The published tables, also those with a fault.
     pub tables: Vec<Description>,

@@ -17,7 +17,7 @@ use crate::{Frames, PostgresError};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most memory for the rows of one query.
+/// The maximum memory for the rows of one query.
 const RESULT_BYTES_MAX: usize = 64 << 20;
 
 /// A replication connection to one database. It also runs SQL.
@@ -46,7 +46,7 @@ pub struct TextRow(Vec<Option<String>>);
 pub(crate) enum Protection {
     Plain,
     Encrypted,
-    /// By the certificate, or by SCRAM with channel binding, which the URL requires.
+    /// The server is verified by its certificate, or by SCRAM with channel binding, which the URL requires.
     Verified,
 }
 
@@ -155,7 +155,7 @@ impl Connection {
         }
     }
 
-    /// The same without reading. It skips notices and reports of settings, which can come at any time.
+    /// Takes a message that has already arrived. It skips notices and reports of settings, which can come at any time.
     pub(crate) fn take_received(&mut self) -> Result<Option<(u8, Bytes)>, PostgresError> {
         loop {
             let message = self.frames.take()?;
@@ -178,7 +178,7 @@ impl Connection {
 }
 
 impl TextRow {
-    /// None for NULL, and beyond the last column.
+    /// Returns the value of a column, or `None` for NULL and beyond the last column.
     pub fn optional(&self, column: usize) -> Option<&str> {
         self.0.get(column)?.as_deref()
     }

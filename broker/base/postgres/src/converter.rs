@@ -13,7 +13,7 @@ use crate::pgoutput::Cell;
 use crate::values::ValueWriter;
 use crate::{ColumnKind, Description, PostgresError, Tuple};
 
-/// The most that a buffer keeps after a large row. A mirror has a converter for each table.
+/// The maximum capacity that a buffer keeps after a large row. A mirror has a converter for each table.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// Converts the rows of one table. It reuses its buffers.
@@ -26,17 +26,17 @@ pub struct Converter {
     /// Where each column is in `value`, with its name and the comma after it. Empty for NULL.
     members: Vec<Range<usize>>,
     left_out: Vec<usize>,
-    /// For a field of `COPY` that has escapes.
+    /// A buffer for a field of `COPY` that has escapes.
     unescaped: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row<'a> {
-    /// In the format `TEXT`: the text of one column, or a JSON array of several.
+    /// The key in the format `TEXT`: the text of one column, or a JSON array of several.
     pub key: &'a [u8],
     /// A JSON object with all columns that are not NULL.
     pub value: &'a [u8],
-    /// The places of the columns that are left out for their size.
+    /// The indexes of the columns that are left out for their size.
     pub left_out: &'a [usize],
 }
 
@@ -49,7 +49,7 @@ struct Field {
 }
 
 impl Converter {
-    /// For a table without a fault.
+    /// Creates a converter for a table that has no `fault`.
     pub fn new(table: &Description) -> Self {
         let fields = table.columns.iter().enumerate().map(|(place, column)| {
             let mut label = Vec::new();
@@ -261,7 +261,7 @@ impl Converter {
     }
 }
 
-/// Knows the escapes that `COPY TO` writes.
+/// Decodes the escapes that `COPY TO` writes.
 fn unescape(mut field: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     while let Some(at) = memchr::memchr(b'\\', field) {

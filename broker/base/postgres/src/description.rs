@@ -17,15 +17,15 @@ const PLAIN_TEXT_TYPES: [u32; 2] = [25, 1043];
 /// [with a proof](crate::Connection::prove_continuation).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Its `oid`.
+    /// The table's `oid`.
     pub id: u32,
     /// The name of its schema.
     pub schema: String,
-    /// Its name in the schema.
+    /// The table's name within its schema.
     pub name: String,
     /// The published columns, in the table's order.
     pub columns: Vec<Column>,
-    /// The places of the key's columns in `columns`, ascending.
+    /// The indexes of the key's columns in `columns`, ascending.
     pub key: Vec<usize>,
     /// The names of the generated columns that PostgreSQL does not publish, although no column list excludes them.
     pub left_out: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Description {
     pub partitions: Vec<u32>,
     /// A hash of its files, its key's constraint, its columns' own types, and its rows in the publication's catalogs.
     pub version: String,
-    /// None in a description that an earlier release has stored.
+    /// The storage details; `None` in a description that an earlier release has stored.
     pub storage: Option<Storage>,
     /// The row of `pg_publication_rel` with its row filter.
     pub filter_id: Option<u32>,
@@ -48,12 +48,12 @@ pub struct Description {
 /// A published column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
-    /// Its `attnum`. A column that was dropped and added again has another one.
+    /// The column's `attnum`. A column that was dropped and added again has a new one.
     pub number: i16,
     pub name: String,
     /// The `oid` of its type.
     pub type_id: u32,
-    /// Its `atttypmod`, or -1.
+    /// The column's `atttypmod`, or -1.
     pub type_modifier: i32,
     /// The form of its values.
     pub kind: ColumnKind,
@@ -61,7 +61,7 @@ pub struct Column {
     pub type_name: String,
     /// The modifier of that type, which can come from a domain, or -1.
     pub base_modifier: i32,
-    /// If that type is an enum, its labels in their order.
+    /// The labels in their order, if the base type is an enum.
     pub labels: Option<Vec<String>>,
 }
 
@@ -79,14 +79,14 @@ pub enum ColumnKind {
     Double,
     /// A number of `numeric`. The record has all its digits, also if SQL has fewer.
     Decimal {
-        /// All digits in SQL.
+        /// The total number of digits in SQL.
         precision: u8,
-        /// Those after the point.
+        /// The number of digits after the point.
         scale: u8,
     },
     /// PostgreSQL's text, for all types without a kind of their own.
     String,
-    /// Base64.
+    /// Bytes, as a base64 string.
     Bytes,
     /// `2026-01-31`, or `-000043-03-15` for a day in 44 BC.
     Date,

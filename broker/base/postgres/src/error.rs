@@ -14,7 +14,7 @@ pub enum PostgresError {
     /// No PostgreSQL answers at the host and port.
     #[error("{0}")]
     Unreachable(String),
-    /// There is no secure connection.
+    /// No TLS connection could be established.
     #[error("{0}")]
     Tls(String),
     /// The server does not accept the user, the password or the database.
@@ -45,9 +45,9 @@ pub enum PostgresError {
 pub struct ServerError {
     /// The SQLSTATE, such as `42501`.
     pub code: String,
-    /// In the server's language.
+    /// The message, in the server's language.
     pub message: String,
-    /// Empty if there is none.
+    /// The detail of the message; empty if there is none.
     pub detail: String,
 }
 
@@ -58,11 +58,11 @@ pub struct Finding {
     pub severity: Severity,
     /// The cause and its effect.
     pub message: String,
-    /// The SQL that mends it. Each statement has its own line, and ends with a semicolon.
+    /// The SQL that fixes the problem. Each statement has its own line, and ends with a semicolon.
     pub statement: Option<String>,
 }
 
-/// The weight of a [`Finding`]. Refusals sort first.
+/// The severity of a [`Finding`]. Refusals sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {

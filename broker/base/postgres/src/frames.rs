@@ -33,7 +33,7 @@ pub struct Frames {
 enum Form {
     /// A line of `COPY`. The start of the current field, or none while that field is dropped.
     Line(Option<usize>),
-    /// A change of `pgoutput`, in a part of which so many bytes are missing.
+    /// A change of `pgoutput`, with its current part and the number of bytes that this part still lacks.
     Change(Part, usize),
 }
 
@@ -58,7 +58,7 @@ struct LongRow {
 }
 
 impl Frames {
-    /// Only tests choose another limit than that of connections.
+    /// Creates a reader with a size limit for messages. Only tests use another limit than connections do.
     pub fn new(message_bytes_max: usize) -> Self {
         Self { input: BytesMut::new(), message_bytes_max, form: None, long_row: None }
     }

@@ -66,13 +66,13 @@ pub type AddressCheck = Arc<dyn Fn(SocketAddr) -> Result<(), String> + Send + Sy
 /// All that a connection needs.
 #[derive(Clone)]
 pub struct ConnectOptions {
-    /// With the password.
+    /// The URL, including the password.
     pub url: DatabaseUrl,
     /// The authorities to trust, in PEM. With them, only `sslmode=disable` connects without a checked certificate.
     pub ca: Option<String>,
     /// The name in `pg_stat_activity`, unless the URL has one.
     pub application_name: String,
-    /// It gets each address of the host before that is connected.
+    /// The check that each address of the host must pass before the client connects to it.
     pub check_address: AddressCheck,
 }
 
@@ -227,7 +227,7 @@ async fn open_socket(options: &ConnectOptions) -> Result<TcpStream, PostgresErro
     Err(error)
 }
 
-/// It reads only one byte, so nothing that came before the handshake can count as encrypted.
+/// Requests TLS. It reads only one byte, so nothing that came before the handshake can count as encrypted.
 async fn offers_tls(socket: &mut TcpStream) -> Result<bool, PostgresError> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);

@@ -31,7 +31,7 @@ pub enum Change<'a> {
     },
     Delete {
         table: u32,
-        /// At least its key.
+        /// The deleted row, or at least its key.
         old: Tuple<'a>,
     },
     Truncate {

@@ -24,7 +24,7 @@ pub enum StreamMessage {
     Data(Bytes),
     /// A sign of life.
     Keepalive {
-        /// Between transactions: the server has sent all commits before this position.
+        /// The WAL position. Between transactions, the server has sent all commits before it.
         position: Lsn,
         /// Whether the server waits for a status.
         wants_reply: bool,

@@ -19,7 +19,7 @@ pub struct ServerState {
     /// A stream reaches this position at once. It covers all commits, except recent ones with `synchronous_commit =
     /// off`.
     pub flushed: Lsn,
-    /// This one covers all commits. But the server may flush the WAL of an open transaction only after 15 s.
+    /// The insert position, which covers all commits. An open transaction's WAL may be flushed only after 15 s.
     pub inserted: Lsn,
 }
 
@@ -63,7 +63,7 @@ impl Connection {
         Ok(ServerState { started_us: row.parse(0)?, flushed: row.parse(1)?, inserted: Lsn(next - header_bytes) })
     }
 
-    /// None if the server has no slot with this name.
+    /// Reads the state of a slot. Returns `None` if the server has no slot with this name.
     #[boxed]
     pub async fn slot(&mut self, name: &str) -> Result<Option<Slot>, PostgresError> {
         let sql = format!(

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::{Column, ColumnKind, Description, Finding, PostgresError, Storage};
 
-/// PostgreSQL's limit. A column can declare more, without an effect.
+/// PostgreSQL's limit for the dimensions of an array. A column can declare more, without an effect.
 const DIMENSIONS_MAX: usize = 6;
 const VERSION_WITH_GENERATED: u32 = 180_000;
 const BREAKS_WRITES: &str = "PostgreSQL rejects the application's UPDATE and DELETE on it while it is published";
@@ -22,7 +22,7 @@ pub(crate) struct CatalogTable {
     has_policies: bool,
     is_partitioned: bool,
     is_via_root: bool,
-    /// For a partition, the quoted name of the table at the top.
+    /// The quoted name of the root table, if this table is a partition.
     root: Option<String>,
     publishes_generated: Option<bool>,
     column_list: Option<Vec<i16>>,
@@ -74,7 +74,7 @@ struct CatalogColumn {
     is_not_null: bool,
     may_read: bool,
     is_partition_key: bool,
-    /// Its type, and then the base of each domain and the element of each array.
+    /// The column's type, followed by the base type of each domain and the element type of each array.
     types: Vec<CatalogType>,
 }
 
@@ -100,7 +100,7 @@ struct Index {
 #[derive(Deserialize)]
 struct Partition {
     id: u32,
-    /// Quoted, with its schema.
+    /// The quoted name, with its schema.
     name: String,
     has_rows: bool,
     is_logged: bool,
@@ -111,10 +111,10 @@ struct Partition {
 /// A table with the names that its findings need.
 struct Review<'a> {
     table: &'a CatalogTable,
-    /// For messages.
+    /// The name of the table in messages.
     name: String,
     quoted_name: String,
-    /// Quoted.
+    /// The quoted name of the publication.
     publication: String,
 }
 
@@ -362,13 +362,13 @@ impl Review<'_> {
         warnings
     }
 
-    /// None on a server that cannot do it.
+    /// Returns the statement that publishes generated columns, or `None` on a server that cannot publish them.
     fn publish_generated(&self) -> Option<String> {
         (self.table.publishes_generated == Some(false))
             .then(|| format!("ALTER PUBLICATION {} SET (publish_generated_columns = stored);", self.publication))
     }
 
-    /// It does not refuse the mirror, because the other tables work.
+    /// Reports that the table cannot be mirrored. This is only a warning, because the other tables work.
     fn fault(&self, cause: &str) -> Finding {
         Finding::warning(format!("the table {} cannot be mirrored: {cause}", self.name))
     }

@@ -41,7 +41,7 @@ pub fn check_ca(pem: &str) -> Result<(), PostgresError> {
 /// What a connection checks of the server's certificate.
 #[derive(Debug)]
 pub(crate) struct Verifier {
-    /// None: any certificate is accepted.
+    /// The trusted authorities; `None` means that any certificate is accepted.
     roots: Option<Arc<RootCertStore>>,
     /// The certificates of the mirror's `ca`.
     own_roots: Vec<CertificateDer<'static>>,

@@ -61,9 +61,9 @@ pub struct DatabaseUrl {
     database: String,
     pub(crate) ssl_mode: SslMode,
     pub(crate) binding: Binding,
-    /// Empty if the URL has none.
+    /// The parameter `options`; empty if the URL has none.
     pub(crate) options: String,
-    /// Empty if the URL has none.
+    /// The parameter `application_name`; empty if the URL has none.
     pub(crate) application_name: String,
     connect_seconds: u64,
 }
@@ -99,7 +99,7 @@ impl DatabaseUrl {
         &self.host
     }
 
-    /// 5432 if the URL has none.
+    /// Returns the port, or 5432 if the URL has none.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -109,12 +109,12 @@ impl DatabaseUrl {
         &self.user
     }
 
-    /// The name of the user if the URL has none.
+    /// Returns the database, or the name of the user if the URL has none.
     pub fn database(&self) -> &str {
         &self.database
     }
 
-    /// Decoded, and never empty.
+    /// Returns the decoded password, which is never empty.
     pub fn password(&self) -> Option<&str> {
         self.password.as_deref()
     }

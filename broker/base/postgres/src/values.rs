@@ -7,21 +7,21 @@ use levada_model::limits::JSON_DEPTH_MAX;
 
 use crate::ColumnKind;
 
-/// Most levels of arrays in a value. PostgreSQL allows 6 dimensions, and arrays of domains of arrays.
+/// The maximum nesting depth of arrays in a value. PostgreSQL allows 6 dimensions, and arrays of domains of arrays.
 const ARRAY_DEPTH_MAX: usize = 16;
 
 /// Writes values. It keeps its buffers, so that a value needs no allocation.
 #[derive(Default)]
 pub(crate) struct ValueWriter {
-    /// For the elements of arrays that have escapes.
+    /// Spare buffers for array elements that have escapes.
     spare: Vec<String>,
-    /// The arrays around the current value.
+    /// The number of arrays around the current value.
     depth: usize,
 }
 
 impl ValueWriter {
-    /// None if PostgreSQL does not write such a text for this kind. A value without a form in JSON, such as `NaN` or
-    /// `infinity`, becomes a string with PostgreSQL's text.
+    /// Writes a value as JSON. Returns `None` if PostgreSQL does not write such a text for this kind. A value without a
+    /// form in JSON, such as `NaN` or `infinity`, becomes a string with PostgreSQL's text.
     pub(crate) fn write(&mut self, kind: &ColumnKind, text: &str, out: &mut Vec<u8>) -> Option<()> {
         self.depth = 0;
         self.write_value(kind, text, out)
@@ -161,7 +161,7 @@ fn is_number(text: &[u8]) -> bool {
     matches!(rest, Some([]))
 }
 
-/// None if the text does not begin with a digit.
+/// Returns the rest after the leading digits, or `None` if there are no such digits.
 fn after_digits(text: &[u8]) -> Option<&[u8]> {
     let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     (count > 0).then(|| &text[count..])

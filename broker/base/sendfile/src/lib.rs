@@ -49,7 +49,7 @@ mod elsewhere {
     use tokio::io::AsyncWrite;
     use tokio::net::TcpStream;
 
-    /// Always none.
+    /// Always returns `None`.
     pub fn map(_: impl super::FilePart) -> Option<bytes::Bytes> {
         None
     }

@@ -20,9 +20,9 @@ use tokio::net::TcpStream;
 use crate::FilePart;
 use crate::mapping::Mapping;
 
-/// Most bytes of one `sendfile`. A socket rarely takes more, and the page cache is asked for all of them.
+/// The maximum size of one `sendfile`. A socket rarely takes more, and the page cache is asked for all of the bytes.
 const SEND_BYTES_MAX: usize = 2 << 20;
-/// Slices with so many bytes in all are joined, because the copy and `send` cost less than `writev`.
+/// Slices up to this total size are joined, because the copy and `send` cost less than `writev`.
 const JOINED_BYTES_MAX: usize = 1 << 10;
 
 /// The parts whose bytes exist, by their first address.
@@ -34,7 +34,7 @@ static IS_REFUSED: AtomicBool = AtomicBool::new(false);
 struct MappedPart {
     file: Arc<dyn FilePart>,
     mapping: Mapping,
-    /// From when the page cache has lost a part of the bytes: their read from the disk.
+    /// The read from disk, which begins once the page cache has lost some of the bytes.
     reload: Mutex<Option<MaybeDone<BoxFuture<'static, io::Result<Bytes>>>>>,
 }
 
@@ -57,8 +57,8 @@ pub fn map(file: impl FilePart) -> Option<Bytes> {
     Some(Bytes::from_owner(ListedPart(part)))
 }
 
-/// As the method of [`AsyncWrite`], but sends the bytes of [`map`] from their file. It never waits for the disk: if the
-/// page cache has lost bytes since, a thread that may block reads and checks them.
+/// Like the method of [`AsyncWrite`], but sends the bytes of [`map`] from their file. It never waits for the disk: if
+/// the page cache has lost bytes since, a blocking thread reads and checks them.
 pub fn poll_write_vectored(
     socket: &mut TcpStream,
     cx: &mut Context<'_>,
@@ -115,7 +115,7 @@ impl MappedPart {
         self.mapping.bytes().as_ptr().addr()
     }
 
-    /// Which of its bytes the first slice has, with the slices that continue it.
+    /// Returns the range of the part that the first slice and the contiguous slices after it cover.
     fn range_of(&self, slices: &[IoSlice<'_>]) -> Range<usize> {
         let start = slices[0].as_ptr().addr() - self.address();
         let mut end = start;

@@ -12,9 +12,9 @@ use crate::scheduler::{Scheduler, core_count};
 use crate::simulation::is_simulated;
 use crate::work_time::WorkKind;
 
-/// Most work that runs on the calling thread, in bytes that are read once (as for a checksum).
+/// The maximum work that runs on the calling thread, in bytes that are read once (as for a checksum).
 const IN_PLACE_BYTES_MAX: usize = 1 << 20;
-/// The same for work whose cost is only known when it runs.
+/// The maximum time on the calling thread for work whose cost is only known when it runs.
 const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(2);
 /// Work beyond this is large.
 const SMALL_BYTES_MAX: usize = 64 << 20;
@@ -28,9 +28,9 @@ static SCHEMA: LazyLock<Scheduler> = LazyLock::new(|| Scheduler::new(WorkKind::S
 pub enum CpuWork {
     /// Checking stored bytes.
     Check,
-    /// Parsing or hashing, and packing.
+    /// Parsing, hashing or compression.
     Parse,
-    /// Unpacking, whose result may be much larger.
+    /// Decompression, whose result may be much larger.
     Unpack,
 }
 
@@ -61,9 +61,9 @@ pub async fn run_for<T: Send + 'static>(
     scheduler.run(who, run).await
 }
 
-/// The same for work with schemas on so many bytes of records. Few bytes can cost seconds, so the cost is measured: a
-/// clone of the work begins on the calling thread, and if it does not end soon, the work begins again in time slices.
-/// So it must have no effects.
+/// Runs work with schemas for a principal, given the size of its records. Few bytes can cost seconds, so the cost is
+/// measured: a clone of the work begins on the calling thread, and if it does not end soon, the work begins again in
+/// time slices. So it must have no side effects.
 pub async fn run_schema_work<T: Send + 'static>(
     who: &Principal,
     bytes: usize,

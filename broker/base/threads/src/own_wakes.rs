@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use parking_lot::Mutex;
 
-/// Most polls in a row. A future that still wakes itself then waits behind the other tasks.
+/// The maximum number of consecutive polls. A future that still wakes itself then waits behind the other tasks.
 const POLLS_MAX: usize = 3;
 const POLLING: u8 = 1;
 const WOKEN: u8 = 2;

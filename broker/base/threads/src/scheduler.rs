@@ -32,12 +32,12 @@ use crate::task_usage::{TaskUsage, thread_cpu_time};
 use crate::weak_map::WeakMap;
 use crate::work_time::{WorkKind, count_work};
 
-/// About how long a time slice takes.
+/// The approximate length of a time slice.
 pub const TIME_SLICE: Duration = Duration::from_millis(10);
-/// After this time, other principals do not wait for a time slice to end. Some steps cannot be divided, such as the
-/// call of a library.
+/// The time after which other principals stop waiting for a time slice to end. Some steps cannot be divided, such as a
+/// call into a library.
 const OVERDUE_TIME: Duration = Duration::from_millis(50);
-/// Most principals that have their own permit at the same time.
+/// The maximum number of principals that have their own permit at the same time.
 const OWN_PERMITS_MAX: usize = 32;
 
 thread_local! {
@@ -45,7 +45,7 @@ thread_local! {
     static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Some cores for one kind of work; clones are the same ones.
+/// A set of cores for one kind of work. Clones share these cores.
 #[derive(Clone)]
 pub struct Scheduler(Arc<Cores>);
 
@@ -53,7 +53,7 @@ struct Cores {
     kind: WorkKind,
     count: usize,
     own_permits: Arc<Semaphore>,
-    /// For the further work of all principals.
+    /// The permits that all principals share for work beyond their own permit.
     shared_permits: Arc<Semaphore>,
     principals: WeakMap<Principal, ActivePrincipal>,
     /// The one permit of each subject that has work.
@@ -75,7 +75,7 @@ struct ActivePrincipal {
 #[derive(Default)]
 struct Queue {
     waiting: Vec<Arc<Job>>,
-    /// With the start of its time slice.
+    /// The running jobs, each with the start of its time slice.
     running: Vec<(Arc<Job>, Instant)>,
 }
 
@@ -93,7 +93,7 @@ struct QueuedJob {
 }
 
 impl Scheduler {
-    /// So many jobs run at the same time.
+    /// Creates a scheduler that runs `cores` jobs at the same time.
     pub fn new(kind: WorkKind, cores: usize) -> Self {
         let count = cores.max(1);
         // No thread can wait in a simulation, so there the shared permits are the time slices.

@@ -22,7 +22,7 @@ thread_local! {
 /// runtime of tokio.
 #[derive(Debug)]
 pub struct Simulation {
-    /// It stays on its thread.
+    /// Keeps the simulation on its thread.
     _thread: PhantomData<*const ()>,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_model::Principal;
 use parking_lot::Mutex;
 
-/// Most principals with sums of their own. A company's login can have any number of them.
+/// The maximum number of principals with sums of their own. Single sign-on can bring any number of principals.
 const PRINCIPALS_MAX: usize = 200;
 /// The name for all further principals.
 const OTHERS: &str = "(others)";
@@ -16,9 +16,9 @@ static TIMES: Mutex<BTreeMap<String, BTreeMap<WorkKind, Duration>>> = Mutex::new
 /// Each kind of heavy work has its own scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WorkKind {
-    /// Parsing, packing or unpacking of a few megabytes.
+    /// Parsing, compression or decompression of a few megabytes.
     Small,
-    /// The same for more bytes, and work of an unknown size, such as compiling a schema.
+    /// Like `Small` for more bytes, and work of an unknown size, such as compiling a schema.
     Large,
     /// Encoding, decoding and checking records with schemas.
     Schema,
@@ -40,7 +40,7 @@ pub struct WorkTime {
 }
 
 impl WorkKind {
-    /// Its name in metrics.
+    /// Returns the name of the kind in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Small => "small",

@@ -17,7 +17,7 @@ use crate::certificate::expiry;
 use crate::files::{PemFile, TlsError};
 use crate::{HandshakeError, Stream, provider};
 
-/// A self-signed certificate is replaced so many days before its end.
+/// The number of days before its expiry at which a self-signed certificate is replaced.
 const RENEWAL_DAYS: i64 = 30;
 
 /// Where the server's certificate comes from.
@@ -49,7 +49,7 @@ struct Shared {
 }
 
 struct Loaded {
-    /// Compared by content: tools replace files through links, and keep their times.
+    /// The loaded files. They are compared by content, because tools replace files through links and keep their times.
     files: Vec<PemFile>,
     config: Arc<ServerConfig>,
     expires: Timestamp,

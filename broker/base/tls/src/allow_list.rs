@@ -28,7 +28,7 @@ const SPECIAL_V4: [([u8; 4], u32); 14] = [
 ];
 /// All globally routable addresses of IPv6 are in this network (RFC 4291).
 const GLOBAL_V6: Network = Network::v6([0x2000, 0], 3);
-/// Within it: the protocols of the IETF with Teredo, documentation, 6to4, and documentation again.
+/// The special networks within it: the IETF's protocols with Teredo, documentation, 6to4, and documentation again.
 const SPECIAL_V6: [Network; 4] = [
     Network::v6([0x2001, 0], 23),
     Network::v6([0x2001, 0xdb8], 32),
@@ -96,9 +96,9 @@ pub struct Destination<'a> {
 /// Whether an address belongs to a network interface of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interface {
-    /// It does.
+    /// The address belongs to this machine.
     Own,
-    /// It is that of another machine.
+    /// The address belongs to another machine.
     Other,
 }
 
@@ -146,7 +146,7 @@ impl AllowList {
         Ok(found.filter(|address| self.allows_found(to, address.ip())).collect())
     }
 
-    /// As [`allows`](Self::allows), for an address that a lookup on this machine has found.
+    /// Like [`allows`](Self::allows), for an address that a lookup on this machine has found.
     pub fn allows_found(&self, to: Destination<'_>, address: IpAddr) -> bool {
         self.allows(to, address, interface_of(address))
     }
@@ -168,7 +168,7 @@ impl Destination<'_> {
     }
 }
 
-/// It is printed as the entry that allows it.
+/// Prints a destination as the entry that allows it.
 impl fmt::Display for Destination<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let host = self.bare_host();
@@ -217,8 +217,8 @@ impl Network {
         Self { first: IpAddr::V6(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0)), prefix_bits }
     }
 
-    /// None also for `10.1.2.3/8`, which may mean the address or the network, and for IPv4 in the form of IPv6, which
-    /// never matches.
+    /// Parses a network. It rejects `10.1.2.3/8`, which may mean the address or the network, and IPv4 in the form of
+    /// IPv6, which never matches.
     fn parse(text: &str) -> Option<Self> {
         let (first, prefix) = text.split_once('/').map_or((text, None), |(first, prefix)| (first, Some(prefix)));
         let first: IpAddr = first.parse().ok()?;

@@ -17,7 +17,7 @@ use crate::files::{TlsError, read_or_create_key, write_file};
 pub const AUTHORITY_FILE: &str = "ca.pem";
 const KEY_FILE: &str = "ca.key";
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-/// Browsers reject certificates that live much longer than a year.
+/// The lifetime of a certificate. Browsers reject certificates that live much longer than a year.
 const CERTIFICATE_DAYS: u32 = 365;
 const AUTHORITY_DAYS: u32 = 20 * 365;
 

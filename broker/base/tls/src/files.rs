@@ -77,7 +77,7 @@ impl PemFile {
         TlsError::new(&self.path, reason)
     }
 
-    /// The parser's own errors quote the file.
+    /// Creates the error for a damaged file. The parser's own errors are not used, because they quote the file.
     fn damaged(&self) -> TlsError {
         self.error("its PEM is incomplete or damaged; copy the whole file again")
     }

@@ -30,7 +30,7 @@ use crate::files::{TlsError, read_or_create_key};
 use crate::stream::PEER_PROTOCOL;
 use crate::{HandshakeError, Stream, provider};
 
-/// A handshake on its way.
+/// A handshake in progress.
 type Handshake = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>;
 
 /// The key of this node, and those of the others.
@@ -92,7 +92,7 @@ impl NodeTls {
         }
     }
 
-    /// None if the node has no file of join secrets.
+    /// Returns the join secrets, or `None` if the node has no file of them.
     pub fn join_secrets(&self) -> Option<JoinSecrets> {
         self.join_secrets.lock().clone()
     }

@@ -22,7 +22,7 @@ const PEER_EXTENSION: &[u8] = b"\x00\x10\x00\x0e\x00\x0c\x0blevada-peer";
 /// The type of TLS's first record. No request of HTTP begins with it, and a frame of Kafka would exceed every limit.
 const HANDSHAKE: u8 = 0x16;
 
-/// What a client begins to speak.
+/// The protocol with which a client begins a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     Plain,
@@ -36,7 +36,7 @@ pub enum Protocol {
 pub enum Stream {
     /// Bytes that are [mapped](levada_sendfile::map) go straight from their file to the socket.
     Plain(TcpStream),
-    /// After the handshake.
+    /// A TLS connection whose handshake is complete.
     Tls(Box<TlsStream<TcpStream>>),
 }
 

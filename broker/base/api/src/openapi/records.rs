@@ -201,7 +201,7 @@ fn base64(description: &str) -> ObjectBuilder {
         .pattern(Some("^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$"))
 }
 
-/// Without a format, generated clients in Java and C# use 32 bits.
+/// Returns an integer schema with a format, without which generated clients in Java and C# use 32 bits.
 fn integer(description: &str, format: KnownFormat) -> ObjectBuilder {
     time(description).format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))
 }

@@ -13,9 +13,9 @@ use levada_converter::{
 use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, SchemaId, SchemaType, json};
 
-/// What stands between two parts.
+/// The separator between two parts of an input.
 pub const SEPARATOR: &str = "\n---\n";
-/// Longest explanation, without its pointer. It must not grow with the input.
+/// The maximum length of an explanation, without its pointer. It must not grow with the input.
 const DETAIL_BYTES_MAX: usize = 4 << 10;
 
 /// An input with a valid schema.
@@ -73,7 +73,7 @@ pub fn check_payload(schema: &Schema, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(json)
 }
 
-/// With the payload as its origin, its JSON encodes to a payload with exactly that JSON.
+/// Checks that a payload's JSON, with the payload as its origin, encodes to a payload with exactly that JSON.
 fn check_copy(schema: &Schema, mut payload: &[u8], json: &[u8]) {
     let message = schema.read_message(&mut payload).expect("it was decoded");
     let origin = Origin::Payload(schema, message, payload);
@@ -96,7 +96,7 @@ fn is_only_readable(schema: &Schema, error: &Mismatch) -> bool {
     }
 }
 
-/// What encodes also decodes. Returns the bytes after the id.
+/// Checks that JSON which encodes also decodes. Returns the bytes after the id.
 fn check_json(schema: &Schema, text: &[u8]) -> Option<Vec<u8>> {
     let inputs = [Input::Plain, Input::WithSurplus, Input::RestProxy];
     let results = inputs.map(|input| encode(schema, Message::default(), text, input).inspect_err(check_mismatch));

@@ -7,7 +7,7 @@ use levada_model::csv::{Absence, CellKind};
 use super::Avro;
 use super::types::Type;
 
-/// By the name of the field: its absence, and its kind if its shape is any JSON. The record may be a branch of a union.
+/// Returns each field's absence rule, and its kind if its shape is any JSON. The record may be a branch of a union.
 pub(crate) fn cells(schema: &Avro) -> HashMap<&str, (Absence, CellKind)> {
     let mut cells = HashMap::new();
     for root in branches(schema, &schema.types[schema.root]) {
@@ -25,7 +25,7 @@ pub(crate) fn cells(schema: &Avro) -> HashMap<&str, (Absence, CellKind)> {
     cells
 }
 
-/// A type that is no union is its only branch.
+/// Returns the branches of a union. Any other type is its own only branch.
 fn branches<'a>(schema: &'a Avro, of: &'a Type) -> Vec<&'a Type> {
     match of {
         Type::Union(union) => union.branches.iter().map(|id| &schema.types[*id]).collect(),

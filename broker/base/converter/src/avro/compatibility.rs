@@ -14,7 +14,7 @@ use super::types::{Enum, Record, Type, TypeId, Union, list};
 use crate::error::shorten;
 use crate::names::split_name;
 
-/// Most names in the path of a field.
+/// The maximum number of names in the path of a field.
 const PATH_NAMES_MAX: usize = 16;
 
 struct Comparison<'a> {
@@ -159,7 +159,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// With another scale the reader would get other numbers. A higher precision does no harm.
+    /// Reports a different scale, which changes the numbers, or a lower precision. A higher precision does no harm.
     fn compare_decimals(&mut self, reader: &Type, writer: &Type) {
         if let (Some(reader), Some(writer)) = (reader.decimal(), writer.decimal())
             && (reader.scale != writer.scale || reader.precision < writer.precision)

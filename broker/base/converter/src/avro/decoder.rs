@@ -15,7 +15,7 @@ use crate::time::Time;
 
 struct Decoder<'a> {
     types: &'a [Type],
-    /// What is not read yet.
+    /// The unread bytes.
     bytes: &'a [u8],
     out: &'a mut Vec<u8>,
     /// The length that `out` may reach.
@@ -150,7 +150,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Takes a length, and so many bytes.
+    /// Reads a length, and then that many bytes.
     #[inline]
     fn take_sized(&mut self) -> Result<&'a [u8], Mismatch> {
         let length = read_zigzag(&mut self.bytes)?;
@@ -182,7 +182,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Checks that the text may grow by so many bytes.
+    /// Checks that the output may grow by `bytes`.
     #[inline]
     fn check_space(&self, bytes: usize) -> Result<(), Mismatch> {
         if self.out.len() + bytes <= self.end { Ok(()) } else { Err(Mismatch::too_large()) }

@@ -30,7 +30,7 @@ enum ReadError {
 }
 
 impl Json {
-    /// The error says what is wrong, and where.
+    /// Parses JSON. The error says what is wrong, and where.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let bytes = without_comments(text);
         let read = Cursor::new(&bytes).map_err(ReadError::from).and_then(|mut cursor| {

@@ -60,7 +60,7 @@ pub(super) struct Encoder<'a> {
     has_choice: bool,
     /// Whether members that a record lacks are ignored.
     ignores_surplus: bool,
-    /// What the origin has at the place of the next value.
+    /// The value that the origin has at the position of the next value.
     stored: Option<Stored<'a>>,
     history: History<'a>,
     tally: Tally,
@@ -69,14 +69,14 @@ pub(super) struct Encoder<'a> {
 /// What the encoding has cost so far, without the branches that were not taken.
 #[derive(Clone, Copy, Default)]
 struct Tally {
-    /// The JSON that was read. Each level reads its text again.
+    /// The bytes of JSON that were read. Each level reads its text again.
     read_bytes: usize,
     /// The JSON that readers get even if the input lacks it: defaults, and the digits after the point of a decimal.
     added_bytes: usize,
-    /// The missing fields.
+    /// The number of missing fields.
     defaults: usize,
     rounding: Rounding,
-    /// The first one, with the address of its JSON.
+    /// The first doubt, with the address of its JSON.
     doubt: Option<(usize, Doubt)>,
 }
 

@@ -10,7 +10,7 @@ use crate::error::shorten;
 use crate::scalars::write_decimal;
 use crate::time::Time;
 
-/// As the specification says, a logical type that is unknown or invalid is ignored.
+/// Returns the primitive type of a keyword. An unknown or invalid logical type is ignored, as the specification says.
 pub(super) fn primitive(keyword: &str, attributes: &Attributes) -> Option<Type> {
     let time = Time::named(logical_type(attributes), keyword);
     Some(match keyword {
@@ -30,13 +30,13 @@ pub(super) fn logical_type(attributes: &Attributes) -> &str {
     attributes.get("logicalType").and_then(Json::as_str).unwrap_or_default()
 }
 
-/// The decimal of a fixed type with so many bytes.
+/// Returns the decimal type of a fixed type of the given size.
 pub(super) fn decimal_within(attributes: &Attributes, size: u32) -> Option<Decimal> {
     let digits_max = (f64::from(size) * 8.0 - 1.0) * LOG10_2;
     decimal(attributes).filter(|decimal| f64::from(decimal.precision) <= digits_max)
 }
 
-/// A sentence for a type whose logical type is ignored.
+/// Returns the warning for a type whose logical type is ignored.
 pub(super) fn why_ignored(keyword: &str, attributes: &Attributes) -> Option<String> {
     let logical = logical_type(attributes);
     let size = if keyword == "fixed" { attributes.get("size").and_then(Json::as_count) } else { None };
@@ -66,7 +66,7 @@ pub(super) fn why_ignored(keyword: &str, attributes: &Attributes) -> Option<Stri
     Some(format!("the logical type {:?} is ignored: {cause}", shorten(logical)))
 }
 
-/// A sentence for a field that has a logical type beside its type, and not in it.
+/// Returns the warning for a field that has a logical type beside its type, and not in it.
 pub(super) fn why_misplaced(field: &Attributes) -> Option<String> {
     let logical = logical_type(field);
     let branches = match field.get("type")? {

@@ -49,7 +49,7 @@ struct Parser {
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     namespace: &'a str,
-    /// The records, arrays and maps around it.
+    /// The number of enclosing records, arrays and maps.
     depth: usize,
 }
 
@@ -436,7 +436,7 @@ impl Parser {
         self.add(Type::Record(Box::new(Record { name, ..Record::default() })))
     }
 
-    /// Counts the memory of one item that has so many more bytes than the smallest.
+    /// Counts the memory of one item that is `bytes` larger than the smallest item.
     fn count(&mut self, bytes: usize) -> Parsed<()> {
         self.size_bytes += ITEM_BYTES + bytes;
         if self.size_bytes <= COMPILED_SCHEMAS_BYTES_MAX {

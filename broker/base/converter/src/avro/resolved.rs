@@ -9,14 +9,14 @@ use levada_model::limits::SCHEMA_DEPTH_MAX;
 use super::Avro;
 use super::document::{Attributes, Json};
 
-/// Java keeps these only where they have a meaning.
+/// The attributes that Java keeps only where they have a meaning.
 const RESERVED: [&str; 9] = ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "values"];
 
 /// The definitions that are not written yet, by their names. They have only names for the named types within them.
 #[derive(Default)]
 struct Definitions(HashMap<String, Attributes>);
 
-/// None if the result has too many levels.
+/// Returns the schema with its references written out, or `None` if the result is nested too deeply.
 pub(crate) fn resolved(avro: &Avro) -> Option<String> {
     let mut definitions = Definitions::default();
     for form in &avro.reference_forms {

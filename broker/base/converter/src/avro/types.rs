@@ -35,9 +35,9 @@ pub(super) struct Decimal {
 /// The name of a record, an enum or a fixed type.
 #[derive(Default)]
 pub(super) struct Name {
-    /// With its namespace.
+    /// The name with its namespace.
     pub(super) full: String,
-    /// Full names too.
+    /// The aliases, as full names.
     pub(super) aliases: HashSet<String>,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct Field {
     pub(super) prefix: Vec<u8>,
     pub(super) aliases: Vec<String>,
     pub(super) type_id: TypeId,
-    /// Compact JSON. In a stored schema it may not fit the type.
+    /// The default, as compact JSON. In a stored schema it may not fit the type.
     pub(super) default: Option<String>,
 }
 
@@ -151,7 +151,7 @@ impl Type {
     }
 }
 
-/// Such as `long` or `record shop.Order`.
+/// Prints a type for a message, such as `long` or `record shop.Order`.
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.keyword())?;

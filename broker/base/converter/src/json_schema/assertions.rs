@@ -49,7 +49,7 @@ pub(super) fn holds(keyword: &str, rule: &Value, value: &Value, steps: &mut Step
     })
 }
 
-/// For a value that breaks this rule.
+/// Creates the error for a value that breaks this rule.
 pub(super) fn broken(keyword: &str, rule: &Value, value: &Value) -> Mismatch {
     let plural = if *rule == 1 { "" } else { "s" };
     let properties = if *rule == 1 { "property" } else { "properties" };
@@ -77,7 +77,7 @@ pub(super) fn broken(keyword: &str, rule: &Value, value: &Value) -> Mismatch {
     about(value, &finding)
 }
 
-/// For a value that has none of these types.
+/// Creates the error for a value that has none of these types.
 pub(super) fn wrong_type(types: Types, value: &Value) -> Mismatch {
     match &type_names(types)[..] {
         [] => Mismatch::new("the schema allows no value here"),
@@ -96,7 +96,7 @@ fn about(value: &Value, finding: &str) -> Mismatch {
     Mismatch::new(format!("{value} {}", shorten(finding)))
 }
 
-/// By the decimal digits, so that 19.99 is a multiple of 0.01.
+/// Tests for a multiple in decimal arithmetic, so that 19.99 is a multiple of 0.01.
 fn is_multiple(number: &Number, factor: &Number) -> bool {
     let (digits, exponent) = decimal(number);
     let (divisor, factor_exponent) = decimal(factor);

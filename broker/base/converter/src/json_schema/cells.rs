@@ -13,7 +13,7 @@ use super::validation::Validation;
 use super::value::names_in;
 
 impl JsonSchema {
-    /// By the name of the property: its absence, and its kind if its shape is any JSON.
+    /// Returns each property's absence rule, and its kind if its shape is any JSON.
     pub(crate) fn cells(&self) -> HashMap<&str, (Absence, CellKind)> {
         let roots = self.roots();
         let required: HashSet<_> = roots.iter().flat_map(|node| names_in(node.rule("required"))).collect();

@@ -21,10 +21,10 @@ use super::pattern::Pattern;
 use super::rules::PATH_NODES_MAX;
 use crate::error::{Mismatch, shorten};
 
-/// Most conflicts that one comparison reports.
+/// The maximum number of conflicts that one comparison reports.
 const CONFLICTS_MAX: usize = 20;
 
-/// The pointers name properties, and have `*` for any property or item.
+/// A list of conflicts. Their pointers name properties, and have `*` for any property or item.
 type Conflicts = Vec<Mismatch>;
 
 /// The values that a writer can write at one place: those that fit all parts and have one of the types.
@@ -42,11 +42,11 @@ struct TooComplex;
 struct Comparison<'a> {
     reader: &'a Graph,
     writer: &'a Graph,
-    /// Below `not`, the graphs have changed their roles.
+    /// Whether reader and writer have swapped roles, as they do below `not`.
     is_reversed: bool,
     policy: CompatibilityPolicy,
     names: [&'a str; 2],
-    /// A pair counts as compatible while it is compared, so that cycles end.
+    /// The result for each pair. A pair counts as compatible while it is compared, so that cycles end.
     known: HashMap<Pair, Conflicts>,
     /// The pairs that count as compatible, oldest first. Each may rely on those before it.
     assumed: Vec<Pair>,
@@ -136,7 +136,7 @@ impl<'a> Comparison<'a> {
         Ok(conflicts)
     }
 
-    /// If the written values do not fit as a whole, each branch of the writer, or each type, may fit in its own way.
+    /// Compares each branch or type of the writer separately: these may fit even if the values as a whole do not.
     fn compare_cases(&mut self, id: NodeId, written: &Written) -> Result<Conflicts, TooComplex> {
         let node = &self.reader.nodes[id];
         if self.makes_exclusive(node, written) {

@@ -11,7 +11,7 @@ use super::validation::{self, Surplus};
 use super::value;
 use crate::error::{InvalidSchema, Mismatch, shorten};
 
-/// The compiler's process reaches its limit of CPU time first.
+/// The step limit. The compiler's process reaches its limit of CPU time first.
 const STEPS_MAX: usize = 1_000_000_000;
 
 /// A compiled JSON Schema of draft 2020-12, whatever its `$schema` says. A check can take minutes.

@@ -39,7 +39,7 @@ static LABEL_FLAWS: LazyLock<Regex> = LazyLock::new(|| {
     .expect("they are valid")
 });
 
-/// A format without a check only describes a value, so each text has it.
+/// Whether a string has a format. A format without a check is only an annotation, so every string has it.
 pub(super) fn has_format(text: &str, format: &str) -> bool {
     check_of(format).is_none_or(|check| check(text))
 }
@@ -134,12 +134,12 @@ fn is_label(label: &str) -> bool {
     }
 }
 
-/// RFC 6901.
+/// Whether the string is a JSON pointer (RFC 6901).
 fn is_pointer(text: &str) -> bool {
     text.is_empty() || text.starts_with('/') && text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']))
 }
 
-/// The numbers between the separators, if each has exactly so many digits.
+/// Parses the numbers between the separators, if each has exactly the expected number of digits.
 fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[i16; N]> {
     let mut fields = text.splitn(N, separator);
     let mut numbers = [0; N];
@@ -150,7 +150,7 @@ fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> O
     Some(numbers)
 }
 
-/// None if the text begins with no digit.
+/// Returns the rest after the leading digits, or `None` if there are no such digits.
 fn after_digits(text: &str) -> Option<&str> {
     let rest = text.trim_start_matches(|char: char| char.is_ascii_digit());
     (rest.len() < text.len()).then_some(rest)

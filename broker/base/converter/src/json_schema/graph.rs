@@ -45,15 +45,15 @@ pub(super) struct Graph {
 /// One schema. Its `anyOf` and its `oneOf` are nodes of their own, which it has in `allOf`.
 #[derive(Default, PartialEq)]
 pub(super) struct Node {
-    /// What `type`, `enum` and `const` allow. The schema `false` has none.
+    /// The types that `type`, `enum` and `const` allow. The schema `false` has none.
     pub(super) types: Types,
     /// The keywords that restrict values and have no schemas.
     pub(super) rules: Vec<(&'static str, Value)>,
     /// The keywords that describe values.
     pub(super) notes: Vec<(&'static str, Value)>,
-    /// Sorted by keyword, and then by name.
+    /// The subschemas, sorted by keyword and then by name.
     pub(super) children: Vec<Child>,
-    /// What it uses that is not checked.
+    /// The construct that the schema uses and that is not checked, if there is one.
     pub(super) unchecked: Option<&'static str>,
     /// The first of `unevaluatedProperties` and `unevaluatedItems` that it has, if these keywords are checked.
     pub(super) unevaluated: Option<&'static str>,
@@ -62,7 +62,7 @@ pub(super) struct Node {
 #[derive(PartialEq)]
 pub(super) struct Child {
     pub(super) keyword: &'static str,
-    /// Empty, unless the keyword has an object of schemas.
+    /// The name of the subschema if the keyword has an object of schemas; otherwise empty.
     pub(super) name: String,
     pub(super) id: NodeId,
 }
@@ -122,7 +122,7 @@ impl Graph {
         has_changed
     }
 
-    /// These nodes and all their parts, sorted. Each visit adds to `steps`.
+    /// Returns these nodes and all their parts, sorted. Each visit adds to `steps`.
     pub(super) fn with_parts(&self, mut pending: Vec<NodeId>, steps: &mut usize) -> Vec<NodeId> {
         let mut found = BTreeSet::new();
         while let Some(id) = pending.pop() {

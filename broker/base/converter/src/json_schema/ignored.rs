@@ -5,7 +5,7 @@ use levada_model::json;
 use super::draft::Draft;
 use super::formats::{check_of, is_standard};
 
-/// For a keyword that only `first` and later drafts have.
+/// Returns the warning for a keyword that only `first` and later drafts have.
 pub(super) fn of_later_draft(keyword: &str, first: Draft, draft: Draft) -> String {
     format!(
         "{keyword} is ignored, because the schema is read as {}: set $schema to {} or later",
@@ -18,7 +18,7 @@ pub(super) fn beside_ref(keyword: &str) -> String {
     format!("{keyword} beside $ref is ignored up to draft 7: put the $ref into allOf")
 }
 
-/// None if the format is checked, or if no draft defines it. `value` is JSON.
+/// Returns the warning for a format, or `None` if it is checked or no draft defines it. `value` is JSON.
 pub(super) fn of_format(value: &str, draft: Draft) -> Option<String> {
     let format = json::string(value).filter(|format| is_standard(format))?;
     if check_of(&format).is_none() {

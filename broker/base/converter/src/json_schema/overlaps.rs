@@ -14,7 +14,7 @@ use super::validation::Validation;
 pub(super) struct Overlaps<'a> {
     reader: &'a JsonSchema,
     writer: &'a JsonSchema,
-    /// For the whole comparison. After the last step, it finds no more values.
+    /// The step budget of the whole comparison. Once it is used up, the search finds no more values.
     steps: Steps,
 }
 

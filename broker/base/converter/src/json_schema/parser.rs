@@ -21,9 +21,9 @@ use super::{ignored, pattern, value};
 use crate::error::{InvalidSchema, Mismatch, schema_too_deep, shorten};
 use crate::types::{Reference, Strictness};
 
-/// Longest `$id`, with the `$id`s around it. Each `$ref` is resolved against it.
+/// The maximum length of an `$id`, with the `$id`s around it. Each `$ref` is resolved against it.
 const ID_BYTES_MAX: usize = 2048;
-/// Longest note whose value is kept. Of a default, only its presence counts.
+/// The maximum length of an annotation whose value is kept. For a default, only its presence counts.
 const NOTE_BYTES_MAX: usize = 1024;
 /// The URI of a schema without an `$id`.
 const ROOT_URI: &str = "json-schema:///";
@@ -88,9 +88,9 @@ struct Parser<'a> {
     graph: Graph,
     purpose: Purpose,
     ids: HashMap<*const u8, NodeId>,
-    /// By URI, and by the name of a reference.
+    /// The resources, by URI and by the name of a reference.
     resources: HashMap<String, Rc<Resource<'a>>>,
-    /// By resource and name.
+    /// The anchors, by resource and name.
     anchors: HashMap<(*const u8, String), &'a str>,
     /// The objects and arrays that pointers have passed.
     members: HashMap<*const u8, Members<'a>>,

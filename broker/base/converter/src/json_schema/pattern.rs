@@ -12,17 +12,17 @@ use self::linear::Linear;
 use self::program::Program;
 use super::steps::{Exhausted, Steps};
 
-/// Longest pattern for the library. Its time to translate one grows with the square of the length.
+/// The maximum length of a pattern for the library, whose translation time is quadratic in the length.
 pub(super) const LINEAR_BYTES_MAX: usize = 4 << 10;
-/// Most text of all patterns of a schema that the library gets.
+/// The maximum total length of the patterns of one schema that the library gets.
 pub(super) const ALL_LINEAR_BYTES_MAX: usize = 32 << 10;
-/// Most memory for all compiled patterns of a schema.
+/// The maximum memory of all compiled patterns of a schema.
 pub(super) const PROGRAMS_BYTES_MAX: usize = 16 << 20;
 /// The memory that most compiled patterns need, and the most that one may have.
 const PROGRAM_BYTES: [usize; 2] = [32 << 10, 1 << 20];
-/// Most memory for one pattern in the schema of a config.
+/// The maximum memory of one pattern in the schema of a config.
 const CONFIG_PROGRAM_BYTES_MAX: usize = 10 << 20;
-/// The library reads so many bytes in the time of one step.
+/// The number of bytes that the library reads in the time of one step.
 const LINEAR_BYTES_PER_STEP: usize = 16;
 /// The bytes of a string times those of a program, from which a match may take about one millisecond, and about ten.
 const SHORT_MATCH_COST: usize = 4 << 20;
@@ -38,7 +38,7 @@ pub(super) enum Pattern {
 pub(super) enum Uncheckable {
     #[error("is no regular expression of JavaScript")]
     Invalid,
-    /// Such as `\Z`, which JavaScript takes as the letter.
+    /// The pattern has syntax of another dialect, such as `\Z`, which JavaScript takes as the letter.
     #[error("has syntax of another language than JavaScript")]
     Foreign,
     #[error("is too large")]
@@ -46,7 +46,7 @@ pub(super) enum Uncheckable {
 }
 
 impl Pattern {
-    /// The result needs at most about `bytes_max` of memory.
+    /// Compiles a pattern into at most about `bytes_max` of memory.
     pub(super) fn compile(text: &str, bytes_max: usize) -> Result<Self, Uncheckable> {
         // The library reads some syntax otherwise than JavaScript: to it, `\<` is the start of a word, and `é` is a
         // part of one.

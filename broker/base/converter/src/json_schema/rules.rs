@@ -13,26 +13,26 @@ use super::pattern::{ALL_LINEAR_BYTES_MAX, PROGRAMS_BYTES_MAX, Pattern, Unchecka
 use super::value::weight_of;
 use crate::error::shorten;
 
-/// Longest path through the graph. A level that may be null takes four nodes: a property, its choice, a `$ref` and its
-/// target.
+/// The maximum length of a path through the graph. A nullable level takes four nodes: a property, its choice, a `$ref`
+/// and its target.
 pub(super) const PATH_NODES_MAX: usize = 4 * SCHEMA_DEPTH_MAX;
 /// A list of more values than this gets an index.
 const SEARCHED_MAX: usize = 8;
 const UNEVALUATED_REMEDY: &str = "; to turn this rule on, register a changed version with the $schema of draft 2019-09 or \
                                   2020-12, when the cluster has feature level 16";
 
-/// Compiles a pattern within so many bytes of memory.
+/// Compiles a pattern within a memory limit in bytes.
 type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;
 
 pub(super) struct SchemaRules {
     pub(super) nodes: Vec<Prepared>,
     /// A sentence for each rule that is not checked.
     pub(super) gaps: Vec<String>,
-    /// Roughly its memory.
+    /// The approximate memory of the rules.
     pub(super) size_bytes: usize,
 }
 
-/// A pattern is none if it cannot be checked.
+/// The precomputed rules of a node. A pattern is `None` if it cannot be checked.
 #[derive(Default)]
 pub(super) struct Prepared {
     pub(super) pattern: Option<Arc<Pattern>>,
@@ -46,7 +46,7 @@ pub(super) struct Prepared {
 /// The branches of a long choice, as generators write it for a list of codes with their titles.
 #[derive(Default)]
 pub(super) struct Branches {
-    /// Those that allow only some values, by these values.
+    /// The branches that allow only certain values, indexed by these values.
     pub(super) by_value: HashMap<Value, Vec<NodeId>>,
     pub(super) others: Vec<NodeId>,
 }

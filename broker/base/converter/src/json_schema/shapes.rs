@@ -14,7 +14,7 @@ use crate::shape::{DEFAULT_PRECISION, NESTED_FIELDS_MAX, Shape};
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Nulls {
     Branch,
-    /// As `Branch`, but any JSON has no keyword, so Connect cannot read its null.
+    /// Like `Branch`, but a part that is any JSON gets no keyword, so Connect cannot read its null.
     TypedBranch,
     Listed,
 }
@@ -219,7 +219,7 @@ fn keywords_for(shape: &Shape, nulls: Nulls) -> String {
     }
 }
 
-/// The same for a schema with `type`, which may list one more type.
+/// Like `keywords_for`, for a schema with `type`, which may list one more type.
 fn typed_keywords(shape: &Shape, other_type: Option<&str>, nulls: Nulls) -> String {
     let (name, rest) = match shape {
         Shape::Json => unreachable!("it has no type"),

@@ -16,7 +16,7 @@ use super::steps::{Exhausted, Steps};
 use super::value::{names_in, weight_of};
 use crate::error::Mismatch;
 
-/// Most nodes on the way to a part of a value. A level that may be null takes four.
+/// The maximum number of nodes on the way to a part of a value. A nullable level takes four.
 const DEPTH_MAX: usize = 5 * JSON_DEPTH_MAX;
 
 /// Whether `false` counts in `additionalProperties` and `unevaluatedProperties`.
@@ -32,13 +32,13 @@ pub(super) struct Validation<'a> {
     steps: &'a mut Steps,
     /// The nodes that are being checked, each with the address of its value.
     path: Vec<(NodeId, *const Value)>,
-    /// For each member or item of the value whose mode marks: whether a keyword has applied a schema to it.
+    /// Whether a keyword has applied a schema to each field or item of the value whose mode has `marks`.
     evaluated: Vec<bool>,
 }
 
 /// Why a check ends early.
 enum Stop {
-    /// It has a mismatch if the mode asks for one.
+    /// The value breaks a rule. The mismatch is present if the mode asks for an explanation.
     Breaks(Option<Mismatch>),
     Exhausted,
 }
@@ -55,7 +55,7 @@ type Checked = Result<Verdict, Stop>;
 #[derive(Clone, Copy)]
 struct Mode {
     surplus: Surplus,
-    /// False while the check only asks whether a value fits.
+    /// Whether a mismatch is explained. It is false while the check only asks whether a value fits.
     explains: bool,
     /// Whether a schema of this value needs to know which parts are evaluated.
     marks: bool,
@@ -101,7 +101,7 @@ impl<'a> Validation<'a> {
         Ok(self.count_branches(id, value, Mode::QUESTION, 2)?.fitting == 2)
     }
 
-    /// None if the value breaks a rule. Such a check leaves no marks.
+    /// Tests a value without explaining. Returns `None`, and leaves no marks, if the value breaks a rule.
     fn ask(&mut self, id: NodeId, value: &Value, mode: Mode) -> Result<Option<Verdict>, Exhausted> {
         let mut before = None;
         if mode.marks {
@@ -272,7 +272,7 @@ impl<'a> Validation<'a> {
         Ok(if unknown == 0 || fitting == enough { Verdict::Fits } else { Verdict::Unknown })
     }
 
-    /// Ends when `enough` branches fit.
+    /// Counts the branches that fit, and stops when `enough` of them do.
     fn count_branches(&mut self, id: NodeId, value: &Value, mode: Mode, enough: usize) -> Result<Tally, Exhausted> {
         let (all, listing, others) = match &self.rules.nodes[id].branches {
             Some(index) => {
@@ -388,7 +388,7 @@ impl<'a> Validation<'a> {
         Ok(if surely >= min && perhaps <= max && has_sure_marks { Verdict::Fits } else { Verdict::Unknown })
     }
 
-    /// None for a pattern that cannot be checked.
+    /// Matches a string against a pattern. Returns `None` for a pattern that cannot be checked.
     fn is_match(&mut self, pattern: Option<&Pattern>, text: &str) -> Result<Option<bool>, Exhausted> {
         self.steps.spend(1 + text.len() / 64)?;
         pattern.map(|pattern| pattern.is_match(text, self.steps)).transpose()
@@ -396,7 +396,7 @@ impl<'a> Validation<'a> {
 }
 
 impl Mode {
-    /// Only asks whether a value fits.
+    /// The mode that only tests whether a value fits.
     const QUESTION: Self = Self { surplus: Surplus::Checked, explains: false, marks: false };
 
     /// The mode for a member or an item of the value.

@@ -25,7 +25,7 @@ use crate::scalars::{
 /// One occurrence of a field. The default is the default value of each type.
 #[derive(Clone, Copy, Default)]
 struct Entry<'a> {
-    /// Its index in the message.
+    /// The index of the field in its message.
     field: u32,
     wire_type: u8,
     number: u64,
@@ -36,7 +36,7 @@ struct Entry<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Occurrence<'a> {
     pub(super) number: u32,
-    /// With its tag.
+    /// The bytes of the field, including its tag.
     pub(super) whole: &'a [u8],
     /// The bytes after its length, if it has one.
     pub(super) content: &'a [u8],
@@ -47,7 +47,7 @@ type Entries = Range<usize>;
 
 struct Decoder<'a> {
     types: &'a Types,
-    /// Those of the current message, after those of the messages around it.
+    /// The entries of the current message, after those of the enclosing messages.
     entries: Vec<Entry<'a>>,
     depth: usize,
     out: &'a mut Vec<u8>,

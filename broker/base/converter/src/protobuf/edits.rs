@@ -21,7 +21,7 @@ const UNWRAPPED: [&str; 4] = ["json_name", "map_entry", "message_set_wire_format
 pub enum Numbering {
     /// The type of a map counts where the map stands. Producers count so with their generated classes.
     Descriptor,
-    /// Only the `message` blocks of the text count. Java's deserializer counts so.
+    /// Only the `message` blocks of the text count, as in Java's deserializer.
     Text,
     /// The type of a map never counts, even if it is written as a message. Java counts so with `normalize.schemas`.
     Normalized,
@@ -49,7 +49,7 @@ struct Block {
 
 /// The type of a map's entries.
 enum Entry {
-    /// At `map<…>`, with the name and the text of the type.
+    /// The implicit type of a `map<…>`: the position of the map, and the name and the text of the type.
     Hidden(Range<usize>, String, String),
     /// The block of its message.
     Written(Range<usize>),

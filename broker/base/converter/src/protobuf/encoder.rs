@@ -34,7 +34,7 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     /// The JSON that readers get even if the input lacks it: names, and the digits after the point of a decimal.
     added_bytes: usize,
-    /// The messages that are open, and the most that were.
+    /// The current and the maximum nesting depth of messages.
     depth: usize,
     deepest: usize,
 }
@@ -345,7 +345,7 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    /// Without `digits`, the number keeps its own precision and scale, as in Java's `BigDecimal`.
+    /// Encodes a decimal. Without `digits`, it keeps its own precision and scale, as in Java's `BigDecimal`.
     fn decimal(&mut self, json: &str, digits: Option<(u32, i32)>) -> Result<(), Mismatch> {
         let text = json::text(json).unwrap_or_default();
         let number = json::check(text.as_bytes()).unwrap_or("");

@@ -35,7 +35,7 @@ const FIELD_NUMBER: i32 = 3;
 #[derive(Default)]
 struct Loader<'a> {
     references: &'a [Reference],
-    /// Each after its imports.
+    /// The files, each after its imports.
     files: Vec<File>,
     /// For each name that was imported, the files that it makes visible: itself and its public imports.
     exports: HashMap<String, BTreeSet<usize>>,
@@ -48,7 +48,7 @@ struct Loader<'a> {
 struct File {
     descriptor: FileDescriptorProto,
     positions: SourceCodeInfo,
-    /// The parser got other columns in these lines.
+    /// The edited lines, whose columns differ between the user's text and the parser's input.
     edited_lines: HashSet<usize>,
     visible: BTreeSet<usize>,
 }

@@ -16,8 +16,7 @@ use crate::types::Reference;
 struct Linker<'a> {
     references: &'a [Reference],
     pool: DescriptorPool,
-    /// For each file, what an import of it makes visible: itself and its public imports. None while its imports are
-    /// added.
+    /// What importing each file makes visible: itself and its public imports. `None` while its imports are being added.
     exports: HashMap<String, Option<BTreeSet<String>>>,
     counts: Counts,
 }

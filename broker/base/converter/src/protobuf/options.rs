@@ -19,7 +19,7 @@ use crate::names::split_name;
 pub(super) struct Options(BTreeMap<String, Vec<Value>>);
 
 enum Value {
-    /// A string has no quotes, because Java omits them for `bytes`.
+    /// A scalar value. A string has no quotes, because Java omits them for `bytes`.
     Scalar(String),
     Message(Options),
 }

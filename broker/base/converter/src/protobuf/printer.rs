@@ -17,7 +17,7 @@ use super::types::type_keyword;
 use crate::error::{InvalidSchema, shorten};
 use crate::names::{is_identifier, split_name};
 
-/// Full names and indentation make the text longer than the one that it came from.
+/// The maximum length of the output. Full names and indentation make it longer than the original text.
 const TEXT_BYTES_MAX: usize = 8 * SCHEMA_BYTES_MAX;
 /// The end of a message's range that the text writes as `max`.
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;

@@ -26,7 +26,7 @@ struct Declared<'a> {
     types: HashSet<&'a str>,
 }
 
-/// The text may have other errors, and keeps these.
+/// Repairs the text of a schema. Any other errors remain in it.
 pub(super) fn repair(text: &str) -> String {
     with_own_names_and_numbers(&without_hyphens(text)).into_owned()
 }

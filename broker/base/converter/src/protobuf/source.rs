@@ -15,7 +15,7 @@ use crate::types::Reference;
 
 /// The file name of every schema, as in Confluent's registry.
 pub(super) const OWN_NAME: &str = "default";
-/// Most characters of a library's message, which may quote a whole token.
+/// The maximum number of characters of a library's message, which may quote a whole token.
 const DETAIL_CHARS_MAX: usize = 400;
 
 /// The file of an import.
@@ -31,7 +31,7 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// That of the innermost known part of this path in a descriptor.
+    /// Returns the position of the innermost known part of this path in a descriptor.
     pub(super) fn of(positions: &SourceCodeInfo, path: &[i32]) -> Option<Self> {
         let around = positions.location.iter().filter(|location| path.starts_with(&location.path));
         let span = &around.max_by_key(|location| location.path.len())?.span;

@@ -26,7 +26,7 @@ pub(super) const DURATION_SECONDS: std::ops::RangeInclusive<i64> = -315_576_000_
 
 pub(super) struct Types {
     pub(super) package: String,
-    /// First those of the schema's own file, in its order, then the imported ones.
+    /// The messages of the schema's own file, in its order, followed by the imported ones.
     pub(super) messages: Vec<MessageType>,
     own_count: usize,
     /// The own messages that are not nested.
@@ -42,7 +42,7 @@ pub(super) struct MessageType {
     pub(super) is_map_entry: bool,
     pub(super) indexes: Vec<i32>,
     pub(super) nested: Vec<usize>,
-    /// In the order of the text, then the extensions.
+    /// The fields in the order of the text, followed by the extensions.
     pub(super) fields: Vec<Field>,
     /// The numbers of the fields in ascending order, each with the index of its field.
     numbers: Vec<(u32, usize)>,
@@ -61,7 +61,7 @@ pub(super) struct MessageType {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Object,
-    /// That of its only field: the wrappers, `Struct` and `ListValue`.
+    /// The JSON of the message's only field, as for the wrappers, `Struct` and `ListValue`.
     Wrapper,
     Value,
     Any,
@@ -72,16 +72,16 @@ pub(super) enum Form {
 }
 
 pub(super) struct Field {
-    /// For an extension, its full name in square brackets.
+    /// The name of the field. An extension has its full name in square brackets.
     pub(super) name: String,
     pub(super) number: u32,
     pub(super) kind: Type,
     /// The index of its message or enum, if it has one.
     pub(super) target: usize,
     pub(super) count: Count,
-    /// It counts only for a list of numbers.
+    /// Whether the field is packed. This matters only for a list of numbers.
     pub(super) is_packed: bool,
-    /// Not the oneof that the compiler makes for an `optional` field.
+    /// The field's oneof, unless the compiler generated that oneof for an `optional` field.
     pub(super) oneof: Option<usize>,
     /// The precision and the scale in Confluent's `field_meta`.
     pub(super) digits: Option<(u32, i32)>,
@@ -90,7 +90,7 @@ pub(super) struct Field {
 /// How many values a field has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Count {
-    /// One, and the bytes omit the default.
+    /// One value, which the encoding omits if it is the default.
     Implicit,
     Optional,
     Required,
@@ -100,7 +100,7 @@ pub(super) enum Count {
 
 pub(super) struct EnumType {
     pub(super) name: String,
-    /// Ascending, with the first name of each number.
+    /// The numbers in ascending order, each with its first name.
     symbols: Vec<(i32, String)>,
     pub(super) numbers: HashMap<String, i32>,
     /// Whether it is `google.protobuf.NullValue`.
@@ -112,7 +112,7 @@ pub(super) struct EnumType {
 struct Declarations<'a> {
     messages: Vec<Declared<'a>>,
     enums: Vec<(String, &'a EnumDescriptorProto)>,
-    /// By the name of the message that they extend, each with its own name and its file.
+    /// The extensions by the name of the message that they extend, each with its own name and its file.
     extensions: HashMap<&'a str, Vec<(String, &'a FieldDescriptorProto, &'a FileDescriptorProto)>>,
     /// The index of each message and of each enum.
     targets: HashMap<String, usize>,
@@ -276,7 +276,7 @@ impl MessageType {
 }
 
 impl Form {
-    /// Only a built-in file is sure to have the fields that a form needs.
+    /// Returns the JSON form of a message. Only a built-in file is sure to have the fields that a special form needs.
     fn of(file: &str, message: &str) -> Self {
         match (file, message) {
             ("google/protobuf/wrappers.proto", _) | ("google/protobuf/struct.proto", "Struct" | "ListValue") => {

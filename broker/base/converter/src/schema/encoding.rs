@@ -119,12 +119,12 @@ impl Schema {
         })
     }
 
-    /// The reverse.
+    /// Reverses [`with_length`](Self::with_length).
     pub fn without_length<'a>(&self, mut payload: &'a [u8]) -> Option<&'a [u8]> {
         (self.is_avro_bytes() && read_zigzag(&mut payload) == Ok(payload.len() as i64)).then_some(payload)
     }
 
-    /// The same for all that an encoding has written.
+    /// Like `without_length`, but changes a whole encoding, with its frame, in place.
     pub fn remove_length(&self, encoded: &mut Vec<u8>) {
         if let Some((_, payload)) = SchemaKey::read(encoded)
             && let Some(bare) = self.without_length(payload)

@@ -13,7 +13,7 @@ pub(super) fn doubt(stated: SchemaType, text: &str) -> Option<String> {
     Some(format!("the text looks like {name}: if it is, set schemaType to {seen} (--type on the command line)"))
 }
 
-/// None if the text does not show it: `{"type":"string"}` is valid in two languages.
+/// Guesses the language of a schema. Returns `None` if it is unclear: `{"type":"string"}` is valid in two languages.
 fn language_of(text: &str) -> Option<SchemaType> {
     if json::check(text.as_bytes()).is_err() {
         let mut first_words = text.lines().filter_map(|line| line.trim_start().split([' ', '=']).next());

@@ -9,7 +9,7 @@ use crate::shape::Shape;
 use crate::types::Message;
 
 impl Schema {
-    /// As [`shape`](Self::shape), with [`Shape::Connect`] for each logical type.
+    /// Like [`shape`](Self::shape), but with [`Shape::Connect`] for each logical type.
     pub fn connect_shape(&self, message: Message) -> Shape {
         if message == Message::default() { self.whole_shape(message) } else { self.shape(message) }
     }

@@ -15,7 +15,7 @@ pub struct SoughtSchema<'a>(Forms<'a>);
 /// How two spellings of one schema differ. The smaller difference is the better match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
-    /// Which messages of Protobuf have other indexes.
+    /// The Protobuf messages whose indexes differ.
     pub moved: MovedMessages,
     /// Whether the fields or the values of an enum in Protobuf, or the properties of a JSON Schema, have another order.
     pub is_reordered: bool,
@@ -27,9 +27,9 @@ pub enum MovedMessages {
     /// A reader of one spelling finds each message of the other.
     #[default]
     None,
-    /// Only types of fields. These are rarely whole records.
+    /// Only messages that are the types of fields have moved. These are rarely whole records.
     FieldTypes,
-    /// Also a message that no field has, and which can only be meant as a whole record.
+    /// A message has moved that no field uses, so it can only be meant as a whole record.
     Records,
 }
 
@@ -56,7 +56,7 @@ impl<'a> SoughtSchema<'a> {
         })
     }
 
-    /// None if `stored` is another schema.
+    /// Returns how the spelling of `stored` differs, or `None` if it is another schema.
     pub fn difference(&self, stored: &Schema) -> Option<Difference> {
         match (&self.0, &stored.compiled) {
             (Forms::Avro(resolved @ Some(_)), _) => (*resolved == stored.resolved()).then(Difference::default),

@@ -37,10 +37,10 @@ pub enum FoldStep<'a> {
 /// A group in [`BorrowedCalls::results`].
 #[derive(Clone, Copy, Debug)]
 pub struct BorrowedGroup<'a> {
-    /// Its key as text.
+    /// The group key, as a string.
     pub key: &'a str,
-    /// None for a running aggregate.
+    /// The group's window; `None` for a running aggregate.
     pub window: Option<GroupWindow>,
-    /// Its only accumulator.
+    /// The group's only accumulator.
     pub accumulator: &'a [u8],
 }

@@ -45,7 +45,7 @@ impl NativeAggregator {
         }
     }
 
-    /// The same, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far
+    /// Like `build`, but a sum or a mean rounds only its result. Each addition costs more, and [`RangeFold`] needs far
     /// fewer of them. Both forms read each other's accumulators.
     pub fn build_exact(self) -> Arc<dyn Aggregator> {
         match self {
@@ -419,7 +419,7 @@ impl Number {
         Some(Self { text: text.to_owned(), number: JsonNumber::parse(text)? })
     }
 
-    /// It keeps its digits, unless JSON forbids them, as in `007`.
+    /// Parses a number in a JSON string. The number keeps its digits, unless JSON forbids them, as in `007`.
     fn parse_quoted(json: &str) -> Option<Self> {
         let digits = json::string(json)?;
         let number = JsonNumber::from_json(json)?;

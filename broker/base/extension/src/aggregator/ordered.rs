@@ -10,7 +10,7 @@ use crate::{ModuleCallError, Moment};
 
 /// Computes results from the rows of one group. It keeps nothing between calls, so that each call can be repeated.
 pub trait OrderedRows: Send + Sync {
-    /// About the most results that a call gives for each group.
+    /// Returns the approximate maximum number of results that a call gives for each group.
     fn results_max(&self) -> usize;
 
     /// Applies changes to a group, and gives the results that follow from them.
@@ -25,11 +25,11 @@ pub struct OrderedCall<'a> {
     pub moment: Moment,
     /// The key of the group.
     pub group: &'a str,
-    /// In the order in which they have happened.
+    /// The changes, in the order in which they happened.
     pub changes: &'a [RowChange<'a>],
     /// What the last call for the group has left.
     pub state: &'a mut OrderedState,
-    /// Those of the state's set.
+    /// The entries of the state's set.
     pub entries: &'a mut dyn Entries,
     /// Takes each result.
     pub give: GiveResult<'a>,
@@ -43,18 +43,18 @@ type GiveResult<'a> = &'a mut dyn FnMut(&str, Timestamp, Option<Vec<u8>>);
 pub struct RowChange<'a> {
     /// A JSON object.
     pub row: &'a [u8],
-    /// Its event time.
+    /// The event time of the row.
     pub time: Timestamp,
-    /// That of its record in the task's input.
+    /// The offset of the row's record in the task's input.
     pub offset: Offset,
-    /// Whether it leaves.
+    /// Whether the row leaves the group.
     pub is_removed: bool,
 }
 
 /// What is stored of a group.
 #[derive(Clone, Debug, Default)]
 pub struct OrderedState {
-    /// Empty for a new group. If a call leaves it empty, the group is removed together with its set.
+    /// The encoded state; empty for a new group. If a call leaves it empty, the group and its set are removed.
     pub bytes: Vec<u8>,
     /// The one set that the group may have.
     pub set: Option<EntrySet>,

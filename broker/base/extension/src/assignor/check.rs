@@ -13,7 +13,7 @@ pub enum AssignmentError {
     #[error("the assignment has {got} lists for {expected} members")]
     Members {
         expected: usize,
-        /// The lists.
+        /// The number of lists.
         got: usize,
     },
     /// The partition is not in the input.

@@ -32,7 +32,7 @@ pub type CallHeader<'a> = (&'a str, Option<&'a [u8]>);
 pub struct MalformedRecord {
     /// The record's index in the call.
     pub place: usize,
-    /// The error.
+    /// What is wrong with the record.
     pub detail: &'static str,
 }
 
@@ -175,7 +175,7 @@ impl<'a> CallRecords<'a> {
 impl<'a> Iterator for CallRecords<'a> {
     type Item = Result<CallRecord<'a>, MalformedRecord>;
 
-    /// It is inlined, so that a caller pays only for the fields that it reads.
+    /// Reads the next record. This is inlined, so that a caller pays only for the fields that it reads.
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let section = loop {
@@ -198,7 +198,7 @@ impl<'a> Iterator for CallRecords<'a> {
 /// Builds a section from single records.
 #[derive(Debug, Default)]
 pub struct SectionWriter {
-    /// Those of the first record.
+    /// The offset and the timestamp of the first record.
     base: Option<(Offset, Timestamp)>,
     record_count: u32,
     records: Vec<u8>,

@@ -97,7 +97,7 @@ fn check_verdict(item: usize, verdict: &Verdict, limits: &ModuleResultLimits) ->
     }
 }
 
-/// For a limit of all items together.
+/// Checks a limit that applies to all items together.
 pub(crate) fn at_most_in_all(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
     if got > max { Err(ModuleResultError::TooManyInAll { item, part, got, max }) } else { Ok(()) }
 }

@@ -29,7 +29,7 @@ pub enum ModuleResultError {
     /// The result has bytes after its last item.
     #[error("the result has {bytes} bytes after its last item")]
     Trailing {
-        /// Their number.
+        /// The number of trailing bytes.
         bytes: usize,
     },
     /// The result has another number of items.
@@ -88,7 +88,7 @@ pub enum ModuleResultError {
     Utf8 {
         /// Index in the result.
         item: usize,
-        /// The text.
+        /// The part of the item that is not UTF-8.
         part: &'static str,
     },
     #[error("item {item} of the result: {got} {part}; at most {max} are allowed")]
@@ -208,7 +208,7 @@ pub struct ModuleResultLimits {
 }
 
 impl ModuleResultLimits {
-    /// What some use of a transform may allow. Each use then checks its own limit.
+    /// Returns the most that any use of a transform may allow. Each use then checks its own limit.
     pub fn of_any_use() -> Self {
         Self { emitted_records_max: limits::MODULE_EMITTED_RECORDS_SETTING_MAX, ..Self::default() }
     }

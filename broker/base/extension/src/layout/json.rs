@@ -62,7 +62,7 @@ pub(super) struct Shown<'a> {
 
 type HeaderPair<T> = (T, Option<HeaderValue<T>>);
 
-/// Only a record with [`Fields::UNREADABLE`] has bytes here, which the module may emit again.
+/// A header's value. Only a record with [`Fields::UNREADABLE`] has bytes here, which the module may emit again.
 #[derive(Deserialize, Serialize)]
 #[serde(untagged, expecting = "a string as the value of a header")]
 enum HeaderValue<T> {

@@ -8,7 +8,7 @@ use crate::{ModuleCallError, StopCause};
 /// Why a module cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModuleLoadError {
-    /// It is not valid WebAssembly, or uses a feature that is not allowed.
+    /// The module is not valid WebAssembly, or uses a feature that is not allowed.
     #[error("invalid module: {detail}")]
     Invalid {
         /// The error and its position.
@@ -40,7 +40,7 @@ pub enum ModuleLoadError {
          make the module smaller, or use a faster machine"
     )]
     CompileTimeout { cpu_s: u64 },
-    /// It lacks a required export, or exports none of the worlds.
+    /// The module lacks a required export, or exports none of the worlds.
     #[error("the module does not export {export}")]
     MissingExport { export: String },
     /// An export has the wrong type.
@@ -50,10 +50,10 @@ pub enum ModuleLoadError {
         /// The expected and the actual type.
         detail: String,
     },
-    /// It imports something that the host does not provide.
+    /// The module imports something that the host does not provide.
     #[error("the module imports {import}, which the host does not provide{}", import_remedy(.import))]
     Import { import: String },
-    /// It was stopped during its start.
+    /// The module was stopped while it started.
     #[error("the module was stopped while it {during}: {reason}")]
     Stopped {
         /// What it did: `started` or `described itself`.
@@ -61,7 +61,7 @@ pub enum ModuleLoadError {
         cause: StopCause,
         reason: String,
     },
-    /// Its description of itself is invalid.
+    /// The module's description of itself is invalid.
     #[error("the module's description is invalid: {detail}")]
     Description { detail: String },
     /// The host has reached a limit, or its disk failed. The module may be valid.
@@ -100,7 +100,7 @@ pub struct ModuleBusy {
 }
 
 impl From<ModuleConfigError> for ModuleCallError {
-    /// For instances that must be set up again during their work.
+    /// Converts the error of an instance that had to be set up again during its work.
     fn from(error: ModuleConfigError) -> Self {
         match error {
             ModuleConfigError::Stopped { cause, reason } => Self::Stopped { cause, reason },
@@ -122,7 +122,7 @@ fn with_article(world: ModuleWorld) -> &'static str {
     }
 }
 
-/// For `wasm32-unknown-unknown`, crates such as `chrono` expect a browser.
+/// Returns a hint for an unknown import. On `wasm32-unknown-unknown`, crates such as `chrono` expect a browser.
 fn import_remedy(import: &str) -> &'static str {
     if import.starts_with("__wbindgen") {
         "; build it with `--target wasm32-wasip1`, as a new project does"

@@ -8,7 +8,7 @@ use levada_model::Timestamp;
 /// The severity of a line in a module's log, the lowest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LogLevel {
-    /// For the module's author.
+    /// Details for the module's author.
     Debug,
     /// Information; standard output.
     Info,
@@ -20,12 +20,12 @@ pub enum LogLevel {
 /// A line of a module's log.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LogLine {
-    /// Its number. Numbers start at 0 and never repeat while the host runs.
+    /// The number of the line. Numbers start at 0 and never repeat while the host runs.
     pub number: u64,
     /// The time at which it was written.
     pub time: Timestamp,
     pub level: LogLevel,
-    /// At most `MODULE_LOG_LINE_BYTES_MAX` bytes; longer messages are cut.
+    /// The message, truncated to `MODULE_LOG_LINE_BYTES_MAX` bytes.
     pub message: String,
 }
 

@@ -17,7 +17,7 @@ const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
 /// How a table writes numbers.
 pub(super) struct Numbers {
-    /// None if the table does not show it.
+    /// The decimal mark; `None` if the table does not reveal it.
     mark: Option<DecimalMark>,
     is_stated: bool,
     delimiter: u8,
@@ -26,8 +26,8 @@ pub(super) struct Numbers {
 }
 
 impl Numbers {
-    /// Unless the mark is stated, the cells show it that are a number with only one of the marks. Each cell comes after
-    /// the name of its column.
+    /// Unless the decimal mark is stated, infers it from the cells that are a number with only one of the marks. Each
+    /// item is a column's name and a cell.
     pub(super) fn detect<'a>(
         stated: Option<DecimalMark>,
         delimiter: u8,

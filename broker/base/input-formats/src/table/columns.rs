@@ -10,11 +10,11 @@ use crate::{CsvOptions, InputError};
 
 #[derive(Default)]
 pub(super) struct Column {
-    /// Its name in the table.
+    /// The column's name in the table.
     pub(super) header: String,
-    /// Its name in the objects.
+    /// The column's name in the JSON objects.
     pub(super) name: String,
-    /// The same as a JSON string.
+    /// The name as a JSON string.
     pub(super) json_name: String,
     /// A column without a name is left out where it is empty: spreadsheets add such columns.
     pub(super) has_name: bool,

@@ -11,7 +11,7 @@ use crate::source::Source;
 use crate::{CsvOptions, ErrorKind, InputError, Quoting};
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
-/// Most rows that are taken as a title.
+/// The maximum number of rows that are taken as a title.
 const TITLE_ROWS_MAX: usize = 20;
 
 const HEADER_LINE: Remedy = Remedy { option: "header_line", value: "N", effect: "says which line is the header" };
@@ -67,7 +67,7 @@ impl Layout {
         Ok((Self { delimiter, names, is_padded, header, header_line }, rows))
     }
 
-    /// Empty rows are no data, and neither is the header where joined files repeat it.
+    /// Whether a row has data. Empty rows do not, and neither does the header where concatenated files repeat it.
     pub(super) fn is_data(&self, row: &Row) -> bool {
         let repeats_header = self.header.len() > 1 && row.texts().eq(&self.header);
         row.line > self.header_line && row.width() > 0 && !repeats_header

@@ -9,7 +9,7 @@ use super::rows::Row;
 use crate::InputError;
 use crate::error::quoted;
 
-/// Most columns that get a note.
+/// The maximum number of columns that get a note.
 const NOTES_MAX: usize = 10;
 /// What programs write for a missing value. Unlike `NULL` and `\N`, these are often meant as text: `NA` is also
 /// Namibia.
@@ -19,7 +19,7 @@ const MISSING: [&str; 9] = ["NA", "N/A", "#N/A", "NaN", "None", "nil", "null", "
 pub(super) struct Notes {
     columns: Vec<ColumnNotes>,
     count: usize,
-    /// Those that the reader has not taken.
+    /// The notes that the reader has not taken yet.
     pub(super) new: Vec<String>,
 }
 

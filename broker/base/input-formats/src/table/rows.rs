@@ -89,7 +89,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// It is not taken with its CR, because live input can pause there.
+    /// Consumes an LF that follows a CR. It is not consumed with its CR, because live input can pause between them.
     fn take_lf_after_cr(&mut self) -> Result<bool, InputError> {
         let is_there = std::mem::take(&mut self.follows_cr) && self.source.buffer()?.starts_with(b"\n");
         self.source.consume(usize::from(is_there));

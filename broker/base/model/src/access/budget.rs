@@ -12,7 +12,7 @@ use crate::{Principal, leaves_reserve, share_of, share_of_subject};
 /// A user may exceed the limit while the others together use less than this part (1/N) of it.
 const LITTLE_PART: usize = 4;
 
-/// The shared limit; clones are the same one.
+/// A shared limit of bytes. Clones share the same limit.
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
     total: Arc<Total>,
@@ -20,7 +20,7 @@ pub struct ByteBudget {
     owner: Principal,
     /// The bytes of all users of one principal, if the reserve applies to it.
     of_principal: Option<Arc<AtomicUsize>>,
-    /// The same for one subject of its tickets.
+    /// The bytes of all users of one subject of the principal's tickets.
     of_subject: Option<Arc<AtomicUsize>>,
 }
 
@@ -60,7 +60,7 @@ impl Default for ByteBudget {
 }
 
 impl ByteBudget {
-    /// At most `bytes_max`. Each user may always have `free_bytes`.
+    /// Creates a budget of `bytes_max`, in which each user may always have `free_bytes`.
     pub fn new(bytes_max: usize, free_bytes: usize) -> Self {
         let total = Arc::new(Total { bytes_max, free_bytes, ..Total::default() });
         Self { total, owner: Principal::broker(), of_principal: None, of_subject: None }
@@ -123,7 +123,7 @@ impl ByteBudget {
         (own, share_of_subject(allowed, of_principal, own))
     }
 
-    /// The same for the principal with all its subjects. Without a principal, the same for all users.
+    /// Like `own_and_allowed`, for the principal with all its subjects, or for all users if there is no principal.
     fn principal_and_allowed(&self, used: usize) -> (usize, usize) {
         let Total { beyond_shares, bytes_max, .. } = &*self.total;
         let counted = used.saturating_sub(beyond_shares.load(Ordering::Relaxed));

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::limits;
 
-/// Until a node sets it, each budget has its largest size.
+/// The memory of the process. Until a node sets it, each budget has its largest size.
 static PROCESS_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 /// A use of memory that grows with the load, and so has a limit.
@@ -34,7 +34,7 @@ pub enum MemoryBudget {
     TailCache,
     /// Batches from which readers take a few records at a time.
     RecentBatches,
-    /// The recent records that viewers share.
+    /// The recent records that subscribers share.
     Feeds,
     /// The texts of older records that subscriptions share.
     Replays,
@@ -68,12 +68,12 @@ impl MemoryBudget {
         PROCESS_BYTES.store(memory_bytes, Ordering::Relaxed);
     }
 
-    /// Its size in this process.
+    /// Returns the size of the budget in this process.
     pub fn bytes(self) -> usize {
         self.of(PROCESS_BYTES.load(Ordering::Relaxed))
     }
 
-    /// Its size in a process with so much memory.
+    /// Returns the size of the budget in a process that has `memory_bytes`.
     pub fn of(self, memory_bytes: usize) -> usize {
         let (part, bytes_max) = match self {
             Self::Incoming => (8, limits::INCOMING_BYTES_MAX),

@@ -66,19 +66,19 @@ pub struct Denied {
 pub enum DenialCause {
     /// No grant allows it.
     NoGrant,
-    /// No grant allows it to an owner with a company login, and the broker remembers no groups of owners.
+    /// No grant allows it to an owner that uses single sign-on, and the broker remembers no groups of owners.
     GroupOfJwt,
-    /// The same if the broker remembers groups, but has none of this owner.
+    /// Like `GroupOfJwt`, but the broker remembers groups, and has none for this owner.
     GroupsExpired,
-    /// The same if the broker has the groups of this owner's last login.
+    /// Like `GroupOfJwt`, but the broker has the groups of this owner's last login.
     GroupsOfLastLogin,
     /// No grant allows a processor to write the default topic of dead letters. Such a grant would also let its owner
     /// write to the source, through the next redrive, so the message does not recommend it. Only the node that checks a
     /// document has this cause.
     DeadLettersOfProcessor,
-    /// The same for a persistent query.
+    /// Like `DeadLettersOfProcessor`, for a persistent query.
     DeadLettersOfQuery,
-    /// The same for a queue.
+    /// Like `DeadLettersOfProcessor`, for a queue.
     DeadLettersOfQueue,
     /// The resource is the broker's own, and no grant matches those.
     Reserved,
@@ -128,7 +128,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Its name; empty for the cluster.
+    /// Returns the name of the resource; empty for the cluster.
     pub fn name(self) -> &'a str {
         match self {
             Self::Topic(name) => name.as_str(),

@@ -29,7 +29,7 @@ struct Identity {
     source: RequestSource,
     /// The subject of the first login. A renewal keeps the subject.
     subject: Option<TicketSubject>,
-    /// If this is the holder of a ticket with a subject: who runs the ticket's queries and writes.
+    /// For the bearer of a ticket with a subject: the principal that runs the ticket's queries and writes.
     maker: Option<Principal>,
 }
 

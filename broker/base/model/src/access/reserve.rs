@@ -9,16 +9,16 @@ use thiserror::Error;
 
 use crate::Principal;
 
-/// A principal has its whole share of a limit.
+/// The error for a principal that has used its whole share of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{who} has {own} of the {limit} {what}, and the rest is in use or reserved for other principals")]
 pub struct ShareUsed {
     pub who: Principal,
     /// What is limited, such as "queries of this node".
     pub what: &'static str,
-    /// How many it has.
+    /// The amount that the principal has.
     pub own: usize,
-    /// How many all principals may have together.
+    /// The amount that all principals may have together.
     pub limit: usize,
 }
 
@@ -27,7 +27,7 @@ pub fn leaves_reserve(who: &Principal) -> bool {
     !who.is_anonymous() && !who.has_all_permissions()
 }
 
-/// The most that one principal may use, if the others leave so much. The last unit is for a principal that has none.
+/// Returns the most that one principal may use if the others leave `left`. The last unit is for a principal with none.
 pub fn share_of(left: usize) -> usize {
     (left - left.div_ceil(4)).max(left.min(1))
 }
@@ -59,11 +59,11 @@ pub fn check_share(
 /// The numbers for [`check_share`].
 #[derive(Clone, Copy, Debug)]
 pub struct ShareUse {
-    /// What all principals have.
+    /// The amount that all principals have.
     pub all: usize,
-    /// What this one has.
+    /// The amount that this principal has.
     pub own: usize,
-    /// What it adds.
+    /// The amount that this principal adds.
     pub new: usize,
 }
 

@@ -17,39 +17,39 @@ const OWN_PREFIX: char = '#';
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TicketSubject(Arc<str>);
 
-/// What the holder of a ticket may do with the permissions of the ticket's maker.
+/// What the bearer of a ticket may do with the permissions of the ticket's maker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TicketRights {
-    /// By their names.
+    /// The queries, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queries: BTreeMap<String, Arc<TicketQuery>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub writes: BTreeMap<TopicName, Arc<TicketWrite>>,
 }
 
-/// A query that the holder of a ticket may run.
+/// A query that the bearer of a ticket may run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TicketQuery {
     /// One `SELECT`.
     pub sql: String,
-    /// The JSON text for each `?`; none if the holder gives it.
+    /// The JSON text for each `?`; `None` if the bearer supplies it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub params: Vec<Option<String>>,
     /// Where the query begins to read streams.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// After this time without records, stream time follows the clock.
+    /// The idle time without records after which stream time follows the wall clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_ms: Option<u64>,
 }
 
-/// What all records have that the holder of a ticket writes to one topic.
+/// The key and the headers of all records that the bearer of a ticket writes to one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TicketWrite {
-    /// None: they have no key.
+    /// The key of the records; `None` means that they have no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -14,10 +14,10 @@ use std::{fmt, iter};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A larger chunk is split.
+/// The maximum number of entries in a chunk. A larger chunk is split.
 const CHUNK_ENTRIES_MAX: usize = 128;
 
-/// Sorted, and never empty.
+/// A run of entries, sorted and never empty.
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
 /// A sorted map. Its methods and its serialized form are those of a `BTreeMap`. Keys and values should be cheap to

@@ -23,7 +23,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, 
     BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(D::Error::custom)
 }
 
-/// The same for bytes that may be null.
+/// The base64 form of bytes that may be null.
 pub mod option {
     use super::{Base64Bytes, Bytes, Deserialize, Deserializer, Serialize, Serializer};
 

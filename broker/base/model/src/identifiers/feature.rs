@@ -202,7 +202,7 @@ pub struct Needs(Option<Feature>);
 pub struct OlderNode {
     /// The first such node.
     pub node: NodeId,
-    /// None in an error from another node. Nodes do not send it, because the receiver may not know it.
+    /// The feature; `None` in an error from another node. Nodes do not send it, because the receiver may not know it.
     #[serde(skip)]
     pub feature: Option<Feature>,
 }
@@ -218,7 +218,7 @@ impl FeatureLevel {
         self.0 >= feature.level()
     }
 
-    /// For operators, and to compare two nodes.
+    /// Returns the level as a number, to show it to operators and to compare two nodes.
     pub const fn number(self) -> u32 {
         self.0
     }

@@ -75,7 +75,7 @@ number! {
     LockId(u64)
 }
 number! {
-    /// Is drawn at random when a queue is created, and changes with each reset. So older receipts are invalid.
+    /// The epoch of a queue. It starts at a random value and changes with each reset, which invalidates older receipts.
     QueueEpoch(u32)
 }
 

@@ -22,14 +22,14 @@ pub struct ModuleDigestError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ModuleWorld {
-    /// It chooses partitions for records.
+    /// Chooses partitions for records.
     Partitioner,
-    /// It distributes partitions to the members of a group.
+    /// Distributes partitions to the members of a group.
     Assignor,
-    /// It filters, changes or rejects records (`transform`, `transform-json` or both).
+    /// Filters, changes or rejects records (`transform`, `transform-json` or both).
     Transform,
     Aggregator,
-    /// It handles records and timers, with a state for each key.
+    /// Handles records and timers, with a state for each key.
     Stateful,
 }
 
@@ -75,7 +75,7 @@ fn hex_digit(digit: u8) -> Option<u8> {
 string_form!(ModuleDigest);
 
 impl ModuleWorld {
-    /// Its name in the API and in the WIT package.
+    /// Returns the name of the world in the API and in the WIT package.
     pub fn name(self) -> &'static str {
         match self {
             Self::Partitioner => "partitioner",

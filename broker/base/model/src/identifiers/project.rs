@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct ProjectMember {
     /// What its name belongs to.
     pub kind: DefinitionKind,
-    /// For a grant, a text with one operation, such as `read on topic sales to billing`.
+    /// The definition's name. For a grant, it states one operation, such as `read on topic sales to billing`.
     pub name: String,
 }
 
@@ -42,7 +42,7 @@ pub enum DefinitionKind {
 }
 
 impl ProjectMember {
-    /// It does not check the name.
+    /// Creates a member without validating its name.
     pub fn new(kind: DefinitionKind, name: &str) -> Self {
         Self { kind, name: name.to_owned() }
     }

@@ -104,8 +104,7 @@ pub enum RefusedOrigin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InletOrigin {
     pub inlet: InletName,
-    /// If the letter's value is the whole body: the method, the path and the headers of the request, without
-    /// credentials.
+    /// The request's method, path and headers, without credentials, if the dead letter's value is the whole body.
     pub request: Option<Bytes>,
     /// The id of the request or of the value. It is absent if other values are stored with that id.
     pub id: Option<String>,

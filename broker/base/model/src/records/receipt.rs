@@ -10,7 +10,7 @@ use crate::encoding::string_form::string_form;
 use crate::{LockId, Offset, PartitionIndex, QueueEpoch};
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
-/// For each byte, its value as a digit. Other bytes have a value above each radix.
+/// The digit value of each byte. Bytes that are not digits have a value above every radix.
 const DIGIT_VALUES: [u8; 256] = {
     let mut values = [u8::MAX; 256];
     let mut value = 0;

@@ -39,7 +39,7 @@ impl Record {
         [&self.key, &self.value][part as usize].as_ref()
     }
 
-    /// The same, to change it.
+    /// Returns the key or the value, to change it.
     pub fn part_mut(&mut self, part: RecordPart) -> &mut Option<Bytes> {
         match part {
             RecordPart::Key => &mut self.key,

@@ -27,7 +27,7 @@ macro_rules! named {
                 [$(Self::$variant),+].into_iter().find(|value| value.name().eq_ignore_ascii_case(name))
             }
 
-            /// Its name.
+            /// Returns the name of the value.
             #[must_use]
             pub fn name(self) -> &'static str {
                 Self::NAMES[self as usize]
@@ -56,22 +56,22 @@ named! {
 }
 
 named! {
-    /// Which earlier versions of its subject a new schema must fit. Without `Transitive`, that is only the latest one.
+    /// The earlier versions of its subject that a new schema must fit. Without `Transitive`, only the latest counts.
     Compatibility {
         /// Any schema is accepted.
         None = "NONE",
         /// Readers with the new schema can read old records.
         #[default]
         Backward = "BACKWARD",
-        /// The same for all versions.
+        /// Like `Backward`, against all versions.
         BackwardTransitive = "BACKWARD_TRANSITIVE",
         /// Readers with the old schema can read new records.
         Forward = "FORWARD",
-        /// The same for all versions.
+        /// Like `Forward`, against all versions.
         ForwardTransitive = "FORWARD_TRANSITIVE",
         /// Both backward and forward.
         Full = "FULL",
-        /// The same for all versions.
+        /// Like `Full`, against all versions.
         FullTransitive = "FULL_TRANSITIVE",
     }
 }
@@ -88,12 +88,12 @@ named! {
 }
 
 named! {
-    /// Which changes a subject accepts.
+    /// The changes that a subject accepts.
     RegistryMode {
         /// All changes. The registry assigns ids and versions.
         #[default]
         ReadWrite = "READWRITE",
-        /// Only a change of the mode.
+        /// Only the mode can be changed.
         ReadOnly = "READONLY",
         /// Schemas with the ids and versions of another registry.
         Import = "IMPORT",
@@ -103,10 +103,10 @@ named! {
 named! {
     /// The setting `schema.decode`: whose frames the records of a topic may have.
     DecodedSchemas {
-        /// Those of the topic's own subjects.
+        /// Records may use the schemas of the topic's own subjects.
         #[default]
         Subject = "subject",
-        /// Those of all schemas.
+        /// Records may use any schema.
         Any = "any",
         /// The records are never decoded.
         None = "none",
@@ -116,7 +116,7 @@ named! {
 named! {
     /// The setting `schema.required`: the parts of a record that must fit a schema.
     RequiredSchemas {
-        /// No part.
+        /// Neither key nor value.
         #[default]
         None = "none",
         /// The key.
@@ -132,10 +132,10 @@ named! {
     /// The setting `wire.format`: the bytes that a topic has where releases below feature level 15 differ from
     /// Confluent's code.
     WireFormat {
-        /// Those of Confluent's code.
+        /// The bytes that Confluent's code writes.
         #[default]
         Confluent = "confluent",
-        /// Those of these releases: REST Proxy's JSON keeps its spelling, and Avro's bare `bytes` have a length.
+        /// The older format: REST Proxy's JSON keeps its spelling, and Avro's bare `bytes` have a length.
         Legacy = "legacy",
     }
 }
@@ -165,7 +165,7 @@ pub struct SchemaReference {
 /// The schema with which a producer wants a key or a value encoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchemaChoice {
-    /// None means the latest version of the topic's subject.
+    /// The id of the schema; `None` means the latest version of the topic's subject.
     pub id: Option<SchemaId>,
     /// The full name of a Protobuf message; none means the first one.
     pub message: Option<String>,

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TransactionOutcome {
-    /// Its records and offsets take effect.
+    /// The transaction's records and offsets take effect.
     Commit,
-    /// Its records and offsets are ignored.
+    /// The transaction's records and offsets are ignored.
     Abort,
 }
 

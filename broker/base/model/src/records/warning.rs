@@ -19,7 +19,7 @@ use crate::{Timestamp, TopicName};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Warning {
     pub code: WarningCode,
-    /// None if the warning is about the statement or the processor that reports it.
+    /// The stream or table concerned; `None` if the warning is about the statement or processor that reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<WarningSubject>,
     /// What has happened, and the remedy. The text does not change while the count grows.

@@ -12,8 +12,8 @@ const NO_LIMIT: &str = "9223372036854775807";
 /// A topic setting that only Kafka has.
 pub struct KafkaSetting {
     pub name: &'static str,
-    /// For a setting that promises a behaviour: the value that describes this broker. None for a setting that only
-    /// tunes Kafka, which may have any value.
+    /// The value that describes this broker, if the setting promises a behaviour. `None` for a setting that only tunes
+    /// Kafka, which may have any value.
     pub only_value: Option<&'static str>,
 }
 
@@ -38,7 +38,7 @@ static SETTINGS: [KafkaSetting; 17] = [
 ];
 
 impl KafkaSetting {
-    /// All of them, in order of name.
+    /// Returns all such settings, in order of name.
     pub fn all() -> &'static [Self] {
         &SETTINGS
     }

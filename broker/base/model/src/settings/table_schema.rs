@@ -142,7 +142,7 @@ impl TableSchema {
         missing.map(|column| column.name.clone()).collect()
     }
 
-    /// The same with text for dates. Nodes below feature level 15 cannot read a table that has a column of dates.
+    /// Returns the schema with strings for dates. Nodes below feature level 15 cannot read a table with a date column.
     #[must_use]
     pub fn without_dates(&self) -> Self {
         let mut columns = self.columns.clone();

@@ -7,9 +7,9 @@ use regex_syntax::ast::{self, Ast, ClassPerlKind, ClassSetItem, Flag, Flags, Vis
 
 use crate::limits::PATTERN_LARGE_CLASSES_MAX;
 
-/// The characters of a class that may have all of them.
+/// The number of characters in a class that may contain all of them.
 const ALL_CHARS: usize = char::MAX as usize;
-/// About the characters of `\w`.
+/// The approximate number of characters in `\w`.
 const WORD_CHARS: usize = 150_000;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub fn check_case_folding(pattern: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// At most so many characters are visited. None are for an invalid pattern.
+/// Returns an upper bound for the characters that case folding visits, or 0 for an invalid pattern.
 pub fn folded_chars(pattern: &str) -> usize {
     let Ok(tree) = ast::parse::Parser::new().parse(pattern) else { return 0 };
     let Ok(chars) = ast::visit(&tree, Classes::default());

@@ -16,7 +16,7 @@ const PLAIN_SCALE_MAX: i32 = 40;
 /// Writes a value of a logical type in the form that a reader `R` wants. None if the value stays as it is.
 type WriteValue<'w, R> = dyn FnMut(ConnectType, &str, &R, &mut Vec<u8>) -> Option<()> + 'w;
 
-/// A type whose values are not what their JSON seems.
+/// A logical type, whose values mean something other than their JSON representation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectType {
     /// The bytes of an integer in two's complement, with this scale.
@@ -40,7 +40,7 @@ pub enum ConnectType {
 pub enum ConnectPlaces {
     /// The value itself.
     Value(ConnectType),
-    /// These members of an object.
+    /// These fields of an object.
     Fields(BTreeMap<String, Self>),
     /// All elements of an array, or all values of a map.
     Each(Box<Self>),

@@ -12,7 +12,7 @@ const NULLS: [&str; 2] = ["NULL", r"\N"];
 /// A cell of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell<'a> {
-    /// Without its quotes.
+    /// The content of the cell, without its quotes.
     pub text: Cow<'a, str>,
     /// Whether it had quotes.
     pub is_quoted: bool,
@@ -31,7 +31,7 @@ pub struct CsvSchema {
 /// A field of a schema, as far as a table's column needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CsvField {
-    /// Its name in the schema.
+    /// The name of the field in the schema.
     pub name: String,
     pub kind: CellKind,
     /// How a row says that it has no value.
@@ -81,13 +81,13 @@ pub enum QuoteError {
     /// The row ends within the quotes.
     #[error("field {0} has no closing quote")]
     Open(usize),
-    /// As in `"Big" pipe`.
+    /// Text follows the closing quote, as in `"Big" pipe`.
     #[error("field {0} has text after its closing quote")]
     TextAfter(usize),
 }
 
 impl Cell<'_> {
-    /// The same, without a reference to its row.
+    /// Returns a copy of the cell that does not borrow from its row.
     pub fn into_owned(self) -> Cell<'static> {
         Cell { text: self.text.into_owned().into(), is_quoted: self.is_quoted }
     }

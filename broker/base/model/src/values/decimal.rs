@@ -3,9 +3,9 @@
 
 use std::iter::repeat_n;
 
-/// Most digits of a decimal, as in PostgreSQL. The time of a conversion grows with their square.
+/// The maximum number of digits of a decimal, as in PostgreSQL. The time of a conversion is quadratic in them.
 pub const DIGITS_MAX: usize = 1_000;
-/// The bytes that so many digits and a sign need.
+/// The number of bytes that `DIGITS_MAX` digits and a sign need.
 const BYTES_MAX: usize = 416;
 /// The digits that are converted at once. With one more byte they fit 64 bits.
 const GROUP_DIGITS: u32 = 16;

@@ -24,13 +24,13 @@ pub use spelling::{in_one_line, is_same_json};
 // `Cursor::nested` has a bit for each level, and names the limit.
 const _: () = assert!(JSON_DEPTH_MAX == u128::BITS as usize);
 
-/// After so many plain bytes, a string is read in blocks of this size.
+/// The number of plain bytes after which a string is read in blocks, and the size of these blocks.
 const LONG_BYTES: usize = 64;
 
 /// Why bytes are not JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JsonError {
-    /// From 0.
+    /// The index of the first wrong byte, from 0.
     at: usize,
     cause: &'static str,
 }
@@ -38,10 +38,10 @@ pub struct JsonError {
 /// A member of an object.
 #[derive(Clone, Copy)]
 pub struct Member<'a> {
-    /// Without its quotes, and with its escapes.
+    /// The name without its quotes, and still escaped.
     raw_name: &'a str,
     has_escapes: bool,
-    /// Its JSON text.
+    /// The JSON text of the value.
     pub value: &'a str,
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for JsonError {
 }
 
 impl<'a> Member<'a> {
-    /// Its name, without escapes.
+    /// Returns the unescaped name.
     #[inline]
     pub fn name(&self) -> Cow<'a, str> {
         if self.has_escapes { unescape(self.raw_name) } else { self.raw_name.into() }
@@ -479,7 +479,7 @@ fn plain_length(bytes: &[u8]) -> usize {
     }
 }
 
-/// The same, rounded down to blocks of [`LONG_BYTES`].
+/// Like `plain_length`, but rounded down to blocks of [`LONG_BYTES`].
 fn plain_blocks_length(bytes: &[u8]) -> usize {
     let plain = bytes.as_chunks::<LONG_BYTES>().0.iter().take_while(|block| {
         let chunks = block.as_chunks().0.iter();

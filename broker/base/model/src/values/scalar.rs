@@ -26,9 +26,9 @@ pub enum Number {
 /// Why a text is no integer of 64 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IntegerError {
-    /// It is no number, or has a fraction.
+    /// The string is not a number, or has a fraction.
     NotWhole,
-    /// It needs more bits.
+    /// The number needs more than 64 bits.
     Overflow,
 }
 
@@ -119,7 +119,7 @@ pub fn parse_boolean(text: &str) -> Option<bool> {
 }
 
 impl<'a> Digits<'a> {
-    /// It accepts what [`Number::parse`] does.
+    /// Splits a number into its parts. It accepts the same input as [`Number::parse`].
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         Number::parse(text)?;
         let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));

@@ -1,6 +1,6 @@
 //! Finds the name that a user meant to type. Not here: the wording of the suggestion.
 
-/// Longest name that is compared for a suggestion.
+/// The maximum length of a name that is compared for a suggestion.
 const SUGGESTED_BYTES_MAX: usize = 64;
 
 /// The name of which `text` is most likely a typo. At most a third of the characters may differ; case is ignored.

@@ -5,7 +5,7 @@ pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// UTF-8, as text or as bytes, that can begin with a [`BYTE_ORDER_MARK`].
 pub trait Unmarked {
-    /// The same without the mark.
+    /// Returns the content without the byte order mark.
     fn unmarked(&self) -> &Self;
 }
 

@@ -25,7 +25,7 @@ const NS_PER_MS: i128 = 1_000_000;
 const CALENDAR_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 /// The seconds of the years 1990 to 2099. A number in the wrong unit is far outside of them.
 const USUAL_SECONDS: std::ops::Range<i64> = 631_152_000..4_102_444_800;
-/// Most characters of a text that an error repeats.
+/// The maximum number of characters of the input that an error quotes.
 const SHOWN_CHARS_MAX: usize = 64;
 
 /// The spellings of a date that have one meaning. Full names of months are first, because `%b` matches their start.
@@ -77,7 +77,7 @@ pub struct TimeError {
 /// Why a text is no time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeCause {
-    /// Such as `01/02/2026`.
+    /// The order of day and month is ambiguous, as in `01/02/2026`.
     #[error("the order of day and month is not known; write the year first, like 2026-01-31")]
     DayOrMonth,
     /// The name of a zone, which can have several meanings.
@@ -86,7 +86,7 @@ pub enum TimeCause {
     /// A date that is after the year 9999 in UTC.
     #[error("the time is after the end of the year 9999 in UTC")]
     Range,
-    /// Anything else.
+    /// Any other mistake.
     #[error("expected a date like 2026-01-31 or 2026-01-31T12:00:00Z, or milliseconds since 1970")]
     Spelling,
 }
@@ -122,7 +122,7 @@ impl TimeUnit {
         ["s", "ms", "us", "ns"][self as usize]
     }
 
-    /// Its word in a sentence, such as `seconds`.
+    /// Returns the name of the unit for a message, such as `seconds`.
     pub fn name(self) -> &'static str {
         ["seconds", "milliseconds", "microseconds", "nanoseconds"][self as usize]
     }

@@ -14,7 +14,7 @@ compile_error!(
 
 /// The longest time between two offers of the core, if single steps are short.
 const YIELD_INTERVAL: Duration = Duration::from_micros(100);
-/// The checks run after so many short steps.
+/// The number of short steps after which the checks run.
 const STEPS: u8 = 8;
 
 thread_local! {
@@ -87,14 +87,14 @@ pub fn cancellation_point() {
     }
 }
 
-/// The same for a step that may take a millisecond or more.
+/// Like [`cancellation_point`], for a step that may take a millisecond or more.
 pub fn cancellation_point_now() {
     if let Some(index) = CHECKS.with_borrow_mut(|checks| checks.iter_mut().position(|check| !check())) {
         resume_unwind(Box::new(Cancellation(index)));
     }
 }
 
-/// The same before a step that cannot be divided and may take much longer, such as compiling a schema.
+/// Marks a cancellation point before an indivisible step that may take long, such as compiling a schema.
 pub fn before_long_step() {
     IS_STEP_LONG.set(true);
     cancellation_point_now();

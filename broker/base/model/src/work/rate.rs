@@ -10,21 +10,21 @@ use crate::{Offset, Timestamp};
 /// show.
 #[derive(Clone, Debug, Default)]
 pub struct RateMeter {
-    /// At least a step apart: those of the last window, and at least the last two.
+    /// The moves of the last window, and at least the last two. They are at least a step apart.
     moves: Vec<(Timestamp, Offset)>,
 }
 
-/// So many offsets in so much time.
+/// A number of offsets in a span of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     offsets: u64,
     span_ms: u64,
-    /// After this time without a move, the offset has stopped.
+    /// The time without a move after which the offset counts as stopped.
     patience_ms: u64,
 }
 
 impl Rate {
-    /// Of an offset that does not move.
+    /// The rate of an offset that does not move.
     pub const STOPPED: Self = Self { offsets: 0, span_ms: 1, patience_ms: 2 * RATE_STEP_MS };
 
     /// Offsets in a millisecond.
@@ -91,7 +91,7 @@ impl RateMeter {
     }
 }
 
-/// Zero if `to` is earlier.
+/// Returns the milliseconds between two times, or zero if `to` is earlier.
 fn ms_between(from: Timestamp, to: Timestamp) -> u64 {
     u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0)
 }

@@ -32,7 +32,7 @@ fn check_url(text: &str) {
     }
 }
 
-/// With a small limit, so that short inputs are long rows.
+/// Splits bytes into messages with a small size limit, so that short inputs count as long rows.
 fn read_messages(bytes: &[u8], piece_bytes: usize) -> Vec<(u8, Vec<u8>)> {
     let mut frames = Frames::new(40);
     let mut messages = Vec::new();

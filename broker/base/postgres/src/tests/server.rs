@@ -52,7 +52,7 @@ impl Server {
         socket
     }
 
-    /// None if the client ends the handshake.
+    /// Accepts a TLS session. Returns `None` if the client ends the handshake.
     pub(super) async fn accept_tls(&self, certificate: &Certificate, key: &KeyPair) -> Option<Session> {
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()

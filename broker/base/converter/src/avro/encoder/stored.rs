@@ -50,7 +50,7 @@ impl<'a> Stored<'a> {
         Some(Self { types: &writer.types, id: writer.root, bytes, json: str::from_utf8(buffer).ok()? })
     }
 
-    /// Its bytes, if they are an encoding of this JSON for this type.
+    /// Returns the stored bytes, if they are an encoding of this JSON for this type.
     pub(super) fn bytes_for(self, expected: &Type, json: &str) -> Option<&'a [u8]> {
         let own = if matches!(expected, Type::Union(_)) { self } else { self.branch() };
         let has_encoding = match (&own.types[own.id], expected) {

@@ -12,7 +12,7 @@ use crate::names::split_name;
 use crate::scalars::write_zigzag;
 use crate::types::Input;
 
-/// The work for a branch that is not taken counts as one step, and as one more for so many bytes.
+/// An abandoned branch costs one step, and one more step for each multiple of this number of bytes.
 const BYTES_PER_STEP: usize = 256;
 
 /// One way to encode the value of a union.
@@ -140,7 +140,7 @@ impl<'a> Encoder<'a> {
         Some(Candidate { index: self.find_branch(union, &name)?, json, wrapper: Some(name), is_final: true })
     }
 
-    /// A name may lack its namespace.
+    /// Finds a branch by its name, which may lack the namespace.
     fn find_branch(&mut self, union: &Union, name: &str) -> Option<usize> {
         union.indexes.get(name).copied().or_else(|| {
             self.steps += union.branches.len() / 16;

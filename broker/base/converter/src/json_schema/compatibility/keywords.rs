@@ -17,9 +17,9 @@ use crate::json_schema::pattern::{PROGRAMS_BYTES_MAX, Pattern};
 use crate::json_schema::steps::Steps;
 use crate::json_schema::value::{names_in, order, weight_of};
 
-/// What compiling a pattern counts.
+/// The cost of compiling a pattern, in steps.
 const PATTERN_STEPS: usize = 10_000;
-/// Most memory for one compiled pattern.
+/// The maximum memory of one compiled pattern.
 const PROGRAM_BYTES: usize = PROGRAMS_BYTES_MAX / (SCHEMA_STEPS_MAX / PATTERN_STEPS);
 
 /// Each limit, the types that it restricts, how a stricter limit compares with it, and its other keyword.
@@ -209,7 +209,7 @@ impl<'a> Comparison<'a> {
         Ok(conflicts)
     }
 
-    /// For the remaining keywords with a schema, the writer needs the same keyword with a schema that is as strict.
+    /// Whether the writer has the same keyword with a schema at least as strict, as the remaining keywords require.
     fn has_counterpart(&mut self, Child { keyword, name, id }: &Child, written: &Written) -> Result<bool, TooComplex> {
         let types = match *keyword {
             "not" | "if" | "then" | "else" => ANY,
@@ -275,7 +275,7 @@ fn item(node: &Node, index: usize) -> Option<NodeId> {
     own.or(node.child("items", "")).or(node.child("unevaluatedItems", ""))
 }
 
-/// The parser has sorted the names.
+/// Whether a list contains a name. The parser has sorted the list.
 fn has_name(names: Option<&Value>, name: &str) -> bool {
     names
         .and_then(Value::as_array)

@@ -6,12 +6,12 @@ use regex_automata::meta::Regex;
 
 pub(crate) enum Linear {
     Automaton(Regex),
-    /// Such as `^.{1,5000}$`, whose automaton would have a copy of the class for each character.
+    /// A repeated class such as `^.{1,5000}$`, whose automaton would have a copy of the class for each character.
     Counter(RepeatedClass),
 }
 
 impl Linear {
-    /// None if the pattern needs backtracking, or more memory. Stored schemas depend on this result: see `released`.
+    /// Returns `None` if the pattern needs backtracking or more memory. Stored schemas depend on this: see `released`.
     pub(super) fn compile(text: &str, bytes_max: usize) -> Option<Self> {
         let mut translated = jsonschema_regex::to_rust_regex(text).ok()?;
         match jsonschema_regex::search_form(text, &translated) {

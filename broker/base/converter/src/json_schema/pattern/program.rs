@@ -10,7 +10,7 @@ use super::Uncheckable;
 use super::syntax::{Class, LINE_ENDS, Place, Syntax, Term};
 use crate::json_schema::steps::{Exhausted, Steps};
 
-/// Most forks and texts of groups that one match remembers.
+/// The maximum number of forks and captures that one match remembers.
 const REMEMBERED_MAX: usize = 2 << 20;
 
 pub(in crate::json_schema) struct Program {
@@ -49,7 +49,7 @@ enum Instruction {
     Match,
 }
 
-/// Behind a position, a pattern is matched from its end.
+/// The direction of matching. A lookbehind matches its pattern backwards.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Direction {
     Forward,
@@ -156,7 +156,7 @@ impl Program {
         Ok(())
     }
 
-    /// Adds the place of an instruction whose target is not known yet.
+    /// Adds a placeholder for an instruction whose target is not known yet.
     fn reserve(&mut self) -> usize {
         self.size_bytes += size_of::<Instruction>();
         self.code.push(Instruction::Match);

@@ -9,7 +9,7 @@ use regex_syntax::hir::{self, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::Uncheckable::{self, Foreign, Invalid, TooLarge};
 
-/// Most groups within each other.
+/// The maximum nesting depth of groups.
 const DEPTH_MAX: usize = 64;
 const DIGITS: &[(char, char)] = &[('0', '9')];
 const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
@@ -51,7 +51,7 @@ pub(super) enum Term {
         is_negated: bool,
         body: Box<Term>,
     },
-    /// Each round forgets the texts of `groups`.
+    /// A repetition. Each iteration clears the captures of `groups`.
     Repeat {
         min: usize,
         max: Option<usize>,
@@ -81,7 +81,7 @@ pub(super) struct Class {
 
 /// What a character or an escape in a class stands for.
 enum Member {
-    /// It may be half of a surrogate pair, which no text has.
+    /// A code point. It may be half of a surrogate pair, which no string contains.
     Code(u32),
     Set(ClassUnicode),
 }
@@ -213,7 +213,7 @@ impl Parser<'_> {
         if self.take(")") { Ok(term) } else { Err(Invalid) }
     }
 
-    /// Returns the character after them.
+    /// Reads flags, and returns the character after them.
     fn read_flags(&mut self) -> Result<char, Uncheckable> {
         if self.rest.starts_with(')') {
             return Err(Invalid);

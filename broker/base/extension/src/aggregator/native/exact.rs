@@ -11,7 +11,7 @@ use crate::CallRecord;
 /// before it.
 pub(super) struct ExactSum(pub(super) Sum);
 
-/// The smallest part first.
+/// The partial sums, the smallest first.
 #[derive(Clone, Default)]
 pub(super) struct Parts(Vec<f64>);
 

@@ -8,9 +8,9 @@ use super::{ConfigKey, TopicConfig};
 /// Says which changes of one setting lose data.
 #[derive(Clone, Copy)]
 pub struct LossRule {
-    /// These changes, in words.
+    /// A description of the changes that lose data.
     pub condition: &'static str,
-    /// Gets all settings before and after a change of this setting.
+    /// Finds the loss, given all settings before and after a change of this setting.
     find: fn(&TopicConfig, &TopicConfig) -> Option<SettingLoss>,
 }
 
@@ -117,7 +117,7 @@ impl TopicConfig {
     }
 }
 
-/// If only the new policy has `delete`, the rule of `cleanup.policy` reports the loss.
+/// Whether both policies have `delete`. If only the new one has it, the rule of `cleanup.policy` reports the loss.
 fn both_delete(old: &TopicConfig, new: &TopicConfig) -> bool {
     old.cleanup.delete && new.cleanup.delete
 }
@@ -126,7 +126,7 @@ fn both_compact(old: &TopicConfig, new: &TopicConfig) -> bool {
     old.cleanup.compact && new.cleanup.compact
 }
 
-/// None is no limit.
+/// Whether `limit` is lower than `other`. `None` means no limit.
 fn is_lower<T: PartialOrd>(limit: Option<T>, other: Option<T>) -> bool {
     limit.is_some_and(|limit| other.is_none_or(|other| limit < other))
 }

@@ -12,7 +12,7 @@ const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const LOCAL_RETENTION: [&str; 2] = ["local.retention.bytes", "local.retention.ms"];
 const SCHEMA: &str = "iceberg.schema";
 
-/// The settings of a tier.
+/// The settings of tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierConfig {
     /// `local.retention.ms`; none means that only `retention.ms` removes local segments by age.
@@ -37,10 +37,10 @@ pub struct TableConfig {
 }
 
 impl TierConfig {
-    /// The setting that turns the tier on.
+    /// The setting that enables tiered storage.
     pub const ENABLE: &str = "remote.storage.enable";
 
-    /// Whether these settings turn the tier on.
+    /// Whether these settings enable tiered storage.
     pub fn is_on(set: &BTreeMap<String, Value>) -> bool {
         value_of(set, Self::ENABLE) == true
     }
@@ -64,7 +64,7 @@ impl TableConfig {
         value_of(set, Self::ENABLE) == true
     }
 
-    /// The same with the columns that nodes below feature level 14 find in these settings.
+    /// Returns the config with the columns that nodes below feature level 14 find in these settings.
     #[must_use]
     pub fn plain(self, set: &BTreeMap<String, Value>) -> Self {
         Self { schema: TableSchema::parse_plain(&value_of(set, SCHEMA)).unwrap_or_default(), ..self }

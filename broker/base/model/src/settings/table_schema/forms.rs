@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ColumnType, EXAMPLE, SchemaError, as_list, invalid, shorten};
 
-/// Most steps from a property to its type. More give JSON text.
+/// The maximum number of steps from a property to its type. Beyond that, the column has JSON text.
 const DEPTH_MAX: usize = 32;
 
 /// The type that takes all values of a schema. None if it allows only null, which every column takes.
@@ -16,7 +16,7 @@ type Kind = Option<ColumnType>;
 
 struct Resolver<'a> {
     root: &'a Value,
-    /// By reference. Each is followed once, so that a circle ends, and the work grows only with the size of the schema.
+    /// The type of each reference. Each is followed once, so cycles end and the work grows only with the schema's size.
     kinds: BTreeMap<&'a str, Kind>,
 }
 
@@ -99,7 +99,7 @@ impl<'a> Resolver<'a> {
         Ok(self.kinds[reference])
     }
 
-    /// None for another document, which the broker never fetches.
+    /// Resolves a reference. Returns `None` for another document, which the broker never fetches.
     fn find(&self, reference: &str) -> Result<Option<&'a Value>, String> {
         let definitions = ["$defs", "definitions"].into_iter().filter_map(|keyword| self.root[keyword].as_object());
         let mut definitions = definitions.flat_map(|definitions| definitions.values());

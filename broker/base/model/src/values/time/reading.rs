@@ -42,7 +42,7 @@ pub enum Counting {
     /// Days, as SQL writes a date; a large number is milliseconds. A text gives the day as it is written, whatever its
     /// offset.
     DateColumn,
-    /// The same in an expression of SQL, where no declared type says that the days count from 1970.
+    /// Like `DateColumn`, in a SQL expression, where no declared type says that the days count from 1970.
     DateExpression,
     /// A date column in a row that an earlier step of SQL has checked. There is no doubt.
     CheckedDateColumn,
@@ -196,7 +196,7 @@ impl Counting {
 }
 
 impl ExactTime {
-    /// Since 1970.
+    /// Returns the nanoseconds since 1970.
     pub fn nanoseconds(self) -> i128 {
         i128::from(self.ms.0) * NS_PER_MS + i128::from(self.rest_ns)
     }
@@ -249,7 +249,7 @@ impl TimeDoubt {
         guess.filter(|guess| stated.is_none() || *guess > unit).map(Self::Unit)
     }
 
-    /// The same for milliseconds. It is quick for a usual time.
+    /// Returns the doubt about a number of milliseconds. This is fast for a usual time.
     pub fn of_ms(ms: i64) -> Option<Self> {
         if Timestamp(ms).is_usual() { None } else { Self::of(&ms.to_string(), None) }
     }
