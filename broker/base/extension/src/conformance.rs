@@ -73,8 +73,8 @@ pub fn partitioner(partitioner: &dyn Partitioner) {
         let again = partitioner.partition(&keys, partition_count);
         for (i, key) in keys.iter().enumerate() {
             assert!(key.is_none() || first[i] == again[i], "key {i} got another partition in the second call");
-            let twin = keys.iter().position(|other| other == key).expect("the key itself");
-            assert!(key.is_none() || first[i] == first[twin], "the equal keys {i} and {twin} got different partitions");
+            let j = keys.iter().position(|other| other == key).expect("the key itself");
+            assert!(key.is_none() || first[i] == first[j], "the equal keys {i} and {j} got different partitions");
         }
     }
     assert_eq!(partitioner.partition(&[], 3), Vec::<PartitionIndex>::new(), "no keys, no partitions");

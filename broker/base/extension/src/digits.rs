@@ -49,14 +49,14 @@ struct Restorer {
 #[derive(Default)]
 struct Originals<'a> {
     /// The original spellings, by location and by the bits of their double.
-    texts: HashMap<(Place, u64), VecDeque<&'a str>>,
+    texts: HashMap<(NumberLocation, u64), VecDeque<&'a str>>,
     /// The doubles that stand for several exact values.
     ambiguous: HashSet<u64>,
 }
 
 /// Where a number is. Paths and names are hashes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Place {
+enum NumberLocation {
     Path(u64),
     Member(u64),
     Anywhere,
@@ -68,7 +68,7 @@ struct Number<'a> {
     start: usize,
     bits: u64,
     /// The locations of the number, the most specific first.
-    places: [Place; 3],
+    locations: [NumberLocation; 3],
 }
 
 /// An open object or array.
@@ -164,8 +164,10 @@ impl Restorer {
                 originals.ambiguous.insert(number.bits);
             }
             let is_rare = number.text.len() > EXACT_DIGITS;
-            for place in number.places.into_iter().filter(|place| is_rare || *place != Place::Anywhere) {
-                originals.texts.entry((place, number.bits)).or_default().push_back(number.text);
+            for location in
+                number.locations.into_iter().filter(|location| is_rare || *location != NumberLocation::Anywhere)
+            {
+                originals.texts.entry((location, number.bits)).or_default().push_back(number.text);
             }
         }
         for output in outputs {
@@ -178,12 +180,12 @@ impl Restorer {
         let mut restored = Vec::with_capacity(output.len());
         let mut copied = 0;
         for number in numbers(output) {
-            let original = number.places.iter().find_map(|place| {
-                let texts = originals.texts.get_mut(&(*place, number.bits))?;
+            let original = number.locations.iter().find_map(|location| {
+                let texts = originals.texts.get_mut(&(*location, number.bits))?;
                 texts.rotate_left(1);
-                Some((*place, *texts.back()?))
+                Some((*location, *texts.back()?))
             });
-            let Some((place, original)) = original else { continue };
+            let Some((location, original)) = original else { continue };
             if originals.ambiguous.contains(&number.bits) {
                 if number.is_longer_than_its_double() {
                     continue;
@@ -193,7 +195,7 @@ impl Restorer {
             if !self.types.may_write(original, number.text) {
                 continue;
             }
-            let has_moved = !matches!(place, Place::Path(_));
+            let has_moved = !matches!(location, NumberLocation::Path(_));
             if has_moved && number.text.len() <= EXACT_DIGITS && has_other_value(number.text, original) {
                 self.restoration = Restoration::Guessed;
             }
@@ -255,7 +257,7 @@ fn double_bits(number: &str) -> Option<u64> {
     number.parse::<f64>().ok().map(|double| (double + 0.0).to_bits())
 }
 
-/// The numbers of a text with their places; none if it is not JSON.
+/// The numbers of a text with their locations; none if it is not JSON.
 fn numbers(text: &[u8]) -> impl Iterator<Item = Number<'_>> {
     let text = if json::check(text).is_ok() { text } else { &[] };
     let mut outer = Vec::new();
@@ -273,8 +275,12 @@ fn numbers(text: &[u8]) -> impl Iterator<Item = Number<'_>> {
             b'}' | b']' => level = outer.pop()?,
             _ => {
                 let number = as_number(&text[token.clone()])?;
-                let places = [Place::Path(level.item_path()), Place::Member(level.member), Place::Anywhere];
-                return Some(Number { text: number, start: token.start, bits: double_bits(number)?, places });
+                let locations = [
+                    NumberLocation::Path(level.item_path()),
+                    NumberLocation::Member(level.member),
+                    NumberLocation::Anywhere,
+                ];
+                return Some(Number { text: number, start: token.start, bits: double_bits(number)?, locations });
             }
         }
         None

@@ -144,7 +144,7 @@ pub trait ModuleVersion: Send + Sync {
     }
 
     /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each caller has few threads
-    /// and a limited queue for each kind of work, and callers take turns between jobs. So a job should use no more than
+    /// and a limited queue for each kind of work, and callers are served round-robin. So a job should use no more than
     /// 50 ms of CPU time ([`thread_cpu`](Self::thread_cpu)). On the thread, calls of any extension of this host run
     /// directly. If the host stops, it drops waiting jobs; the receiver of such a job's channel sees that it is closed.
     ///

@@ -79,7 +79,7 @@ pub fn check_partitions(answer: &[PartitionIndex], keys: usize, partition_count:
 /// to the next partition (the sticky partitioner of KIP-480, with a request as the batch).
 #[derive(Debug, Default)]
 pub struct Murmur2 {
-    turn: AtomicU32,
+    next_keyless: AtomicU32,
 }
 
 impl Partitioner for Murmur2 {
@@ -89,7 +89,9 @@ impl Partitioner for Murmur2 {
         for key in keys {
             partitions.push(PartitionIndex(match key {
                 Some(key) => partition_of_key(key, partition_count),
-                None => *keyless.get_or_insert_with(|| self.turn.fetch_add(1, Ordering::Relaxed) % partition_count),
+                None => {
+                    *keyless.get_or_insert_with(|| self.next_keyless.fetch_add(1, Ordering::Relaxed) % partition_count)
+                }
             }));
         }
         partitions

@@ -27,7 +27,7 @@ const RECORD_SEPARATOR: u8 = 0x1e;
 const LOG_PREFIX_BYTES_MAX: usize = 128;
 
 /// A value with the line in which it begins.
-type Found = (u64, Box<RawValue>);
+type LocatedValue = (u64, Box<RawValue>);
 
 pub(crate) struct JsonValues<'a> {
     source: Source<'a>,
@@ -59,7 +59,7 @@ impl<'a> JsonValues<'a> {
         }
     }
 
-    pub(crate) fn read(&mut self, notes: &mut Vec<String>) -> Result<Option<Found>, InputError> {
+    pub(crate) fn read(&mut self, notes: &mut Vec<String>) -> Result<Option<LocatedValue>, InputError> {
         loop {
             if let Some(found) = self.take_value() {
                 return Ok(Some(found));
@@ -100,7 +100,7 @@ impl<'a> JsonValues<'a> {
     }
 
     /// The next value of the lines that were read before.
-    fn take_value(&mut self) -> Option<Found> {
+    fn take_value(&mut self) -> Option<LocatedValue> {
         let range = next_value(&self.lines, self.at).expect("the lines were checked")?;
         let line = self.line + line_breaks(&self.lines[self.at..range.start]);
         let text = &self.lines[range.clone()];
@@ -179,7 +179,7 @@ impl<'a> JsonValues<'a> {
     }
 
     /// Reads an element and the `,` or `]` after it. None if the array ends without one.
-    fn read_element(&mut self, array_line: u64) -> Result<Option<Found>, InputError> {
+    fn read_element(&mut self, array_line: u64) -> Result<Option<LocatedValue>, InputError> {
         self.skip_space()?;
         let line = self.source.line;
         let mut text = Vec::new();

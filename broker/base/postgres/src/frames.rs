@@ -34,11 +34,11 @@ enum Form {
     /// A line of `COPY`. The start of the current field, or none while that field is dropped.
     Line(Option<usize>),
     /// A change of `pgoutput`, with its current part and the number of bytes that this part still lacks.
-    Change(Part, usize),
+    Change(ChangePart, usize),
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Part {
+enum ChangePart {
     Header,
     TupleHeader,
     CellKind,
@@ -110,7 +110,7 @@ impl Frames {
         }
         match tag {
             b'H' => self.form = Some(Form::Line(Some(0))),
-            b'W' => self.form = Some(Form::Change(Part::Header, CHANGE_HEADER_BYTES)),
+            b'W' => self.form = Some(Form::Change(ChangePart::Header, CHANGE_HEADER_BYTES)),
             _ => (),
         }
         self.input.advance(5);
@@ -153,10 +153,15 @@ impl LongRow {
         }
     }
 
-    fn add_to_change(&mut self, mut part: Part, mut missing: usize, mut bytes: &[u8]) -> Result<Form, PostgresError> {
+    fn add_to_change(
+        &mut self,
+        mut part: ChangePart,
+        mut missing: usize,
+        mut bytes: &[u8],
+    ) -> Result<Form, PostgresError> {
         loop {
             let (taken, rest) = bytes.split_at(missing.min(bytes.len()));
-            if part != Part::DroppedValue {
+            if part != ChangePart::DroppedValue {
                 self.kept.extend_from_slice(taken);
             }
             if taken.len() < missing {
@@ -168,27 +173,27 @@ impl LongRow {
     }
 
     /// The part that follows a complete one, and its length.
-    fn part_after(&mut self, part: Part) -> Result<(Part, usize), PostgresError> {
+    fn part_after(&mut self, part: ChangePart) -> Result<(ChangePart, usize), PostgresError> {
         match (part, &self.kept[..]) {
-            (Part::Header, [b'w', .., b'I' | b'U' | b'D', _, _, _, _]) => (),
-            (Part::Header, _) => return Err(too_long()),
-            (Part::TupleHeader, &[.., high, low]) => {
+            (ChangePart::Header, [b'w', .., b'I' | b'U' | b'D', _, _, _, _]) => (),
+            (ChangePart::Header, _) => return Err(too_long()),
+            (ChangePart::TupleHeader, &[.., high, low]) => {
                 self.missing_cells = u16::from_be_bytes([high, low]);
                 self.tuple_start = self.kept.len();
             }
-            (Part::CellKind, [.., b't']) => return Ok((Part::CellLength, 4)),
-            (Part::CellLength, &[.., a, b, c, d]) => {
+            (ChangePart::CellKind, [.., b't']) => return Ok((ChangePart::CellLength, 4)),
+            (ChangePart::CellLength, &[.., a, b, c, d]) => {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
                 if self.keeps(self.kept.len(), length) {
-                    return Ok((Part::Value, length));
+                    return Ok((ChangePart::Value, length));
                 }
                 self.kept.truncate(self.kept.len() - 5);
                 self.kept.push(DROPPED_CELL);
-                return Ok((Part::DroppedValue, length));
+                return Ok((ChangePart::DroppedValue, length));
             }
             _ => self.missing_cells -= 1,
         }
-        Ok(if self.missing_cells == 0 { (Part::TupleHeader, 3) } else { (Part::CellKind, 1) })
+        Ok(if self.missing_cells == 0 { (ChangePart::TupleHeader, 3) } else { (ChangePart::CellKind, 1) })
     }
 }
 

@@ -192,14 +192,14 @@ mod tests {
     /// More than a socket takes at once, and at neither end a whole page.
     const PART: Range<usize> = 5_000..9_000_000;
 
-    struct Part {
+    struct TestPart {
         file: File,
         evictions: Arc<AtomicUsize>,
         /// The result of a read from the disk; none if that finds damage.
         on_disk: Option<Bytes>,
     }
 
-    impl FilePart for Part {
+    impl FilePart for TestPart {
         fn descriptor(&self) -> Option<BorrowedFd<'_>> {
             Some(self.file.as_fd())
         }
@@ -218,12 +218,12 @@ mod tests {
     }
 
     /// A file, its part, and the bytes of the part.
-    fn written(is_damaged: bool) -> (File, Part, Bytes) {
+    fn written(is_damaged: bool) -> (File, TestPart, Bytes) {
         let content = Bytes::from((0..251).collect::<Vec<u8>>().repeat(40_000));
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(&content).expect("it is written");
         let on_disk = (!is_damaged).then(|| content.slice(PART));
-        let part = Part { file: file.try_clone().expect("a descriptor"), evictions: Arc::default(), on_disk };
+        let part = TestPart { file: file.try_clone().expect("a descriptor"), evictions: Arc::default(), on_disk };
         (file, part, content.slice(PART))
     }
 

@@ -91,8 +91,8 @@ impl Serialize for OffsetPlace {
 
 impl<'de> Deserialize<'de> for OffsetPlace {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Place;
-        impl Visitor<'_> for Place {
+        struct PlaceVisitor;
+        impl Visitor<'_> for PlaceVisitor {
             type Value = OffsetPlace;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(PLACE_RULE)
@@ -112,7 +112,7 @@ impl<'de> Deserialize<'de> for OffsetPlace {
                 }
             }
         }
-        deserializer.deserialize_any(Place)
+        deserializer.deserialize_any(PlaceVisitor)
     }
 }
 

@@ -120,7 +120,7 @@ pub(crate) fn encode(
     encoder.steps_max =
         SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * (json.len() + root.map_or(0, |root| root.json.len())));
     encoder.history = History::new(root, matches!(source, Source::Unknown));
-    let are_places_unsure = matches!(source, Source::Rearranged(..)) && encoder.history.has_twins();
+    let are_places_unsure = matches!(source, Source::Rearranged(..)) && encoder.history.has_ambiguous_values();
     encoder.stored = if are_places_unsure { None } else { root };
     encoder.value(schema.root, json, 0)?;
     let Tally { added_bytes, doubt, .. } = encoder.tally;

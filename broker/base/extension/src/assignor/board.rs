@@ -11,18 +11,18 @@ pub(super) type Member = usize;
 /// The index of a topic in the input.
 pub(super) type Topic = usize;
 /// The index of a partition among all partitions of the input.
-pub(super) type Place = usize;
+pub(super) type PartitionSlot = usize;
 
 /// Members, topics and partitions by their indexes. Duplicates in the input count once.
 pub(super) struct Board {
     partitions: Vec<TopicPartition>,
-    places: HashMap<TopicPartition, Place>,
+    places: HashMap<TopicPartition, PartitionSlot>,
     topic_of: Vec<Topic>,
     members: usize,
     /// The subscribers of each topic, in the order of the members.
     subscribers: Vec<Vec<Member>>,
     /// The partitions of each topic, in order.
-    places_of: Vec<Vec<Place>>,
+    places_of: Vec<Vec<PartitionSlot>>,
 }
 
 impl Board {
@@ -74,19 +74,19 @@ impl Board {
         self.partitions.len()
     }
 
-    pub(super) fn partition(&self, place: Place) -> TopicPartition {
+    pub(super) fn partition(&self, place: PartitionSlot) -> TopicPartition {
         self.partitions[place]
     }
 
-    pub(super) fn place(&self, partition: &TopicPartition) -> Option<Place> {
+    pub(super) fn place(&self, partition: &TopicPartition) -> Option<PartitionSlot> {
         self.places.get(partition).copied()
     }
 
-    pub(super) fn topic_of(&self, place: Place) -> Topic {
+    pub(super) fn topic_of(&self, place: PartitionSlot) -> Topic {
         self.topic_of[place]
     }
 
-    pub(super) fn places_of(&self, topic: Topic) -> &[Place] {
+    pub(super) fn places_of(&self, topic: Topic) -> &[PartitionSlot] {
         &self.places_of[topic]
     }
 
@@ -100,7 +100,7 @@ impl Board {
     }
 
     /// The assignment that gives each partition to its owner. The lists have the order of the input.
-    pub(super) fn assignment(&self, owner: impl Fn(Place) -> Option<Member>) -> Assignment {
+    pub(super) fn assignment(&self, owner: impl Fn(PartitionSlot) -> Option<Member>) -> Assignment {
         let mut assignment = vec![Vec::new(); self.members];
         for (place, partition) in self.partitions.iter().enumerate() {
             if let Some(member) = owner(place) {

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::board::{Board, Member, Place};
+use super::board::{Board, Member, PartitionSlot};
 use super::{Assignment, Assignor, AssignorError, AssignorInput};
 
 mod unequal;
@@ -86,7 +86,7 @@ fn claims(input: &AssignorInput, board: &Board) -> Vec<Option<Member>> {
 
 /// The owner of each partition; none for topics without subscribers.
 fn share_equal(board: &Board, members: &[Member], claims: &[Option<Member>]) -> Vec<Option<Member>> {
-    let mut places: Vec<Place> = (0..board.partitions()).collect();
+    let mut places: Vec<PartitionSlot> = (0..board.partitions()).collect();
     places.retain(|place| !board.subscribers(board.topic_of(*place)).is_empty());
     let quotas = quotas(board, members, claims, places.len());
 

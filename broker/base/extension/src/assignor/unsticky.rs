@@ -47,14 +47,14 @@ impl Assignor for RoundRobinAssignor {
 
     fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
         let board = Board::new(input);
-        let mut turn = 0;
+        let mut next_member = 0;
         let mut owners = vec![None; board.partitions()];
         for topic in 0..board.topics() {
             let subscribers = board.subscribers(topic);
             for place in board.places_of(topic) {
-                let next = subscribers.partition_point(|member| *member < turn);
+                let next = subscribers.partition_point(|member| *member < next_member);
                 owners[*place] = subscribers.get(next).or(subscribers.first()).copied();
-                turn = owners[*place].map_or(turn, |member| member + 1);
+                next_member = owners[*place].map_or(next_member, |member| member + 1);
             }
         }
         Ok(board.assignment(|place| owners[place]))

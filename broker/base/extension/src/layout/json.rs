@@ -54,7 +54,7 @@ pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none", flatten)]
-    place: Option<Place<'a>>,
+    place: Option<RecordPosition<'a>>,
     /// See [`Fields::UNREADABLE`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreadable: Vec<&'static str>,
@@ -71,7 +71,7 @@ enum HeaderValue<T> {
 }
 
 #[derive(Serialize)]
-struct Place<'a> {
+struct RecordPosition<'a> {
     topic: &'a str,
     partition: u32,
     offset: u64,
@@ -189,7 +189,7 @@ pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Res
     shown.timestamp = fields.contains(Fields::TIMESTAMP).then_some(record.timestamp.0);
     if fields.contains(Fields::PLACE) {
         let (topic, partition, offset) = record.place;
-        shown.place = Some(Place { topic, partition: partition.0, offset: offset.0 });
+        shown.place = Some(RecordPosition { topic, partition: partition.0, offset: offset.0 });
     }
     Ok(shown)
 }

@@ -115,7 +115,7 @@ impl<'a> History<'a> {
 
     /// Whether the payload has values of different types with the same JSON, so that one could stand for the other
     /// unnoticed.
-    pub(super) fn has_twins(&mut self) -> bool {
+    pub(super) fn has_ambiguous_values(&mut self) -> bool {
         let has_choices = self
             .root
             .iter()

@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 
 use super::Uncheckable;
-use super::syntax::{Class, LINE_ENDS, Place, Syntax, Term};
+use super::syntax::{Assertion, Class, LINE_ENDS, Syntax, Term};
 use crate::json_schema::steps::{Exhausted, Steps};
 
 /// The maximum number of forks and captures that one match remembers.
@@ -25,7 +25,7 @@ pub(in crate::json_schema) struct Program {
 #[derive(Clone, Copy)]
 enum Instruction {
     Class(usize, Direction),
-    Place(Place),
+    Assertion(Assertion),
     Reference {
         group: usize,
         ignores_case: bool,
@@ -79,7 +79,7 @@ impl Program {
         steps.spend(slots.len())?;
         let mut run = Run { program: self, text, steps, slots, changes: Vec::new() };
         let mut tried = HashSet::new();
-        let is_anchored = matches!(self.code[0], Instruction::Place(Place::Start));
+        let is_anchored = matches!(self.code[0], Instruction::Assertion(Assertion::Start));
         for start in (0..=if is_anchored { 0 } else { text.len() }).filter(|at| text.is_char_boundary(*at)) {
             if run.matches(0, start, &mut tried)? {
                 return Ok(true);
@@ -96,7 +96,7 @@ impl Program {
         }
         match *term {
             Term::Class(class) => self.code.push(Instruction::Class(class, direction)),
-            Term::Place(place) => self.code.push(Instruction::Place(place)),
+            Term::Assertion(assertion) => self.code.push(Instruction::Assertion(assertion)),
             Term::Reference { group, ignores_case } => {
                 self.code.push(Instruction::Reference { group, ignores_case, direction });
             }
@@ -190,8 +190,8 @@ impl Run<'_> {
                         Some((char, next)) if has(&self.program.classes[class], char) => at = next,
                         _ => break,
                     },
-                    Instruction::Place(place) if is_place(self.text, at, place) => {}
-                    Instruction::Place(_) => break,
+                    Instruction::Assertion(assertion) if assertion_holds(self.text, at, assertion) => {}
+                    Instruction::Assertion(_) => break,
                     Instruction::Reference { group, ignores_case, direction } => {
                         let Some(next) = self.after_reference(group, at, ignores_case, direction)? else { break };
                         at = next;
@@ -266,15 +266,15 @@ fn step(text: &str, at: usize, direction: Direction) -> Option<(char, usize)> {
     }
 }
 
-fn is_place(text: &str, at: usize, place: Place) -> bool {
+fn assertion_holds(text: &str, at: usize, assertion: Assertion) -> bool {
     let (before, after) = text.split_at(at);
-    match place {
-        Place::Start => before.is_empty(),
-        Place::End => after.is_empty(),
-        Place::LineStart => before.is_empty() || before.ends_with(LINE_ENDS),
-        Place::LineEnd => after.is_empty() || after.starts_with(LINE_ENDS),
-        Place::Boundary => before.ends_with(is_in_word) != after.starts_with(is_in_word),
-        Place::NoBoundary => before.ends_with(is_in_word) == after.starts_with(is_in_word),
+    match assertion {
+        Assertion::Start => before.is_empty(),
+        Assertion::End => after.is_empty(),
+        Assertion::LineStart => before.is_empty() || before.ends_with(LINE_ENDS),
+        Assertion::LineEnd => after.is_empty() || after.starts_with(LINE_ENDS),
+        Assertion::Boundary => before.ends_with(is_in_word) != after.starts_with(is_in_word),
+        Assertion::NoBoundary => before.ends_with(is_in_word) == after.starts_with(is_in_word),
     }
 }
 

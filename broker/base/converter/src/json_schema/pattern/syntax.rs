@@ -39,7 +39,7 @@ pub(super) struct Syntax {
 pub(super) enum Term {
     /// One character of the class with this index.
     Class(usize),
-    Place(Place),
+    Assertion(Assertion),
     /// The text that the group with this index has matched.
     Reference {
         group: usize,
@@ -64,7 +64,7 @@ pub(super) enum Term {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Place {
+pub(super) enum Assertion {
     Start,
     End,
     LineStart,
@@ -150,8 +150,8 @@ impl Parser<'_> {
         }
         let is_multiline = self.flags.is_multiline;
         match self.next()? {
-            '^' => Ok(Term::Place(if is_multiline { Place::LineStart } else { Place::Start })),
-            '$' => Ok(Term::Place(if is_multiline { Place::LineEnd } else { Place::End })),
+            '^' => Ok(Term::Assertion(if is_multiline { Assertion::LineStart } else { Assertion::Start })),
+            '$' => Ok(Term::Assertion(if is_multiline { Assertion::LineEnd } else { Assertion::End })),
             '.' => {
                 let ends = if self.flags.dot_matches_all { &[][..] } else { &LINE_ENDS[..] };
                 self.add(ends.iter().map(|end| ClassUnicodeRange::new(*end, *end)).collect(), true)
@@ -165,7 +165,7 @@ impl Parser<'_> {
 
     fn repeated(&mut self, atom: Term, first_group: usize) -> Result<Term, Uncheckable> {
         let Some((min, max)) = self.quantifier() else { return Ok(atom) };
-        if matches!(atom, Term::Place(_) | Term::Look { is_behind: true, .. }) || max.is_some_and(|max| max < min) {
+        if matches!(atom, Term::Assertion(_) | Term::Look { is_behind: true, .. }) || max.is_some_and(|max| max < min) {
             return Err(Invalid);
         }
         // Java's possessive quantifier.
@@ -247,9 +247,9 @@ impl Parser<'_> {
 
     fn escape(&mut self) -> Result<Term, Uncheckable> {
         let group = if self.take("b") {
-            return Ok(Term::Place(Place::Boundary));
+            return Ok(Term::Assertion(Assertion::Boundary));
         } else if self.take("B") {
-            return Ok(Term::Place(Place::NoBoundary));
+            return Ok(Term::Assertion(Assertion::NoBoundary));
         } else if self.has_names && self.take("k") {
             if self.take("<") { self.name()? } else { return Err(Invalid) }
         } else if let Some((number, rest)) = number(self.rest)

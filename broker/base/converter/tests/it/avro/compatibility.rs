@@ -31,7 +31,7 @@ fn pairs_follow_the_rules_of_resolution() {
     let symbols = r#"{"type":"enum","name":"E","symbols":["A","B"]}"#;
     let fewer = symbols.replace(r#","B""#, "");
     let fixed = r#"{"type":"fixed","name":"F","size":1}"#;
-    let twins = [named("x.R", &format!(r#""type":"record","fields":[{a}]"#)), named("y.R", empty)].join(",");
+    let same_short_names = [named("x.R", &format!(r#""type":"record","fields":[{a}]"#)), named("y.R", empty)].join(",");
     // The reader, the writer, and a part of the only conflict.
     let pairs: &[(&str, &str, Option<&str>)] = &[
         (&record(""), &record(a), None),
@@ -59,7 +59,7 @@ fn pairs_follow_the_rules_of_resolution() {
         (r#""long""#, r#"["null","long"]"#, Some("cannot read null")),
         (r#"["string","null","int"]"#, r#"["null","int"]"#, None),
         (r#"["null","int"]"#, r#"["null","int","string"]"#, Some("add string to the union")),
-        (&format!("[{twins}]"), &named("y.R", empty), None),
+        (&format!("[{same_short_names}]"), &named("y.R", empty), None),
         (r#"{"type":"array","items":"long"}"#, r#"{"type":"array","items":"int"}"#, None),
         (r#"{"type":"map","values":"int"}"#, r#"{"type":"map","values":"long"}"#, Some("cannot read long")),
         (r#"{"type":"map","values":"int"}"#, r#"{"type":"array","items":"int"}"#, Some("cannot read array")),

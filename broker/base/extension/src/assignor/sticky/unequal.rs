@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use levada_model::{CollectTree, ordered};
 
-use crate::assignor::board::{Board, Member, Place, Topic};
+use crate::assignor::board::{Board, Member, PartitionSlot, Topic};
 
 /// The owner of each partition; none for topics without subscribers.
 pub(super) fn share(board: &Board, claims: &[Option<Member>]) -> Vec<Option<Member>> {
@@ -39,9 +39,9 @@ struct Shares<'a> {
 #[derive(Default)]
 struct Held {
     /// Partitions that it owned before.
-    kept: Vec<Place>,
+    kept: Vec<PartitionSlot>,
     /// Other partitions, which can move without a loss.
-    loose: Vec<Place>,
+    loose: Vec<PartitionSlot>,
 }
 
 /// Moves one partition of `topic` between two members.
@@ -134,7 +134,7 @@ impl<'a> Shares<'a> {
     /// Returns partitions to their former owners if no other member loses a former partition and the distribution stays
     /// equally even. Returns whether it moved any: this may allow further returns.
     fn send_home(&mut self) -> bool {
-        let mut lost: Vec<Place> = (0..self.board.partitions()).collect();
+        let mut lost: Vec<PartitionSlot> = (0..self.board.partitions()).collect();
         lost.retain(|place| self.claims[*place].is_some() && self.owners[*place] != self.claims[*place]);
         ordered::sort_by_key(&mut lost, |place| self.claims[*place]);
 
@@ -171,7 +171,7 @@ impl<'a> Shares<'a> {
         }
     }
 
-    fn give(&mut self, place: Place, member: Member) {
+    fn give(&mut self, place: PartitionSlot, member: Member) {
         let held = self.held[member].entry(self.board.topic_of(place)).or_default();
         if self.claims[place] == Some(member) {
             held.kept.push(place)
@@ -182,7 +182,7 @@ impl<'a> Shares<'a> {
         self.loads[member] += 1;
     }
 
-    fn take(&mut self, place: Place, member: Member) {
+    fn take(&mut self, place: PartitionSlot, member: Member) {
         let topic = self.board.topic_of(place);
         let held = self.held[member].get_mut(&topic).expect("the member has the partition");
         let list = if self.claims[place] == Some(member) { &mut held.kept } else { &mut held.loose };
@@ -199,7 +199,7 @@ impl<'a> Shares<'a> {
 
 impl Held {
     /// The partition to hand over to `to`: one that it owned before, else one that can move without a loss.
-    fn best_for(&self, to: Member, claims: &[Option<Member>]) -> Place {
+    fn best_for(&self, to: Member, claims: &[Option<Member>]) -> PartitionSlot {
         let own = self.loose.iter().rfind(|place| claims[**place] == Some(to));
         *own.or(self.loose.last()).or(self.kept.last()).expect("the list is never empty")
     }
