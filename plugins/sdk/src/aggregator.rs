@@ -70,9 +70,9 @@ pub trait Aggregator: Module {
 /// The key and the window of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Group<'a> {
-    /// Its key as text.
+    /// The group's key as a string.
     pub key: &'a str,
-    /// Its window, if the processor has windows. Only [`Aggregator::value`] gets it.
+    /// The group's window, if the processor has windows. Only [`Aggregator::value`] gets it.
     pub window: Option<Window>,
     /// The clock and the random seed of this call.
     pub call: Call,
@@ -81,8 +81,8 @@ pub struct Group<'a> {
 /// A window of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Its first millisecond.
+    /// The first millisecond of the window.
     pub start_ms: i64,
-    /// Its end in milliseconds. Whether the end belongs to the window depends on the kind of window.
+    /// The end in milliseconds. Whether the end belongs to the window depends on the kind of window.
     pub end_ms: i64,
 }

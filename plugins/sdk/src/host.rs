@@ -3,7 +3,7 @@
 /// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// For the module's author.
+    /// Details for the module's author.
     Debug,
     /// Normal events.
     Info,

@@ -82,7 +82,7 @@ pub struct Event<'a, S> {
     pub state: Option<S>,
     /// The key's timer. None in the event of that timer, because a timer that fires is gone.
     pub timer_ms: Option<i64>,
-    /// None in the event of a timer.
+    /// The record that has arrived; `None` in the event of a timer.
     pub record: Option<&'a EventRecord<'a>>,
     /// The clock and the random seed of this call.
     pub call: Call,
@@ -93,17 +93,17 @@ pub struct Event<'a, S> {
 pub struct EventRecord<'a> {
     /// The name of its source in the processor's document. Every module gets it.
     pub source: Cow<'a, str>,
-    /// Its own key, which may differ from the group key.
+    /// The record's own key, which may differ from the group key.
     pub key: Option<Cow<'a, str>>,
-    /// Its value as JSON text. A record without a value is a tombstone.
+    /// The record's value as JSON text. A record without a value is a tombstone.
     pub value: Option<&'a str>,
-    /// Its headers in order.
+    /// The record's headers in order.
     pub headers: Vec<(String, Option<String>)>,
-    /// Its topic.
+    /// The record's topic.
     pub topic: Cow<'a, str>,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
 }
 
@@ -198,7 +198,7 @@ impl<S> Default for Reaction<S> {
     }
 }
 
-/// So that `record.json()?` fails the event.
+/// This conversion lets `record.json()?` fail the event.
 impl From<serde_json::Error> for Fault {
     fn from(error: serde_json::Error) -> Self {
         Self::Failed(error.to_string())

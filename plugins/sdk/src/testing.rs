@@ -55,13 +55,13 @@ pub const TOPIC: &str = "test";
 /// A record for a test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TestRecord {
-    /// Its key, if it has one.
+    /// The record's key, if it has one.
     pub key: Option<Vec<u8>>,
-    /// Its value. A record without a value is a tombstone.
+    /// The record's value. A record without a value is a tombstone.
     pub value: Option<Vec<u8>>,
-    /// Its headers in order.
+    /// The record's headers in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Its time, in milliseconds since 1970 (UTC).
+    /// The record's timestamp, in milliseconds since 1970 (UTC).
     pub timestamp_ms: i64,
 }
 

@@ -26,7 +26,7 @@ pub enum Verdict {
     Drop,
     /// Another record replaces it.
     Replace(Emitted),
-    /// These records replace it, in this order: up to 100, or the step's `records_max`. An empty list drops it.
+    /// These records replace the input, in order: up to 100, or the step's `records_max`. An empty list drops it.
     Emit(Vec<Emitted>),
     /// The record is invalid, with the reason (up to 1 KiB). As a validator, this rejects the request, and the producer
     /// gets the reason. A processor handles the record as its `on_error` says.
@@ -58,7 +58,7 @@ pub(crate) enum Source<T> {
     /// The replaced record.
     #[default]
     Input,
-    /// The module.
+    /// The module supplies the part.
     Given(T),
 }
 
@@ -69,25 +69,25 @@ impl Emitted {
         Self::default()
     }
 
-    /// For one of the `outputs` of the step or the stateful module, instead of the sink.
+    /// Sends the record to one of the `outputs` of the step or the stateful module, instead of the sink.
     #[must_use]
     pub fn to(self, output: impl Into<String>) -> Self {
         Self { to: Some(output.into()), ..self }
     }
 
-    /// With this key.
+    /// Sets the key.
     #[must_use]
     pub fn key(self, key: impl Into<Vec<u8>>) -> Self {
         Self { key: Source::Given(Some(key.into())), ..self }
     }
 
-    /// Without a key.
+    /// Removes the key.
     #[must_use]
     pub fn no_key(self) -> Self {
         Self { key: Source::Given(None), ..self }
     }
 
-    /// With this value.
+    /// Sets the value.
     #[must_use]
     pub fn value(self, value: impl Into<Vec<u8>>) -> Self {
         Self { value: Source::Given(Some(value.into())), ..self }
@@ -102,19 +102,19 @@ impl Emitted {
         self.value(serde_json::to_vec(value).expect("the value has a JSON form"))
     }
 
-    /// Without a value.
+    /// Removes the value, which makes the record a tombstone.
     #[must_use]
     pub fn tombstone(self) -> Self {
         Self { value: Source::Given(None), ..self }
     }
 
-    /// With these headers and no others.
+    /// Replaces all headers.
     #[must_use]
     pub fn headers(self, headers: Vec<(String, Option<Vec<u8>>)>) -> Self {
         Self { headers: Source::Given(headers), ..self }
     }
 
-    /// With this time, in milliseconds since 1970 (UTC).
+    /// Sets the timestamp, in milliseconds since 1970 (UTC).
     #[must_use]
     pub fn timestamp_ms(self, timestamp_ms: i64) -> Self {
         Self { timestamp_ms: Source::Given(timestamp_ms), ..self }

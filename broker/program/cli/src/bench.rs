@@ -25,7 +25,7 @@ use crate::produce::BatchArgs;
 use crate::units::{self, within};
 use report::{Meter, watch};
 
-/// Most records of one connection that wait to be counted.
+/// The maximum number of records of one connection that wait to be counted.
 const DELIVERIES_WAITING_MAX: usize = 100_000;
 
 #[derive(Debug, Subcommand)]

@@ -30,7 +30,7 @@ use crate::units::{seconds, within};
 
 /// The time between two requests of a command that waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Most partitions in a table, so that the nodes above it stay on the screen.
+/// The maximum number of partitions in a table, so that the nodes above it stay on the screen.
 const ROWS_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]

@@ -14,7 +14,7 @@ use crate::output::{note, one_line};
 
 /// The error after the user has declined.
 pub(crate) const CANCELLED: &str = "cancelled; nothing has changed";
-/// Most details that a question prints, so that its first lines stay on the screen.
+/// The maximum number of details that a question prints, so that its first lines stay on the screen.
 pub(crate) const DETAILS_MAX: usize = 20;
 
 /// The flag of every command that destroys data.
@@ -52,7 +52,7 @@ impl Confirmation {
         !self.yes && io::stdin().is_terminal()
     }
 
-    /// Like [`ask`](Self::ask), for a question that needs no request.
+    /// Asks a question that needs no request, like [`ask`](Self::ask).
     pub(crate) async fn ask_text(self, text: impl Into<String>) -> anyhow::Result<()> {
         self.ask(async { Ok(Some(Question::new(text, Vec::new()))) }).await
     }

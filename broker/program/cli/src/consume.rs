@@ -28,7 +28,7 @@ use crate::units::duration_ms;
 
 /// How long the broker waits for a record while a partition or a group is followed.
 const WAIT_MS: u64 = 30_000;
-/// Most records of one request.
+/// The maximum number of records of one request.
 const PAGE_RECORDS: u64 = 10_000;
 
 /// Read records from a topic, alone or in a consumer group.
@@ -114,7 +114,7 @@ pub(crate) struct ReadOptions {
 /// How a record is printed.
 #[derive(Debug)]
 pub(crate) enum RecordStyle {
-    /// As text by the template. As JSON the record.
+    /// Text output follows the template. JSON output is the whole record.
     Value(Template),
     /// A dead letter as a warning in one line.
     Warning,

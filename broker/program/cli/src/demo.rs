@@ -102,7 +102,7 @@ async fn upload(client: &Client, examples: &[&levada_examples::Example]) -> anyh
     Ok(())
 }
 
-/// Without this feature the program has no example modules.
+/// Does nothing, because this build has no example modules.
 #[cfg(not(feature = "examples"))]
 async fn put_examples(_: &Client) -> anyhow::Result<()> {
     Ok(())

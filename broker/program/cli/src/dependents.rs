@@ -15,7 +15,7 @@ use crate::output::counted;
 use crate::processor::{rules_topics_of, topics_of};
 use crate::project::losses;
 
-/// Most consumer groups whose offsets are fetched. Each group takes one request.
+/// The maximum number of consumer groups whose offsets are fetched. Each group takes one request.
 const GROUPS_MAX: usize = 200;
 
 /// A row of `SHOW STREAMS` or `SHOW TABLES`.

@@ -21,7 +21,7 @@ use crate::input::position;
 use crate::output::{Format, Printer, one_line, table, time_text};
 use letter::{key_text, value_text};
 
-/// Most dead letters of one request.
+/// The maximum number of dead letters of one request.
 const PAGE_RECORDS: u64 = 10_000;
 
 #[derive(Debug, Subcommand)]

@@ -86,7 +86,7 @@ async fn deletion_question(client: &Client, name: &str) -> anyhow::Result<Option
     Ok(Some(Question::new(text, details)))
 }
 
-/// Only JSON has the groups of processors.
+/// Prints the groups. Only JSON output includes the groups of processors.
 fn list(groups: &[GroupSummary], printer: &mut Printer) -> anyhow::Result<()> {
     let shown = groups.iter().filter(|group| !is_internal(group));
     let rows: Vec<_> =

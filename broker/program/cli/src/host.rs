@@ -25,7 +25,7 @@ pub(crate) const FOLDER: &str = "compiled-modules";
 pub(crate) static INTERPRETER: Option<&[u8]> = levada_dashboard::INTERPRETER;
 #[cfg(not(feature = "dashboard"))]
 pub(crate) static INTERPRETER: Option<&[u8]> = None;
-/// On Linux this leads to the running program, also after an upgrade has replaced its file.
+/// The path of the running binary on Linux, even after an upgrade has replaced its file.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
 /// The largest time limits that an operator can allow.
 pub(crate) const ANY_TIME: ModuleTimeLimits =
@@ -115,8 +115,8 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     Ok(Arc::new(host))
 }
 
-/// In an emulator such as valgrind, [`RUNNING_PROGRAM`] is the emulator's file, although the link has this program's
-/// name.
+/// Returns the path of this binary. In an emulator such as valgrind, [`RUNNING_PROGRAM`] is the emulator's file,
+/// although the link has this binary's name.
 fn own_program() -> io::Result<PathBuf> {
     let Ok(running) = fs::metadata(RUNNING_PROGRAM) else {
         return std::env::current_exe();

@@ -26,7 +26,7 @@ pub(crate) const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('`', '`
 /// The name of standard input where a file is expected.
 pub(crate) const STDIN: &str = "-";
 
-/// The text of a file in UTF-8 or UTF-16, which may be packed. `-` is standard input.
+/// The text of a file in UTF-8 or UTF-16, which may be compressed. `-` is standard input.
 pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
     read_document(open(path)?).with_context(|| cannot_read(path))
 }

@@ -107,7 +107,7 @@ fn find_segments(dir: &Path, found: &mut Vec<SegmentFile>) -> io::Result<()> {
     dirs.iter().try_for_each(|dir| find_segments(dir, found))
 }
 
-/// None if a running broker has removed the segment since it was listed.
+/// Opens a segment. Returns `None` if a running broker has removed it since it was listed.
 fn open_scan(segment: &SegmentFile) -> io::Result<Option<SegmentScan>> {
     match SegmentScan::open(segment) {
         Err(error) if error.kind() == io::ErrorKind::NotFound && !segment.path.is_symlink() => Ok(None),

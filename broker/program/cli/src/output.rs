@@ -114,7 +114,7 @@ impl Printer {
         self.end_items()
     }
 
-    /// Like [`item`](Self::item), for a value that is not JSON yet.
+    /// Serializes a value as JSON, and prints it like [`item`](Self::item).
     pub(crate) fn serialized_item(&mut self, value: &impl Serialize) -> io::Result<()> {
         self.item(&serde_json::to_string(value)?)
     }

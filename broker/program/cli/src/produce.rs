@@ -24,9 +24,9 @@ use crate::output::{Printer, counted, is_interactive, note};
 use crate::typos::{Kind, note_created};
 use crate::units::milliseconds;
 
-/// Most lines that wait between the reader and the producer.
+/// The maximum number of lines that wait between the reader and the producer.
 const LINES_WAITING_MAX: usize = 1_000;
-/// Most rejected lines that are reported one by one.
+/// The maximum number of rejected lines that are reported one by one.
 const REFUSED_SHOWN_MAX: u64 = 20;
 
 /// Write JSON values, CSV rows or lines of text to a topic.
@@ -113,7 +113,7 @@ struct Failure {
 
 /// A line on its way.
 enum Line {
-    /// It is no record, with the reason.
+    /// The line is not a valid record, for this reason.
     Invalid(String),
     Sent(Delivery),
 }
@@ -256,7 +256,7 @@ fn reason_of(error: &ClientError) -> String {
     }
 }
 
-/// It counts the bytes of the input, so it is also right for a compressed file.
+/// Creates the progress bar. It counts the bytes of the input, so it is also right for a compressed file.
 fn progress_bar(input: &RecordArgs) -> ProgressBar {
     if !is_interactive() || input.is_stdin() && io::stdin().is_terminal() {
         return ProgressBar::hidden();

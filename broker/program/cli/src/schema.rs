@@ -175,7 +175,7 @@ async fn list(List { subject, deleted }: List, client: &Client, printer: &mut Pr
     Ok(printer.list(&versions, if versions.is_empty() { "no subjects" } else { &text })?)
 }
 
-/// As text, standard output gets only the schema, so that it can go into a file.
+/// Prints a schema. In text mode, standard output gets only the schema, so that it can go into a file.
 async fn show(Show { subject, version, id }: Show, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let (whole, name, content): (Value, String, SchemaContent) = if let Some(id) = id {
         let content = client.schema(id).await?;

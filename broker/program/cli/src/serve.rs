@@ -167,7 +167,7 @@ fn read_admin_token(path: &Path) -> Result<Token, Usage> {
     read.map_err(|rule| Usage(OptionError::new("--admin-token-file", path.display(), rule).to_string()))
 }
 
-/// It also accepts the form of `levada grant`, `group:NAME`.
+/// Parses `--admin-group`. It also accepts the form of `levada grant`, `group:NAME`.
 fn parse_admin_group(name: &str) -> Result<Subject, Usage> {
     Subject::group(name.strip_prefix("group:").unwrap_or(name))
         .map_err(|error| Usage(format!("--admin-group: {error}")))

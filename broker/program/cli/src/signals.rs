@@ -13,7 +13,7 @@ pub(crate) const INTERRUPTED: u8 = 130;
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// None under `nohup`, and after the first signal: a terminal that closes can send it twice.
+    /// SIGHUP; `None` under `nohup`, and after the first signal, because a closing terminal can send it twice.
     hangup: Option<Signal>,
 }
 

@@ -20,7 +20,7 @@ use crate::failure::Usage;
 use crate::output::{Printer, counted, table, time_text};
 use crate::units::milliseconds;
 
-/// Most topics or partitions that a text names, so that the lines above them stay on the screen.
+/// The maximum number of topics or partitions that a text names, so that the lines above them stay on the screen.
 const NAMES_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
@@ -239,7 +239,7 @@ fn bad_text(objects: &[BadObject]) -> String {
     format!("{listed}{}\n{}", more_text(objects.len()), verify::remedy(objects))
 }
 
-/// The line after a table that shows only the first of so many rows.
+/// The line after a table that shows only the first of this many rows.
 fn more_text(rows: usize) -> String {
     if rows > NAMES_MAX { format!("\nand {} more (see --output json)", rows - NAMES_MAX) } else { String::new() }
 }

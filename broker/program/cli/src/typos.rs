@@ -15,7 +15,7 @@ use crate::output::note;
 /// A suggestion is not worth a longer wait.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// If a command has failed because an object that it names does not exist: the name that the user probably meant.
+/// Returns the name that the user probably meant, if a command failed because an object that it names is missing.
 pub(crate) async fn meant_name(error: &anyhow::Error, connection: &Connection, matches: &ArgMatches) -> Option<String> {
     let kind = Kind::missing(problem_of(error)?.code)?;
     let lookup = async { kind.names(&connection.client().await.ok()?).await.ok() };

@@ -34,7 +34,7 @@ pub struct ClusterSettings {
     pub advertise: Option<String>,
     /// The rack of the node.
     pub rack: Option<String>,
-    /// How many nodes vote, if there are so many: 3 or 5.
+    /// The number of voters, if the cluster has that many nodes: 3 or 5.
     pub voters: usize,
     /// The limit for copying replicas that are not in sync.
     pub catch_up_bytes_per_second: Option<u64>,

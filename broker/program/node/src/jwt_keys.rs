@@ -39,7 +39,7 @@ pub(crate) struct JwtKeys {
     /// Set if `path` is a URL.
     url: Option<KeysUrl>,
     demand: WatchedValue<Demand>,
-    /// With the text that it was read from. None until the URL has answered.
+    /// The issuer, with the text that it was read from; `None` until the URL has answered.
     current: RwLock<Option<(String, JwtIssuer)>>,
     /// The principals whose missing groups are in the log. Only the issuer can add one.
     reported: Mutex<BTreeSet<Subject>>,

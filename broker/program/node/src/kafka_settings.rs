@@ -21,7 +21,7 @@ pub struct KafkaSettings {
 /// One element of a list.
 struct Entry<'a> {
     text: &'a str,
-    /// In lower case, since Kafka's users often write it in upper case.
+    /// The listener's name in lower case, since Kafka's users often write it in upper case.
     name: Option<String>,
     address: &'a str,
 }

@@ -105,7 +105,7 @@ pub async fn start_with(
     start_node(options, Box::new(prepare)).await
 }
 
-/// Not generic, so that all callers share its machine code.
+/// Starts a node. The function is not generic, so that all callers share its machine code.
 #[boxed]
 async fn start_node(
     options: NodeOptions,

@@ -13,7 +13,7 @@ use levada_tls::write_private_file;
 
 const TOKEN_FILE: &str = "operator-token";
 const ADDRESS_FILE: &str = "operator-address";
-/// Only the owner may read and write.
+/// The file mode with which only the owner may read and write.
 const PRIVATE: u32 = 0o600;
 
 /// What the last start of a node has left in its data directory. The token is valid only until that node stops.

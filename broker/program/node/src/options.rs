@@ -42,9 +42,9 @@ pub struct NodeOptions {
     pub shutdown_timeout: Duration,
     /// Whether clients have to log in.
     pub auth: Auth,
-    /// Which JWTs log a client in; none: no JWT does.
+    /// The JWTs that authenticate a client; `None` accepts no JWT.
     pub jwt: Option<JwtSettings>,
-    /// How long after a company login its groups count for the work that its principal owns; none: they do not count.
+    /// How long the groups from an SSO login count for the work that its principal owns; `None` means not at all.
     pub owner_groups_ms: Option<u64>,
     /// What webhooks may call; without entries, nothing.
     pub webhook_allow: Vec<String>,
@@ -69,12 +69,12 @@ pub struct NodeOptions {
 /// Whether clients have to log in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Auth {
-    /// If a listener is beyond loopback, a principal is stored, or the options name an issuer of logins.
+    /// Authentication is on if a listener is beyond loopback, a principal is stored, or the options name an issuer.
     #[default]
     Auto,
-    /// Always.
+    /// Authentication is always on.
     On,
-    /// Never. The node does not start if a principal is stored.
+    /// Authentication is off. The node does not start if a principal is stored.
     Off,
 }
 
@@ -93,13 +93,13 @@ pub struct EngineSettings {
     pub producer_expiration: Duration,
     /// How often maintenance runs: retention, rolling by age, checkpoints and compaction.
     pub maintenance_interval: Duration,
-    /// Most memory that compaction uses for the keys of one log; more keys take further passes.
+    /// The memory limit for the keys of one log in compaction; more keys take further passes.
     pub compaction_memory_bytes: usize,
-    /// Most memory for the state of all processors.
+    /// The memory limit for the state of all processors.
     pub streams_memory_bytes: usize,
-    /// Most memory for all bounded and push queries, and all key indexes.
+    /// The memory limit for all one-time and push queries, and all key indexes.
     pub sql_memory_bytes: usize,
-    /// Most processors of the cluster, when a request at this node adds one.
+    /// The maximum number of processors of the cluster, when a request at this node adds one.
     pub max_processors: usize,
     /// How long a partition waits for more appends before it writes and syncs them together.
     pub linger: Duration,

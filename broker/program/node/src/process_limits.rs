@@ -7,7 +7,7 @@ use std::{fs, io};
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Connections leave a quarter of the files that may be open to the logs. Up to so many files, they leave half.
+/// Connections leave a quarter of the files that may be open to the logs. Up to this many files, they leave half.
 const LOG_FILES_USUAL: usize = 4_096;
 /// The default allows one connection for so much memory. An event stream needs less than a quarter of it.
 const MEMORY_BYTES_PER_CONNECTION: usize = 128 << 10;
@@ -24,9 +24,9 @@ const GROUPS_DIR: &str = "/sys/fs/cgroup";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenFiles {
     pub(crate) http: ConnectionLimit,
-    /// None without a listener.
+    /// The limit of Kafka connections; `None` without a Kafka listener.
     pub(crate) kafka: Option<ConnectionLimit>,
-    /// Most files that logs keep open.
+    /// The maximum number of files that logs keep open.
     pub(crate) logs_max: usize,
 }
 
@@ -78,7 +78,7 @@ impl OpenFiles {
     }
 }
 
-/// As many connections as the memory allows.
+/// Returns the number of connections that the memory allows.
 pub(crate) fn default_connections(memory_bytes: usize) -> usize {
     memory_bytes / MEMORY_BYTES_PER_CONNECTION
 }

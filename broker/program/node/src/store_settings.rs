@@ -20,7 +20,7 @@ pub struct StoreSettings {
     pub region: Option<String>,
     /// The source of the keys for S3.
     pub credentials: Credentials,
-    /// Most memory for cold reads.
+    /// The memory limit for cold reads.
     pub cache_bytes: usize,
     /// How often backups are made, and how long they are kept.
     pub backups: BackupOptions,

@@ -129,7 +129,7 @@ async fn reload(acceptor: Acceptor, expiry: Gauge, has_failed: Gauge) {
     }
 }
 
-/// Blocks.
+/// Reads the join secrets from a file. It blocks the thread.
 fn read_join_secrets(path: &Path) -> Result<JoinSecrets, TlsError> {
     let unusable = |reason| TlsError { path: path.to_owned(), reason };
     let mut bytes = Vec::new();

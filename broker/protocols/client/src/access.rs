@@ -18,7 +18,7 @@ impl Client {
         self.pages(&["v1", PRINCIPALS], |page: PrincipalList| (page.principals, page.next_cursor)).await
     }
 
-    /// One principal.
+    /// Describes a principal.
     pub async fn principal(&self, name: &str) -> Result<Principal, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PRINCIPALS, name])?).await
     }

@@ -312,7 +312,7 @@ fn parse_url(url: &str) -> Result<Url, ClientError> {
     valid.ok_or_else(|| ClientError::Url { url: without_password(url) })
 }
 
-/// For a text that is no valid address. It may be a database's URL, with a password in its query or one with a `/`.
+/// Removes the password from an invalid address, such as a database URL with a password in its query or with a `/`.
 fn without_password(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let start = rest.rfind('@').map_or(0, |at| at + 1);

@@ -6,7 +6,7 @@ use levada_api::{ErrorCode, Problem};
 pub use levada_tls::HandshakeError as TlsError;
 use thiserror::Error;
 
-/// Most wrong fields of a problem that its text lists.
+/// The maximum number of wrong fields of a problem that its text lists.
 const FIELDS_SHOWN_MAX: usize = 10;
 
 /// Why a request failed.
@@ -15,7 +15,7 @@ pub enum ClientError {
     /// The address is not valid.
     #[error("invalid address {url:?}: expected http:// or https:// with a host, like http://127.0.0.1:8080")]
     Url {
-        /// The address.
+        /// The invalid URL.
         url: String,
     },
     /// The certificates of authorities cannot be read.
@@ -36,10 +36,10 @@ pub enum ClientError {
     /// A name that cannot be part of an address (empty, `.` or `..`), so no request is sent.
     #[error("invalid name {name:?}: expected 1 to 249 characters of a-z A-Z 0-9 . _ - that are not \".\" or \"..\"")]
     Name {
-        /// The name.
+        /// The invalid name.
         name: String,
     },
-    /// There is no connection.
+    /// The client could not connect.
     #[error("cannot connect to {url}: {detail}")]
     Unreachable {
         /// The server's address.
@@ -47,12 +47,12 @@ pub enum ClientError {
         /// The error of the system.
         detail: String,
     },
-    /// There is no secure connection.
+    /// The client could not establish a TLS connection.
     #[error("cannot connect securely to {url}: {reason}")]
     Tls {
         /// The server's address.
         url: String,
-        /// Why not.
+        /// The reason why TLS failed.
         reason: TlsError,
     },
     /// The connection was lost, or the server sent nothing for too long, before the response was complete. The server
@@ -61,15 +61,15 @@ pub enum ClientError {
     Broken {
         /// The server's address.
         url: String,
-        /// What happened.
+        /// A description of the failure.
         detail: String,
     },
     /// The server returned a problem (RFC 9457).
     #[error("{}", describe(.problem))]
     Refused {
-        /// The problem.
+        /// The problem that the server reported.
         problem: Box<Problem>,
-        /// Its `Retry-After`.
+        /// The `Retry-After` header of the response.
         retry_after: Option<Duration>,
     },
     /// A schema registry returned an error, in Confluent's form.
@@ -81,7 +81,7 @@ pub enum ClientError {
         code: u32,
         /// What has failed.
         message: String,
-        /// Its `Retry-After`.
+        /// The `Retry-After` header of the response.
         retry_after: Option<Duration>,
     },
     /// The server redirects to another address. A client that followed would repeat a POST as a GET.
@@ -97,7 +97,7 @@ pub enum ClientError {
     Unexpected {
         /// The server's address.
         url: String,
-        /// The status.
+        /// The HTTP status of the response.
         status: u16,
         /// What is wrong with the response.
         detail: String,

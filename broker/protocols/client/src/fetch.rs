@@ -19,9 +19,9 @@ use crate::{Client, ClientError, Record};
 pub struct FetchQuery {
     /// A number, `earliest`, `latest`, `time:MS` or `tail:N`.
     pub offset: Option<String>,
-    /// Most records to return.
+    /// The maximum number of records to return.
     pub max_records: Option<u64>,
-    /// Most bytes to return. The first record is returned even if it is larger.
+    /// The maximum number of bytes to return. The first record is returned even if it is larger.
     pub max_bytes: Option<u64>,
     /// How long the server waits for a record, in milliseconds.
     pub wait_ms: Option<u64>,

@@ -22,9 +22,9 @@ use crate::{Client, ClientError, Record};
 /// How much a member reads at once. The server has a default for each field.
 #[derive(Clone, Debug, Default)]
 pub struct GroupQuery {
-    /// Most records, of all partitions together.
+    /// The maximum number of records, of all partitions together.
     pub max_records: Option<u64>,
-    /// Most bytes, of all partitions together. The first record is returned even if it is larger.
+    /// The maximum size in bytes, of all partitions together. The first record is returned even if it is larger.
     pub max_bytes: Option<u64>,
     /// How long the server waits for a record or a change of the group, in milliseconds.
     pub wait_ms: Option<u64>,

@@ -42,7 +42,7 @@ impl Client {
         self.pages(&["v1", MODULES], |page: ModuleList| (page.modules, page.next_cursor)).await
     }
 
-    /// One module.
+    /// Describes a module.
     pub async fn module(&self, name: &str) -> Result<Module, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", MODULES, name])?).await
     }

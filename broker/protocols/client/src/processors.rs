@@ -17,23 +17,23 @@ const PROCESSORS: &str = "processors";
 /// Which entries of a processor's state to read. The default is the first page of all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StateQuery {
-    /// Only this group key.
+    /// Selects only this group key.
     pub key: Option<String>,
-    /// Only keys that begin with this text.
+    /// Selects only keys with this prefix.
     pub prefix: Option<String>,
-    /// Only this key and later ones.
+    /// Selects only this key and later ones.
     pub key_from: Option<String>,
-    /// Only keys before this one.
+    /// Selects only keys before this one.
     pub key_to: Option<String>,
-    /// Only windows that start at this time or later.
+    /// Selects only windows that start at this time or later.
     pub from: Option<u64>,
-    /// Only windows that start at this time or earlier.
+    /// Selects only windows that start at this time or earlier.
     pub to: Option<u64>,
-    /// Only open windows, or only closed ones.
+    /// Selects only open windows, or only closed ones.
     pub open: Option<bool>,
     /// `key`, or `largest` for one page with the largest values.
     pub order: Option<&'static str>,
-    /// Most entries of the page.
+    /// The maximum number of entries of the page.
     pub limit: Option<usize>,
     /// `next_cursor` of the page before.
     pub cursor: Option<String>,
@@ -54,7 +54,7 @@ impl Client {
         self.pages(&["v1", PROCESSORS], |page: ProcessorList| (page.processors, page.next_cursor)).await
     }
 
-    /// One processor.
+    /// Describes a processor.
     pub async fn processor(&self, name: &str) -> Result<Processor, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", PROCESSORS, name])?).await
     }

@@ -24,7 +24,7 @@ pub struct ProducerOptions {
     pub batch_records: usize,
     /// A request whose records have about this many bytes is sent at once.
     pub batch_bytes: usize,
-    /// Most requests without a response. Only with 1 do the records keep their order.
+    /// The maximum number of requests without a response. Only with 1 do the records keep their order.
     pub in_flight_max: usize,
     /// When the server acknowledges records.
     pub acks: AcksWord,
@@ -71,7 +71,7 @@ impl Delivery {
     }
 }
 
-/// What a producer has done.
+/// The statistics of a producer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTotals {
     /// Completed requests, without retries.

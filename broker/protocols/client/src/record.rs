@@ -174,9 +174,9 @@ struct HeaderBytes {
 /// A record from the server. Key and value are the stored bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
     /// Milliseconds since 1970.
     pub timestamp: i64,

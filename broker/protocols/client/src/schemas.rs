@@ -18,7 +18,7 @@ pub struct SchemaQuery<'a> {
     pub prefix: &'a str,
     /// Whether softly deleted versions count.
     pub with_deleted: bool,
-    /// Only the latest version of each subject.
+    /// Selects only the latest version of each subject.
     pub latest_only: bool,
 }
 

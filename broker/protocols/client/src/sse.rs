@@ -3,12 +3,12 @@
 
 use levada_model::Unmarked as _;
 
-/// One event.
+/// A server-sent event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SseEvent {
-    /// Its `event:`, by default `message`.
+    /// The `event:` field, by default `message`.
     pub(crate) name: String,
-    /// Its `data:` lines, joined by line breaks. Without data the event only changes the id; browsers do not pass such
+    /// The `data:` lines, joined by line breaks. Without data the event only changes the id; browsers do not pass such
     /// an event to the page.
     pub(crate) data: Option<String>,
     /// The last `id:` of the stream.

@@ -39,7 +39,7 @@ impl Client {
         self.send_for_json(self.request(Method::GET, &["v1", "topic-settings"])?).await
     }
 
-    /// One topic.
+    /// Describes a topic.
     pub async fn topic(&self, name: &str) -> Result<Topic, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", "topics", name])?).await
     }

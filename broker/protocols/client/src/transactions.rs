@@ -29,9 +29,9 @@ pub struct ExecuteTransaction {
 /// A record of a whole transaction.
 #[derive(Clone, Debug, Serialize)]
 pub struct ExecuteRecord {
-    /// The topic.
+    /// The topic to write to.
     pub topic: String,
-    /// The record.
+    /// The record to write.
     #[serde(flatten)]
     pub record: NewRecord,
 }

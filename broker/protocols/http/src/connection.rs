@@ -324,9 +324,9 @@ pub(crate) struct ConnectionInfo {
     remote: IpAddr,
     /// The key of the other end, if it uses the TLS of nodes.
     node_key: Option<Fingerprint>,
-    /// To be kept until the socket is closed.
+    /// The connection's client, which must be kept until the socket is closed.
     pub(crate) client: Arc<Client>,
-    /// The same.
+    /// The connection's permit, which must be kept just as long.
     pub(crate) permit: Arc<ConnectionPermit>,
     /// The phase of the server.
     pub(crate) phase: watch::Receiver<Phase>,

@@ -42,7 +42,7 @@ pub(crate) struct Site {
     pub(crate) is_local: bool,
     /// The origin of `--public-url`.
     pub(crate) public_origin: Option<String>,
-    /// The company login.
+    /// Single sign-on (SSO).
     pub(crate) oidc: Option<Oidc>,
     /// Whether its options have the name of another machine.
     has_foreign_name: bool,

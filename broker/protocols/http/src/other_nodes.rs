@@ -42,7 +42,7 @@ pub(crate) struct ReadStreams(pub(crate) Option<TopicName>);
 
 impl PeerCall for ReadStreams {
     const NAME: &'static str = "read-streams";
-    /// As many as a list may have, and the number of the others.
+    /// The readers that fit in a list, and the number of omitted ones.
     type Response = (Vec<Reader>, u64);
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct ReadQueries(pub(crate) Principal);
 
 impl PeerCall for ReadQueries {
     const NAME: &'static str = "read-queries";
-    /// As many as a list may have, and the number of the others.
+    /// The queries that fit in a list, and the number of omitted ones.
     type Response = (Vec<RunningQuery>, u64);
 }
 

@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 use crate::record_writer::RecordWriter;
 pub(crate) use replays::ReplayTexts;
 
-/// Most text of one read. Each viewer writes a larger one itself, a piece at a time.
+/// The maximum size of one read's text. Each subscriber writes a larger one itself, a piece at a time.
 pub(crate) const READ_TEXT_BYTES_MAX: usize = 4 << 20;
 /// The usual text of a record besides its topic, key, value and headers.
 const RECORD_TEXT_BYTES: usize = 128;
@@ -80,7 +80,7 @@ pub(crate) async fn run_writing<T: Send + 'static>(
 }
 
 impl RecordObjects {
-    /// None if a batch is broken, or the text is too large.
+    /// Serializes the records. Returns `None` if a batch is corrupt, or the text is too large.
     pub(crate) fn write(mut fetched: Fetched, topic: &TopicName, form: ValueForm) -> Option<Self> {
         let headers = fetched.batches.iter().map(|batch| batch.header());
         let count: usize = headers.clone().map(|header| header.record_count as usize).sum();

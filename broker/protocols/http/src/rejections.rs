@@ -8,7 +8,7 @@ use levada_api::{ErrorCode, Problem, RejectedWrites};
 use levada_model::{Timestamp, TopicId, TopicName, ordered};
 use parking_lot::Mutex;
 
-/// Most pairs of a topic and a cause that a node remembers.
+/// The maximum number of pairs of a topic and a cause that a node remembers.
 const ENTRIES_MAX: usize = 1_024;
 const DETAIL_CHARS_MAX: usize = 1_000;
 /// A cause is forgotten so long after its last write.

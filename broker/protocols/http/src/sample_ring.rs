@@ -32,7 +32,7 @@ pub(crate) struct OwnSample {
 #[derive(Clone)]
 pub(crate) struct SampleText {
     pub(crate) time: i64,
-    /// As an event of an event stream.
+    /// The sample as a server-sent event.
     pub(crate) event: Bytes,
     /// The part of the event that is JSON.
     pub(crate) json: Bytes,

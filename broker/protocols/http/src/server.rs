@@ -54,7 +54,7 @@ pub struct Server {
     permits: Arc<Permits>,
     peers: Arc<HttpPeers>,
     accepting: JoinHandle<()>,
-    /// They end when this is dropped.
+    /// The server's tasks, which end when the server is dropped.
     tasks: JoinSet<()>,
 }
 

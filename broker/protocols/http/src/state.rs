@@ -134,7 +134,7 @@ impl AppState {
         self.0.backend.wait().await
     }
 
-    /// It is set before clients get the engine: a node must respond to its peers while it joins them.
+    /// Returns the engine for peers. It is set before clients get it: a node must answer its peers while it joins them.
     pub(crate) fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
         Arc::clone(&self.0.engine_for_peers)
     }
@@ -235,7 +235,7 @@ impl AppState {
         texts
     }
 
-    /// How often an event stream says that it is there.
+    /// The interval of an event stream's heartbeats.
     pub(crate) fn heartbeat(&self) -> Duration {
         self.0.heartbeat
     }
@@ -264,7 +264,7 @@ impl AppState {
         &self.0.unread_responses
     }
 
-    /// From now on the node is not [`ready`](Self::ready).
+    /// Marks the node as not [`ready`](Self::ready).
     pub(crate) fn announce_shutdown(&self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
@@ -292,7 +292,7 @@ impl FromRequestParts<AppState> for EngineCall {
     }
 }
 
-/// Like [`EngineCall`], with the processors.
+/// An extractor like [`EngineCall`], for the processor service.
 pub(crate) struct ProcessorCall(pub(crate) Arc<ProcessorService>, pub(crate) Principal);
 
 impl FromRequestParts<AppState> for ProcessorCall {
@@ -303,7 +303,7 @@ impl FromRequestParts<AppState> for ProcessorCall {
     }
 }
 
-/// Like [`EngineCall`], with the whole backend.
+/// An extractor like [`EngineCall`], for the whole backend.
 pub(crate) struct BackendCall(pub(crate) Backend, pub(crate) Principal);
 
 impl FromRequestParts<AppState> for BackendCall {

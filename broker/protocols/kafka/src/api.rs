@@ -48,7 +48,7 @@ pub(crate) use brokers::has_replacement;
 pub(crate) use nodes::unsupported_version;
 pub(crate) use produce::{BegunProduce, produce};
 
-/// About the memory that one element of a request needs until its response is encoded.
+/// The approximate memory that one element of a request needs until its response is encoded.
 const ELEMENT_BYTES: usize = 256;
 
 /// A running handler.
@@ -57,11 +57,11 @@ type Handler<'a> = Pin<Box<dyn Future<Output = Box<dyn Wire + Send>> + Send + 'a
 /// What a request may wait for. A long wait ends when the client disconnects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// Only for the broker's own work.
+    /// The request waits only for the broker's own work.
     Short,
-    /// For records, or until the engine closes.
+    /// The request waits for records, or until the engine closes.
     ForRecords,
-    /// For the other members of its group. They cannot join during a shutdown.
+    /// The request waits for the other members of its group. They cannot join during a shutdown.
     ForMembers,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Call<'a> {
     pub(crate) who: &'a Principal,
     /// The version of request and response.
     pub(crate) version: i16,
-    /// Empty if the client has none.
+    /// The client id, which is empty if the client has none.
     pub(crate) client_id: String,
     pub(crate) session: &'a Session,
     /// The memory of the records in the response; it is freed when the client has received them.
@@ -38,7 +38,7 @@ pub(crate) struct Call<'a> {
     pub(crate) caught_up: OnceCell<bool>,
 }
 
-/// What the requests of one connection share.
+/// The state that the requests of one connection share.
 pub(crate) struct Session {
     /// The address of the client.
     pub(crate) peer: SocketAddr,

@@ -27,7 +27,7 @@ pub(crate) const API_VERSIONS_KEY: i16 = 18;
 pub struct Api {
     /// Kafka's name for it.
     pub name: &'static str,
-    /// Its number in the header of a request.
+    /// The API key in the header of a request.
     pub key: i16,
     /// The versions that the broker serves.
     pub versions: RangeInclusive<i16>,

@@ -46,8 +46,8 @@ const LINGER: Duration = Duration::from_millis(200);
 const EVICTION_DELAY: Duration = Duration::from_secs(2);
 /// If the checks of a produce take longer than this, they end when the client leaves.
 const PRODUCE_PATIENCE: Duration = Duration::from_secs(1);
-/// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the
-/// log.
+/// The maximum number of warnings about closed connections in a second. The others have the level debug, so that no
+/// client can flood the log.
 const WARNINGS_A_SECOND_MAX: u32 = 10;
 
 pub(crate) struct Shared {
@@ -56,11 +56,11 @@ pub(crate) struct Shared {
     /// Set when the listener accepts no more requests.
     pub(crate) draining: SetOnce<()>,
     engine: Arc<SetOnce<Engine>>,
-    /// For the connections that have logged in. The listener limits all.
+    /// The permits for authenticated connections. The listener limits the total of all connections.
     connections: PermitPool,
     /// The memory of Produce requests without a response.
     produces: ByteBudget,
-    /// That of all other requests. They may wait for minutes, which must not stop producers.
+    /// The memory of all other requests. They may wait for minutes, which must not stop producers.
     other_requests: ByteBudget,
     /// The memory of responses that clients have not read yet. The engine limits that of their records.
     outgoing: ByteBudget,

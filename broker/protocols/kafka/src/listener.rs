@@ -37,7 +37,7 @@ pub struct KafkaListener {
 struct Connections {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
-    /// Those that have sent nothing yet, or have not logged in, by their number.
+    /// The connections that have sent nothing yet, or have not authenticated, by their number.
     silent: Arc<Mutex<BTreeMap<u64, AbortHandle>>>,
     accepted: u64,
     was_full: bool,
@@ -72,7 +72,7 @@ impl KafkaListener {
         self.endpoints()[0].listen
     }
 
-    /// Its metrics, which continue to change.
+    /// Returns the listener's metrics, which continue to change.
     pub fn metrics(&self) -> Registry {
         self.shared.metrics.registry()
     }

@@ -22,7 +22,7 @@ const MECHANISMS: [Mechanism; 4] = [
     Mechanism::OAuthBearer,
     Mechanism::Plain,
 ];
-/// The salts of Kafka's tools have about so many characters of 0-9 a-z.
+/// The salts of Kafka's tools have about this many characters of 0-9 a-z.
 const USUAL_SALT_CHARS: usize = 25;
 
 /// The login of one connection.
@@ -70,7 +70,7 @@ enum Step {
         mechanism: Mechanism,
         is_raw: bool,
     },
-    /// There are no keys if the user is unknown.
+    /// The server has sent its SCRAM challenge. `keys` is `None` if the user is unknown.
     Challenged {
         mechanism: ScramMechanism,
         challenge: Box<ScramChallenge>,

@@ -13,9 +13,9 @@ use thiserror::Error;
 pub struct KafkaOptions {
     /// Where it listens: at least one. All other options apply to them together.
     pub endpoints: Vec<KafkaEndpoint>,
-    /// With it, every client has to use TLS.
+    /// The TLS acceptor. If it is set, every client must use TLS.
     pub tls: Option<Acceptor>,
-    /// Most open connections.
+    /// The maximum number of open connections.
     pub max_connections: usize,
     /// Longest wait for the next piece of a request. The handshake of TLS and the login have this time together.
     pub read_timeout: Duration,

@@ -10,7 +10,7 @@ use thiserror::Error;
 /// Why a message of the client is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SaslError {
-    /// It does not have this form.
+    /// The message does not have this form.
     #[error("invalid SASL message: expected {0}")]
     Malformed(&'static str),
     /// The client wants to act for another user.

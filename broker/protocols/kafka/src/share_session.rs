@@ -34,7 +34,7 @@ pub(crate) struct SessionKey {
 #[derive(Default)]
 pub(crate) struct PartitionChanges {
     pub(crate) added: BTreeSet<TopicPartition>,
-    /// They are removed after the others are added.
+    /// The partitions to remove, after the others are added.
     pub(crate) removed: BTreeSet<TopicPartition>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct PartitionChanges {
 #[derive(Clone)]
 pub(crate) struct ShareSession {
     locks: Arc<MemberLocks>,
-    /// They need not exist: a client names a partition only once, maybe before this node knows its topic.
+    /// The partitions, which need not exist: a client names each only once, maybe before this node knows its topic.
     pub(crate) partitions: Arc<BTreeSet<TopicPartition>>,
     ended: Arc<SetOnce<()>>,
 }

@@ -39,8 +39,7 @@ const FURTHER_WAIT_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupMade {
     pub id: BackupId,
-    /// It has all records of tiered topics that were committed before this time, except in the partitions that are
-    /// behind.
+    /// The backup has all records of tiered topics committed before this time, except in partitions that are behind.
     pub time: Timestamp,
     /// The tiered partitions whose leaders did not upload all these records in time.
     pub behind: Vec<(TopicName, PartitionIndex)>,
@@ -195,7 +194,7 @@ async fn read_saved_ranges(engine: &EngineHandle) -> Vec<SavedRange> {
     saved_ranges
 }
 
-/// What compaction has removed from the partitions that a restore downloads.
+/// Reads what compaction has removed from the partitions that a restore downloads.
 async fn read_removals(engine: &EngineHandle, image: &Image) -> Vec<(TopicId, PartitionIndex, Removal)> {
     let mut reads = Vec::new();
     for topic in image.topics.values().filter(|topic| topic.is_compacted() && image.has_tier(topic.id)) {
@@ -213,7 +212,7 @@ async fn read_removals(engine: &EngineHandle, image: &Image) -> Vec<(TopicId, Pa
     removals
 }
 
-/// None for an empty partition, whose row may never reach the end of its range.
+/// Returns the offset to upload to, or `None` for an empty partition, whose row may never reach the end of its range.
 fn upload_target(&SavedRange { topic, partition, log_start, high_watermark, .. }: &SavedRange) -> Option<UploadTarget> {
     (log_start < high_watermark).then_some(UploadTarget { topic, partition, offset: high_watermark })
 }

@@ -25,9 +25,9 @@ const DESCRIBE_WAIT: Duration = Duration::from_secs(3);
 /// The store, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreDescription {
-    /// Its URL, without the id.
+    /// The URL of the object storage, without the id.
     pub url: String,
-    /// None until the cluster first uses it.
+    /// The store's id; `None` until the cluster first uses the store.
     pub id: Option<StoreId>,
     /// Whether it works.
     pub state: StoreState,

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use crate::format::{Backup, CALLS_MAX};
 use crate::reach::{Content, Needed, Reached, Row, list_topic};
 
-/// Most objects that a check has in memory.
+/// The maximum number of objects that a check has in memory.
 const READS_MAX: usize = 4;
 
 /// The objects of which a check reads all bytes. It always reads manifests, and compares the sizes of the other
@@ -26,7 +26,7 @@ const READS_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
     Sizes,
-    /// Those that a restore downloads: compacted topics, the internal topics of processors, and modules.
+    /// The objects that a restore downloads: compacted topics, the internal topics of processors, and modules.
     Downloads,
     All,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Check<'a> {
     reads: Semaphore,
 }
 
-/// What a check has found.
+/// The findings of a check.
 #[derive(Default)]
 pub(crate) struct Findings {
     /// The number of checked objects.
@@ -249,7 +249,7 @@ struct TopicRows<'a> {
     rows: Vec<Row<'a>>,
 }
 
-/// Sorted by name.
+/// Returns the selected topics with their rows, sorted by name.
 fn select_topics<'a>(images: &[&'a Image], only: Option<&BTreeSet<TopicId>>) -> Vec<TopicRows<'a>> {
     let mut topics = BTreeMap::new();
     for image in images {

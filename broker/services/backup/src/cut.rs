@@ -30,9 +30,9 @@ const KEEP_MARGIN: Duration = Duration::from_secs(90);
 /// A cut whose records the nodes keep, until [`end`](Self::end) or for a limited time.
 pub(crate) struct OpenCut {
     id: Uuid,
-    /// From before the hold.
+    /// The image from before the hold.
     image: Arc<Image>,
-    /// From the time of the hold, before the saved ranges.
+    /// The image from the time of the hold, before the saved ranges.
     held_image: Arc<Image>,
     /// Processors, and states that were kept.
     held: BTreeSet<ProcessorName>,

@@ -146,7 +146,7 @@ impl Fit<'_> {
             && (image.tier(topic, partition).is_none_or(|row| row.end <= end) || !bad.any(is_in_the_way))
     }
 
-    /// None if the processor has not begun in this partition.
+    /// Returns a processor's position in a partition, or `None` if it has not begun there.
     fn position(self, name: &ProcessorName, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
         let Backup { positions, image, .. } = self.backup;
         let group = GroupName::of_processor(name);

@@ -24,29 +24,29 @@ const FORMAT: u32 = 1;
 const HEADER_BYTES_MAX: u64 = 1 << 10;
 /// The largest text of a backup, so that a damaged one cannot take all memory.
 const TEXT_BYTES_MAX: u64 = 1 << 30;
-/// Most calls that one listing, check or sweep makes at the same time.
+/// The maximum number of calls that one listing, check or sweep makes at the same time.
 pub(crate) const CALLS_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(crate) struct Backup {
     pub(crate) id: BackupId,
-    /// It has all records of tiered topics that were committed before this time, except in partitions that are behind.
+    /// The backup has all records of tiered topics committed before this time, except in partitions that are behind.
     pub(crate) time: Timestamp,
     pub(crate) positions: Positions,
-    /// Without secrets.
+    /// The metadata image, without secrets.
     pub(crate) image: Image,
 }
 
 /// How far the partitions and groups were.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Positions {
-    /// By topic id and partition.
+    /// The saved ranges, sorted by topic id and partition.
     #[serde(rename = "marks")]
     pub(crate) saved_ranges: Vec<SavedRange>,
     /// The tiered partitions whose rows may lack records from before the backup's time.
     pub(crate) behind: Vec<(TopicId, PartitionIndex)>,
     pub(crate) groups: Vec<SavedGroup>,
-    /// None without processors, and below the feature level for it.
+    /// The cut; `None` without processors, and below the feature level for cuts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cut: Option<Cut>,
     /// The partitions from which compaction had removed records after the uploads. None below the feature level for it.
@@ -154,7 +154,7 @@ impl Backup {
 }
 
 impl Positions {
-    /// None for a partition that was added after the backup's time.
+    /// Returns a partition's saved range, or `None` if the partition was added after the backup's time.
     pub(crate) fn saved_range(&self, topic: TopicId, partition: PartitionIndex) -> Option<SavedRange> {
         let found = self.saved_ranges.binary_search_by_key(&(topic, partition), |range| (range.topic, range.partition));
         found.ok().map(|index| self.saved_ranges[index])

@@ -138,7 +138,7 @@ impl Health {
         Ok(findings)
     }
 
-    /// With `has_backup`, the findings include the object of the newest backup, and its modules.
+    /// Runs one check. With `has_backup`, the findings include the object of the newest backup, and its modules.
     async fn check_once(
         &self,
         store: &Store,

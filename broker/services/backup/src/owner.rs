@@ -22,7 +22,7 @@ use crate::format::BackupObject;
 /// What a cluster saw when it found that it owns its store.
 pub(crate) struct Ownership {
     pub(crate) objects: Vec<BackupObject>,
-    /// It has all changes from before the listing ended.
+    /// An image with all changes from before the listing ended.
     pub(crate) image: Arc<Image>,
     /// The store in this image.
     pub(crate) own: Arc<StoreImage>,

@@ -28,11 +28,11 @@ pub(crate) struct Needed {
     pub(crate) error: Option<StoreError>,
 }
 
-/// What an object has.
+/// The content of an object.
 #[derive(Clone)]
 pub(crate) enum Content {
     Records(TopicId, PartitionIndex, Entry),
-    /// With the offsets of its row.
+    /// A manifest, with the offsets of its row.
     Manifest(TopicId, PartitionIndex, Range<Offset>),
     Page(TopicId, PartitionIndex, Entry),
     Table,
@@ -67,7 +67,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// Those of some objects, sorted by name, that are in the row's directory.
+    /// Returns the objects in the row's directory. `listed` must be sorted by name.
     pub(crate) fn among(self, listed: &[Listed]) -> &[Listed] {
         let directory = match self {
             Self::Tier(topic, partition, _) => names::tier_directory(topic, partition) + "/",

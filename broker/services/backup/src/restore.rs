@@ -36,9 +36,9 @@ use crate::reach::manifest_facts;
 /// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the
 /// metadata that a failed restore did not finish.
 const HARMLESS_NAMES: [&str; 4] = ["levada.lock", "lost+found", "store", "metadata.redb.new"];
-/// Most partitions that are downloaded at the same time. Each has one object in memory.
+/// The maximum number of partitions that are downloaded at the same time. Each has one object in memory.
 const DOWNLOADS_MAX: usize = 4;
-/// Most backups that are read to find a complete one: those of a day, with the default interval.
+/// The maximum number of backups that are read to find a complete one: those of a day, with the default interval.
 const SEARCHED_BACKUPS_MAX: usize = 150;
 
 /// What to restore, and where.
@@ -63,7 +63,7 @@ pub struct RestoreOptions {
     pub skips_damaged: bool,
 }
 
-/// How far a restore is.
+/// The progress of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreProgress {
     pub step: RestoreStep,
@@ -259,7 +259,7 @@ impl Writer<'_> {
         Ok(run_blocking(move || log.close(start)).await?)
     }
 
-    /// None are left if a bad manifest is skipped, and their footers do not show which they are.
+    /// Lists a partition's objects. The list is empty if a bad manifest is skipped and the footers cannot replace it.
     async fn list_objects(&self, tier: &Tier, download: &Download) -> Result<Vec<Entry>, StoreError> {
         let Some(facts) = manifest_facts(&download.row, self.now) else { return Ok(Vec::new()) };
         match self.unless_skipped(tier.objects(&facts.name).await)? {

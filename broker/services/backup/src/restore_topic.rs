@@ -37,7 +37,7 @@ const REPLICAS_WAIT: Duration = Duration::from_mins(1);
 /// Which topic to restore, and how.
 #[derive(Clone, Debug)]
 pub struct RestoreTopic {
-    /// Its name in the backup.
+    /// The topic's name in the backup.
     pub source: TopicName,
     /// The name of the new topic.
     pub name: TopicName,

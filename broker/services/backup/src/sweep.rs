@@ -21,7 +21,7 @@ use crate::format::{Backup, CALLS_MAX};
 use crate::owner::{Ownership, check_owner, is_before};
 use crate::reach::{Row, list_topic};
 
-/// Most backups that a sweep keeps, whatever their age: the metadata name each one.
+/// The maximum number of backups that a sweep keeps, whatever their age: the metadata name each one.
 pub(crate) const BACKUPS_MAX: usize = 5_000;
 
 /// A sweep whose floor is stored. It needs no tail of a backup: their objects have a version that is not below that of

@@ -65,7 +65,7 @@ impl Credentials {
         Ok(Self { secrets, signature, places, expected: names.join(" or ") })
     }
 
-    /// If a request has a signature, nothing else counts.
+    /// Verifies the sender of a request. If the request has a signature, only the signature counts.
     pub(crate) fn verify(&self, request: &InletRequest, now: Timestamp) -> Result<(), VerifyError> {
         let mut valid = self.secrets.iter().filter(|secret| now < secret.until);
         if let Some(signature) = &self.signature

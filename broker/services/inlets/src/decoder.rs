@@ -42,7 +42,7 @@ pub struct Decoded {
 
 /// The content of a successful response.
 pub struct InletResponse {
-    /// Its Content-Type.
+    /// The Content-Type of the response.
     pub media: String,
     pub body: Bytes,
 }

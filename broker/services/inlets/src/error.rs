@@ -13,7 +13,7 @@ use thiserror::Error;
 pub enum InletError {
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// It does not exist, or the client may not describe its topic.
+    /// The inlet does not exist, or the client may not describe its topic.
     #[error("inlet {0} does not exist")]
     NotFound(InletName),
     /// A field of the document is wrong.
@@ -61,12 +61,12 @@ pub enum VerifyError {
         "the signed time differs by {age_ms} ms from the broker's, and max_age_ms is {age_ms_max}; check both clocks"
     )]
     Age {
-        /// The difference.
+        /// The difference between the signed time and the broker's clock.
         age_ms: u64,
-        /// Its limit.
+        /// The maximum allowed difference.
         age_ms_max: u64,
     },
-    /// None of these places has a valid secret.
+    /// The request has no valid secret in any of these locations.
     #[error("the secret is wrong or missing: expected it in {0}")]
     Secret(String),
 }
@@ -74,10 +74,10 @@ pub enum VerifyError {
 /// Why a decoder has no records for a request.
 #[derive(Debug, Error)]
 pub enum DecodeError {
-    /// It rejects the request, or fails on it. A retry has the same result.
+    /// The decoder rejects the request, or fails on it. A retry has the same result.
     #[error("{0}")]
     Rejected(String),
-    /// It cannot be called now.
+    /// The decoder cannot be called now.
     #[error("the decoder cannot run now: {0}")]
     Unavailable(ModuleCallError),
 }

@@ -10,7 +10,7 @@ use crate::error::InletError;
 
 /// The option of `/values` that keeps the members around the values of a batch.
 pub(crate) const KEEP_MEMBERS: &str = "keep_members";
-/// These options are lists, and a document adds to those of its preset.
+/// The options that are lists, in which a definition adds to the entries of its preset.
 const LIST_OPTIONS: [&str; 2] = ["keep_headers", KEEP_MEMBERS];
 
 /// What only a preset can say about its sender.

@@ -17,19 +17,19 @@ pub struct InletRequest {
     pub url: String,
     /// The path below the inlet, without the first slash.
     pub path: String,
-    /// Its query, without the question mark.
+    /// The query string, without the question mark.
     pub query: String,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-/// Where a request has a text.
+/// The location of a string in a request.
 pub enum Place {
     Header(HeaderName),
     Query(String),
-    /// In a body that is one JSON value.
+    /// A field in a body that is one JSON value.
     Body(JsonPointer),
-    /// In each value that is read from the body.
+    /// A field in each value that is read from the body.
     Value(JsonPointer),
     /// The first of these places that has a text.
     First(Vec<Self>),

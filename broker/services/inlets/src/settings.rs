@@ -18,13 +18,13 @@ use crate::request::{InletRequest, Place};
 const VALUES_POINTER: &str = "values_pointer";
 const KEEP_HEADERS: &str = "keep_headers";
 
-/// What an inlet does with a request.
+/// The settings that say what an inlet does with a request.
 pub struct InletSettings {
-    /// Where the id is.
+    /// The location of the delivery's id.
     pub id: Place,
     /// Whether the document or its preset names that place.
     pub expects_id: bool,
-    /// Where the type of the event is.
+    /// The location of the event type.
     pub event_type: Option<Place>,
     /// The text of each successful response.
     pub response: Option<String>,

@@ -11,12 +11,12 @@ use levada_model::{Counting, TimeReading, TimeUnit, Timestamp};
 use crate::error::{InletError, VerifyError};
 use crate::request::InletRequest;
 
-/// Most fields of a signed form. They are sorted before the sender is known.
+/// The maximum number of fields of a signed form. They are sorted before the sender is known.
 const FIELDS_MAX: usize = 1_000;
-/// For a body that is no form, Twilio signs only the address, and adds this parameter to it.
+/// The parameter that Twilio adds to the URL if the body is not a form. It then signs only the URL.
 const BODY_HASH: &str = "bodySHA256";
 
-/// How the requests of an inlet are signed.
+/// The scheme with which the requests of an inlet are signed.
 pub(crate) struct Signature {
     entry: HeaderEntry,
     algorithm: hmac::Algorithm,

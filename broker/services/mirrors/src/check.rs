@@ -20,7 +20,7 @@ pub(crate) struct Checked {
     pub(crate) findings: Vec<MirrorFinding>,
     /// The tables of the publication, by name.
     pub(crate) tables: Vec<MirrorTable>,
-    /// Those that the mirror does not have yet, with their declarations.
+    /// The tables that the mirror does not have yet, with their declarations.
     pub(crate) new_tables: Vec<(TopicName, Option<Arc<String>>)>,
     /// Tells this server from another one, whatever their addresses are.
     pub(crate) server_started_us: i64,

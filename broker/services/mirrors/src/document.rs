@@ -16,7 +16,7 @@ const PUBLICATION_BYTES_MAX: usize = 63;
 /// A stored document, with the defaults.
 #[derive(Clone, Debug)]
 pub(crate) struct Document {
-    /// With the password, if the mirror has one.
+    /// The database URL, with the password if the mirror has one.
     pub(crate) url: DatabaseUrl,
     pub(crate) publication: String,
     pub(crate) prefix: String,

@@ -76,7 +76,7 @@ pub(crate) fn to_finding(Finding { severity, message, statement }: Finding) -> M
     MirrorFinding { severity, detail: message, statement }
 }
 
-/// A finding that no statement mends.
+/// A finding that no statement fixes.
 pub(crate) fn plain_finding(severity: FindingSeverity, detail: impl Display) -> MirrorFinding {
     MirrorFinding { severity, detail: detail.to_string(), statement: None }
 }

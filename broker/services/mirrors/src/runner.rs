@@ -22,7 +22,7 @@ use crate::task::{Progress, Task};
 
 const RELEASE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 
-/// What all mirrors of a node share.
+/// The state that all mirrors of a node share.
 pub(crate) struct Runners {
     pub(crate) engine: EngineHandle,
     pub(crate) queries: Arc<QueryService>,
@@ -36,7 +36,7 @@ pub(crate) struct Version {
     history: MirrorHistory,
     /// A leader in between has fenced the task.
     leader_epoch: LeaderEpoch,
-    /// For whom it writes, or why it waits.
+    /// The owner for whom the task writes, or the reason why it waits.
     owner: Result<Owner, String>,
 }
 
@@ -44,15 +44,15 @@ pub(crate) struct Version {
 #[derive(Clone)]
 pub(crate) enum Work {
     Task(Arc<Progress>),
-    /// It does not run. The warning is there while its slot may exist.
+    /// The mirror does not run. The warning is set while its slot may exist.
     Idle(Option<MirrorFinding>),
 }
 
-/// None until the first version has its work.
+/// A mirror's current version and work; `None` until the first version has its work.
 pub(crate) type CurrentWork = watch::Sender<Option<(Version, Work)>>;
 
 impl Version {
-    /// None if another node runs the mirror.
+    /// Returns the version that this node should run, or `None` if another node runs the mirror.
     pub(crate) fn here(engine: &EngineHandle, image: &Image, name: &MirrorName) -> Option<Self> {
         let mirror = image.mirrors.get(name)?;
         let (_, leader_epoch) = leader_of(image, mirror).filter(|(leader, _)| *leader == engine.node())?;
@@ -115,7 +115,7 @@ impl Runners {
         (fenced.is_ok(), dropped.err())
     }
 
-    /// Never returns.
+    /// Releases the slot of an idle mirror, with retries. It never returns.
     #[expect(clippy::disallowed_methods, reason = "nothing notifies when the database is back")]
     async fn stay_idle(&self, name: &MirrorName, database: &Database, version: &Version, current: &CurrentWork) {
         let mut backoff = RELEASE_BACKOFF;

@@ -32,11 +32,11 @@ pub struct MirrorService {
     all: Arc<AllRunners>,
 }
 
-/// None after the engine was closed.
+/// The runners by mirror; `None` after the engine was closed.
 type AllRunners = Mutex<Option<BTreeMap<MirrorName, Runner>>>;
 
 struct Runner {
-    /// None: it ends.
+    /// The version to run; `None` stops the runner.
     wanted: watch::Sender<Option<Version>>,
     current: CurrentWork,
     handle: JoinHandle<()>,
@@ -108,7 +108,7 @@ impl MirrorService {
         leader_of(&image, image.mirrors.get(name)?).map(|(leader, _)| leader)
     }
 
-    /// None if another node runs the mirror.
+    /// Returns a mirror's status, or `None` if another node runs the mirror.
     fn status_here(&self, name: &MirrorName) -> Option<MirrorStatus> {
         let engine = &self.runners.engine;
         let image = engine.image();

@@ -57,7 +57,7 @@ pub(crate) struct Task {
     context: MirrorContext,
     progress: Arc<Progress>,
     lessons: Lessons,
-    /// Of the running attempt. Both outlive its work, which may be dropped at any moment.
+    /// The running attempt's writer. It and `catalog` outlive the attempt's future, which may be dropped at any moment.
     writer: Option<Writer>,
     catalog: Option<Arc<Catalog>>,
 }

@@ -28,13 +28,13 @@ const FIRST_COMMIT_WAIT: Duration = Duration::from_secs(5);
 pub struct LoadedTable {
     /// The URL of the metadata file.
     pub metadata_location: String,
-    /// Its content, which is a JSON object.
+    /// The content of the metadata file, which is a JSON object.
     pub metadata: Bytes,
 }
 
 impl TableService {
-    /// None if the topic has no table. It checks no permission, and uses the marks that this node knows: call it after
-    /// the topic was described. `health` is what the checks of the store have found.
+    /// Returns the status of a topic's table, if it has one. It checks no permission, and uses the marks that this node
+    /// knows: call it after the topic was described. `health` is the result of the object storage checks.
     #[boxed]
     pub async fn table_status(&self, name: &TopicName, health: &StoreHealth) -> Option<IcebergTable> {
         let image = self.engine.image();
@@ -106,7 +106,7 @@ impl TableService {
         }
     }
 
-    /// Without the error and the warning.
+    /// Returns a table's status, without the error and the warning.
     fn status(&self, image: &Image, topic: &TopicImage) -> IcebergTable {
         let commit = image.table(topic.id).and_then(|row| row.commit.as_ref());
         let open = self.engine.topic_by_id(topic.id);
@@ -122,8 +122,8 @@ impl TableService {
         }
     }
 
-    /// None until the table has a commit at this location. An engine would look for the files of an earlier one in the
-    /// old store.
+    /// Loads a table's metadata. Returns `None` until the table has a commit at this location, because an engine would
+    /// look for the files of an earlier commit in the old store.
     async fn load(&self, who: &Principal, image: &Image, topic: TopicId) -> Result<Option<LoadedTable>, StoreError> {
         let Some((folder, path)) = self.metadata_file(image, topic) else { return Ok(None) };
         let key = folder.key(&path);
@@ -153,7 +153,7 @@ impl TableService {
         }
     }
 
-    /// None if the node of the task does not answer. The error says so.
+    /// Asks the task for its warning. Returns `None` if its node does not answer, which the table's error reports.
     async fn ask_warning(&self, image: &Image, topic: &TopicImage) -> Option<String> {
         let follows_subject = topic.config.get("iceberg.columns").is_some_and(|value| value == "subject");
         match topic.partitions[0].live_leader(&image.nodes) {

@@ -19,7 +19,7 @@ const STEP_BYTES: usize = 4 << 20;
 const FULL_BYTES: usize = 84 << 20;
 /// What is reserved for an offset, before its size is known.
 const OFFSET_BYTES: usize = 1 << 10;
-/// The size of the file is checked after so many bytes of records.
+/// The size of the file is checked after this many bytes of records.
 const CHECK_BYTES: usize = 64 << 10;
 /// What a row needs beside its key, value and headers.
 const ROW_BYTES: usize = 64;
@@ -28,11 +28,11 @@ const ROW_BYTES: usize = 64;
 pub(crate) struct DataFile {
     pub(crate) writer: DataWriter,
     pub(crate) positions: Positions,
-    /// None if the values of the topic have no schemas.
+    /// The decoder; `None` if the values of the topic have no schemas.
     decoder: Option<Decoder>,
     /// The last decoded value.
     text: Vec<u8>,
-    /// It also covers the merge of small files. Keep it until the files are in the store.
+    /// The reserved memory, which also covers the merge of small files. Keep it until the files are uploaded.
     pub(crate) memory: Reservation,
     /// The part of `memory` for the writer.
     allowed_bytes: usize,
@@ -42,7 +42,7 @@ pub(crate) struct DataFile {
 }
 
 impl DataFile {
-    /// Waits for the memory to write about so many offsets, and to merge the small files of the table.
+    /// Waits for the memory to write about this many offsets, and to merge the small files of the table.
     pub(crate) async fn begin(
         table: &Table,
         positions: Positions,

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// Why the catalog has no answer.
 #[derive(Debug, Error)]
 pub enum CatalogError {
-    /// Not allowed.
+    /// The client lacks a permission.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// There is no such topic, or it has no table.

@@ -17,7 +17,7 @@ use crate::error::TaskError;
 
 /// The folder of the metadata files, whose names the row has.
 const METADATA: &str = "metadata/";
-/// Most GETs of one table at the same time.
+/// The maximum number of GETs of one table at the same time.
 const GETS_MAX: usize = 16;
 /// How often a task makes a call before it gives up its commit, which costs all its work.
 const TRIES_MAX: u32 = 3;
@@ -25,7 +25,7 @@ const TRIES_MAX: u32 = 3;
 pub(crate) struct Folder {
     pub(crate) store: Store,
     directory: String,
-    /// For whom the table is written.
+    /// The principal for whom the table is written.
     pub(crate) owner: Principal,
 }
 
@@ -126,7 +126,7 @@ pub async fn without_objects(
 }
 
 impl Folder {
-    /// None while the cluster has no store.
+    /// Returns the folder of a topic's table, or `None` while the cluster has no object storage.
     pub(crate) fn find(engine: &EngineHandle, image: &Image, topic: TopicId) -> Option<Self> {
         let folder = Self::new(engine.store()?.root.store(image.store.as_ref()?.id), topic);
         Some(match image.table_owner(topic) {

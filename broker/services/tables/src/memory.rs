@@ -19,7 +19,7 @@ impl Memory {
         Self(Arc::new(Semaphore::new(MemoryBudget::Tables.bytes())))
     }
 
-    /// Waits for so many bytes, at most the whole budget. Tables get them in the order of their calls.
+    /// Waits for this many bytes, at most the whole budget. Tables get them in the order of their calls.
     pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
         let permit = self.0.clone().acquire_many_owned(permits(bytes)).await;
         Reservation(permit.expect("the semaphore is never closed"))

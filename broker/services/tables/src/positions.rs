@@ -15,7 +15,7 @@ use crate::error::TaskError;
 /// The positions that the next commit will have.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Positions {
-    /// By number, for all partitions that the topic ever had.
+    /// The positions in all partitions that the topic ever had, by partition number.
     pub(crate) all: Vec<TablePosition>,
     /// The offsets that were gone before the table read them, since it was turned on.
     pub(crate) skipped: u64,
@@ -29,7 +29,7 @@ pub(crate) struct Readable {
 }
 
 impl Positions {
-    /// Those of a commit. A partition that was added later begins at its first offset.
+    /// Returns the positions of a commit. A partition that was added later begins at its first offset.
     pub(crate) fn new(topic: &TopicImage, commit: Option<&TableCommit>) -> Self {
         let mut all = commit.map_or(Vec::new(), |commit| commit.positions.clone());
         for (number, row) in (0..).zip(&topic.partitions).skip(all.len()) {

@@ -73,7 +73,7 @@ impl<'a> Reads<'a> {
 }
 
 impl Source {
-    /// None if this commit gets no more of the partition.
+    /// Reads the next records. Returns `None` if this commit gets no more of the partition.
     async fn read(&mut self, engine: &EngineHandle, topic: &Topic) -> Result<Option<Fetched>, FetchError> {
         while self.at.next < self.end {
             match engine.read(topic, &self.partition, self.at.next, usize::MAX, limits::READ_BYTES_DEFAULT).await {

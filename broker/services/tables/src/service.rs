@@ -23,7 +23,7 @@ use crate::task::{Shown, Task};
 pub struct TableService {
     pub(crate) engine: EngineHandle,
     pub(crate) memory: Memory,
-    /// None after the engine was closed.
+    /// The running tasks; `None` after the engine was closed.
     pub(crate) running: Mutex<Option<BTreeMap<TopicId, Running>>>,
     /// The topics that `running` matches.
     followed: Mutex<Topics>,

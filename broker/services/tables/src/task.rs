@@ -53,13 +53,13 @@ pub(crate) struct Task {
     config: Option<((u64, bool), Arc<TableConfig>)>,
     /// `schema.decode` in that version.
     decoded: DecodedSchemas,
-    /// With `iceberg.columns=subject`: the schemas of the subject's versions, and the columns for them and for
-    /// `config`.
+    /// The schemas of the subject's versions, and the columns for them and for `config`. Only `iceberg.columns=subject`
+    /// sets it.
     columns: Option<(Vec<SchemaId>, TableColumns)>,
     opened: Option<Opened>,
     /// When the last commit began that took all records that could be read. None while records are left.
     caught_up_at: Option<Instant>,
-    /// So many offsets would fill a file, if they are like those of the last one.
+    /// The number of offsets that would fill a file, estimated from the last file.
     file_offsets: u64,
     /// Where the next commit begins to read, so that all partitions advance if the table is behind.
     first_partition: PartitionIndex,
@@ -87,7 +87,7 @@ struct Opened {
     has_hint: bool,
 }
 
-/// What one turn works with. The topic's image, its settings and the row are from one image.
+/// The inputs of one round. The topic's image, its settings and the row are from one image.
 struct Turn {
     began: Instant,
     image: Arc<TopicImage>,
@@ -176,7 +176,7 @@ impl Task {
         Ok(if has_committed { Duration::ZERO } else { interval.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL) })
     }
 
-    /// None if the topic is not open yet, has no table any more, or gets the rows of a rebuild.
+    /// Begins a round. Returns `None` if the topic is not open yet, has no table any more, or is being rebuilt.
     async fn begin_turn(&mut self) -> Result<Option<Turn>, TaskError> {
         if self.engine.image().store.is_none() {
             self.engine.use_store().await.map_err(TaskError::Node)?;

@@ -134,7 +134,7 @@ impl WebhookService {
         Err(WebhookError::NotFound(queue.clone()))
     }
 
-    /// It asks as the broker, because a description leaves out the topics that its caller may not see.
+    /// Returns a queue's topic. It asks as the broker, because a description omits topics that its caller may not see.
     async fn topic_of(&self, queue: &GroupName) -> Result<TopicName, QueueError> {
         let topic = self.senders.engine.queues().describe(&Principal::broker(), queue).await?.topic;
         topic.and_then(|topic| TopicName::new(&topic).ok()).ok_or_else(|| {
@@ -142,7 +142,7 @@ impl WebhookService {
         })
     }
 
-    /// If no sender answers, that is the error.
+    /// Returns the sender's last error. If no sender answers, that is the error.
     async fn last_error(&self, queue: &GroupName) -> Option<WebhookFailure> {
         let engine = &self.senders.engine;
         let reason = match engine.queue_coordinator(queue) {

@@ -34,7 +34,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a refusal in TLS explains a closed connection. It is longer than the backoff between two requests.
 const REFUSAL_KNOWN_FOR: Duration = Duration::from_mins(5);
-/// Most headers of a response. A response with more is a failure, whatever its status.
+/// The maximum number of headers of a response. A response with more is a failure, whatever its status.
 const HEADERS_MAX: usize = 1_000;
 
 /// Where the requests of one webhook go. Simulated tests have their own.
@@ -46,7 +46,7 @@ pub(crate) trait Endpoint: Send + Sync {
 /// Creates an endpoint, or says why it cannot be called. It may block.
 pub(crate) type OpenEndpoint = fn(EndpointOptions) -> Result<Box<dyn Endpoint>, String>;
 
-/// What an endpoint is made from.
+/// The options from which an endpoint is built.
 pub(crate) struct EndpointOptions {
     pub(crate) url: Url,
     pub(crate) timeout: Duration,
@@ -128,9 +128,9 @@ pub(crate) fn check_url(allowed: &AllowList, responses: Responses, url: &Url) ->
 }
 
 impl HttpEndpoint {
-    /// In TLS 1.3 a server refuses a client only after the client has finished its handshake (RFC 8446, 4.4.2.4). The
-    /// library then reports a failed request, although the server has read none. While it writes a large body, it can
-    /// even miss the server's alert.
+    /// Classifies a failed request. In TLS 1.3 a server refuses a client only after the client's handshake (RFC 8446,
+    /// 4.4.2.4). The library then reports a failed request, although the server has read none. While it writes a large
+    /// body, it can even miss the server's alert.
     fn result_of(&self, error: reqwest::Error) -> PostResult {
         let handshake = HandshakeError::find(&error);
         let mut refused_at = self.refused_at.lock();

@@ -37,7 +37,7 @@ const DEFERRAL_MS: u64 = 1_000;
 /// The waits while the coordinator cannot store an acknowledgement.
 const ACKNOWLEDGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// What all deliveries for one version of a webhook share.
+/// The state that all deliveries for one version of a webhook share.
 pub(crate) struct DeliveryContext {
     pub(crate) engine: EngineHandle,
     pub(crate) queue: GroupName,
@@ -48,7 +48,7 @@ pub(crate) struct DeliveryContext {
     pub(crate) replies: Option<ReplyWriter>,
     /// The `concurrency` of the webhook.
     pub(crate) turns: Arc<Semaphore>,
-    /// Its share of the node's memory for webhooks.
+    /// This webhook's share of the node's memory for webhooks.
     pub(crate) memory: ByteBudget,
     /// The node's requests, and whose share of them the webhook uses.
     pub(crate) requests: (PermitPool, Principal),
@@ -254,8 +254,8 @@ impl DeliveryContext {
         self.status.changed.notify_waiters();
     }
 
-    /// None until this node knows the epoch of the record. Only then does it know whether an unclean election began
-    /// that epoch.
+    /// Returns a record's event, or `None` until this node knows the record's epoch. Only then does it know whether an
+    /// unclean election began that epoch.
     async fn event_of(&self, record: &LockedRecord) -> Option<Event> {
         let LockedRecord { topic, ref stored, leader_epoch, receipt: QueueReceipt { partition, .. }, .. } = *record;
         let row = self.engine.image().topics.by_id(topic)?.1.partitions.get(partition.0 as usize)?.clone();
@@ -317,7 +317,7 @@ impl DeliveryContext {
         }
     }
 
-    /// It reads the limit each time, because the settings of a queue change without a notification.
+    /// Checks the delivery limit. It reads the limit each time, because queue settings change without a notification.
     async fn is_last_delivery(&self, receipt: QueueReceipt) -> bool {
         let Ok(queue) = self.engine.queues().describe(&Principal::broker(), &self.queue).await else { return false };
         let limit = queue.config.get("share.delivery.count.limit").and_then(Value::as_u64);
@@ -354,8 +354,8 @@ impl DeliveryContext {
         failure.map_or(Ok(result), Err)
     }
 
-    /// Never returns. A delivery continues after its lock is lost, since an accept counts until the record is delivered
-    /// again.
+    /// Renews a record's lock, and never returns. A delivery continues after its lock is lost, since an accept counts
+    /// until the record is delivered again.
     #[expect(clippy::disallowed_methods, reason = "a renewal is due at intervals")]
     async fn keep_lock(&self, receipt: QueueReceipt) -> Outcome {
         loop {
@@ -382,7 +382,7 @@ pub(crate) async fn acknowledge(engine: &EngineHandle, queue: &GroupName, reques
     }
 }
 
-/// From -20 to 20, so that records that failed together do not return together.
+/// Returns a random number from -20 to 20, so that records that failed together are not retried together.
 fn jitter_percent() -> i8 {
     i8::try_from(random_id().as_u128() % 41).expect("it is below 41") - 20
 }

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use levada_log::RecordRef;
 use levada_model::{GroupName, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
-/// What tells a record from all others.
+/// The identity of a record, which distinguishes it from all others.
 pub(crate) struct Event {
     pub(crate) topic: TopicId,
     pub(crate) partition: PartitionIndex,

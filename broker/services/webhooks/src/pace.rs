@@ -10,7 +10,7 @@ use levada_engine::QueueScope;
 use levada_model::Backoff;
 use tokio::time::Instant;
 
-/// After so many failures in a row, a lane delivers single records.
+/// The number of consecutive failures after which a lane delivers single records.
 const TOLERANCE_MIN: u64 = 5;
 /// The same for an endpoint that has often worked after such failures, because most of its records are bad.
 const TOLERANCE_MAX: u64 = 100;
@@ -41,10 +41,10 @@ pub(crate) struct Pace {
     doubts_records: bool,
 }
 
-/// What a delivery has shown about the endpoint.
+/// The state of the endpoint, as one delivery has shown it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// It has accepted the record, or has said that the record is wrong.
+    /// The endpoint has accepted the record, or has said that the record is wrong.
     Works,
     /// The endpoint or the record is the cause of a failure.
     Doubtful,
@@ -61,7 +61,7 @@ pub(crate) enum Finding {
 pub(crate) enum Wait {
     RetryAfter(Instant),
     Backoff(Instant),
-    /// For the end of its single request.
+    /// The lane waits for the end of its single request.
     Response,
 }
 
@@ -72,7 +72,7 @@ struct LanePace {
     running: usize,
     backoff: Backoff,
     backoff_end: Option<Instant>,
-    /// From `Retry-After`. The success of another request does not change it.
+    /// The time that `Retry-After` names. The success of another request does not change it.
     retry_at: Option<Instant>,
 }
 

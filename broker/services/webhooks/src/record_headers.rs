@@ -22,7 +22,7 @@ pub(crate) fn add_trace(record: &Record, headers: &mut HeaderMap) {
     }
 }
 
-/// From the Kafka binding of a CloudEvent to its HTTP binding, for a request whose body is the value.
+/// Converts a CloudEvent's headers from the Kafka binding to the HTTP binding, for a request whose body is the value.
 pub(crate) fn add_cloud_event(record: &Record, headers: &mut HeaderMap) {
     let content_type = find(record, "content-type").or_else(|| find(record, "ce_datacontenttype"));
     let is_structured = content_type.is_some_and(|media_type| media_type.starts_with(b"application/cloudevents"));

@@ -117,7 +117,7 @@ impl Failure {
         Self { reason, kind: FailureKind::Refused, retry_after: None }
     }
 
-    /// None for a success.
+    /// Returns the failure that a result means, or `None` for a success.
     pub(crate) fn of_result(result: &PostResult, now: Timestamp) -> Option<Self> {
         let (status, retry_after) = match result {
             PostResult::Body(..) => return None,

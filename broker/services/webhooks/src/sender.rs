@@ -27,14 +27,14 @@ use crate::replies::ReplyWriter;
 use crate::request::RequestForm;
 use crate::status::SharedStatus;
 
-/// Most threads of a node that wait for DNS. The engine needs the others.
+/// The maximum number of threads of a node that wait for DNS. The engine needs the others.
 const LOOKUPS_MAX: usize = 64;
 /// The records of all webhooks of a node get this part (1/N) of the memory for reads, and leave the rest to clients.
 const READS_PART: usize = 2;
 /// The waits while the sender cannot run.
 const STOP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
-/// What all senders of a node share.
+/// The state that all senders of a node share.
 pub(crate) struct Senders {
     pub(crate) engine: EngineHandle,
     pub(crate) allowed: AllowedAddresses,
@@ -135,7 +135,7 @@ impl Sender<'_> {
         self.intakes.iter_mut().for_each(|intake| intake.end_receive(&self.node.engine, self.queue));
     }
 
-    /// It takes `&mut self` because a sender is not `Sync`.
+    /// Builds the context for deliveries. It takes `&mut self` because a sender is not `Sync`.
     async fn prepare(&mut self) -> Result<DeliveryContext, String> {
         let Self { node, queue, webhook, status, turns, .. } = self;
         let engine = &node.engine;

@@ -33,12 +33,12 @@ pub struct WebhookService {
     tasks: Arc<Tasks>,
 }
 
-/// None after the engine was closed.
+/// The tasks by queue; `None` after the engine was closed.
 type Tasks = Mutex<Option<BTreeMap<GroupName, Task>>>;
 
 /// Runs the versions of a queue's webhook, one after the other.
 struct Task {
-    /// None: the task ends after its open requests.
+    /// The webhook to run; `None` ends the task after its open requests.
     wanted: watch::Sender<Option<Arc<WebhookImage>>>,
     status: Arc<SharedStatus>,
     handle: JoinHandle<()>,

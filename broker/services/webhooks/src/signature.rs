@@ -19,7 +19,7 @@ pub(crate) fn new_secret() -> Secret {
     Secret::new(format!("{SECRET_PREFIX}{}", STANDARD.encode(key)))
 }
 
-/// None if the secret does not follow [`SECRET_RULE`].
+/// Returns the signing key of a secret, or `None` if the secret does not follow [`SECRET_RULE`].
 pub(crate) fn key_of(secret: &Secret) -> Option<hmac::Key> {
     let key = STANDARD.decode(secret.expose().strip_prefix(SECRET_PREFIX)?).ok()?;
     KEY_BYTES.contains(&key.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &key))

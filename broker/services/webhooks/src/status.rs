@@ -22,7 +22,7 @@ pub struct WebhookStats {
     pub queue: GroupName,
     /// All requests, also those that got no connection.
     pub requests: u64,
-    /// Those without a 2xx response, or with one that is too large for a reply.
+    /// The number of requests without a 2xx response, or with one that is too large for a reply.
     pub failures: u64,
     /// The failures since the last success. It also counts the attempts to run while the sender cannot, such as without
     /// a permission.
@@ -46,7 +46,7 @@ pub(crate) struct Status {
     pub(crate) failed_in_a_row: u64,
     /// How often in a row the sender could not ask for records.
     pub(crate) stops_in_a_row: u64,
-    /// For each lane.
+    /// The shortage of each lane.
     pub(crate) shortages: [Option<Shortage>; 2],
     last_error: Option<(Timestamp, String)>,
     logged_at: Option<Timestamp>,
@@ -60,7 +60,7 @@ pub(crate) enum Shortage {
     /// The owner's quota of bytes in, for replies.
     ReplyQuota(Instant),
     Memory,
-    /// It has all its requests open since this time, and the time-out ends one by `end`.
+    /// The lane has had all its requests open since `since`, and the timeout ends one by `end`.
     Requests {
         since: Instant,
         end: Instant,
@@ -130,7 +130,7 @@ impl OwnWorker for SharedStatus {
 }
 
 impl Status {
-    /// For a new version of the webhook, which may have removed the cause of the failures.
+    /// Resets the failure state for a new version of the webhook, which may have removed the cause.
     pub(crate) fn restart(&mut self) {
         self.pace = Pace::default();
         self.failed_in_a_row = 0;

@@ -59,7 +59,7 @@ type Rule = Box<dyn FnMut(&Post) -> (Duration, PostResult) + Send>;
 #[derive(Default)]
 struct ReceiverState {
     posts: Vec<Post>,
-    /// None: 200 at once.
+    /// The rule for responses. Without one, the receiver returns 200 at once.
     rule: Option<Rule>,
     open: usize,
     open_max: usize,

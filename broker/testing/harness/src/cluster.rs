@@ -45,7 +45,7 @@ struct Machine<N> {
     /// The id of the last process that became ready.
     id: Option<NodeId>,
     pause: Vec<RuleId>,
-    /// It counts if the options have a join secret.
+    /// The node's join secret, which counts only if the options have one.
     join_secret: u32,
 }
 
@@ -128,7 +128,7 @@ impl<N: OpenNode> ClusterOf<N> {
         self.try_restart(node).await.unwrap_or_else(|error| panic!("node {node} did not start: {error}"));
     }
 
-    /// As [`restart`](Self::restart). The error is the message with which the node failed, or what it still waits for.
+    /// Restarts like [`restart`](Self::restart). The error says why the node failed, or what it still waits for.
     pub async fn try_restart(&self, node: u32) -> Result<(), String> {
         let started = timeout(PATIENCE, self.launch(node)).await;
         let result = started
@@ -159,7 +159,7 @@ impl<N: OpenNode> ClusterOf<N> {
         })
     }
 
-    /// Like kill -9: what was written stays, synced or not.
+    /// Kills a node like `kill -9`: what was written stays, with or without fsync.
     pub fn kill(&self, node: u32) {
         self.end(node, "kill", self.disk(node).restart());
     }
@@ -169,7 +169,7 @@ impl<N: OpenNode> ClusterOf<N> {
         self.end(node, "power cut", self.disk(node).crash(&CrashPlan::all_lost()));
     }
 
-    /// Of what was not synced, random parts are lost or torn.
+    /// Cuts a node's power. Random parts of the data without fsync are lost or torn.
     pub fn tearing_power_cut(&self, node: u32) {
         self.end(node, "power cut", self.disk(node).crash(&CrashPlan::seeded(random_seed(), 512)));
     }
@@ -189,7 +189,7 @@ impl<N: OpenNode> ClusterOf<N> {
         self.with(node, |machine| machine.join_secret = secret);
     }
 
-    /// Like SIGTERM.
+    /// Stops a node cleanly, like SIGTERM.
     pub async fn stop(&self, node: u32) {
         tracing::info!(target: "sim", node, "stop");
         self.node(node).close().await.expect("the disk works");

@@ -80,19 +80,19 @@ impl Gate {
         Self { inner: Arc::new(inner), shared: Arc::default() }
     }
 
-    /// From now on syncs of records wait.
+    /// Blocks fsyncs of records from now on.
     pub fn shut(&self) {
         self.shared.state.lock().shut = true;
     }
 
-    /// From now on syncs of records wait, but only in logs below a folder of this name.
+    /// Blocks fsyncs of records from now on, but only in logs below a folder of this name.
     pub fn shut_within(&self, folder: &str) {
         let mut state = self.shared.state.lock();
         (state.shut, state.shut_within) = (true, Some(folder.to_owned()));
         self.shared.changed.notify_all();
     }
 
-    /// From now on syncs of a compaction's new segments wait.
+    /// Blocks fsyncs of a compaction's new segments from now on.
     pub fn shut_for_copies(&self) {
         self.shared.state.lock().shut_for_copies = true;
     }
@@ -102,7 +102,7 @@ impl Gate {
         self.shared.state.lock().shut_for_swaps = true;
     }
 
-    /// From now on reads of log files wait.
+    /// Blocks reads of log files from now on.
     pub fn shut_for_reads(&self) {
         self.shared.state.lock().shut_for_reads = true;
     }
@@ -132,7 +132,7 @@ impl Gate {
         self.shared.changed.notify_all();
     }
 
-    /// From now on writes of segments panic, like a bug in the broker.
+    /// Makes writes of segments panic from now on, like a bug in the broker.
     pub fn break_writes(&self) {
         self.shared.state.lock().broken = true;
     }

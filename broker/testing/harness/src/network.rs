@@ -85,7 +85,7 @@ struct State<N> {
     noise: Noise,
     next_rule: u64,
     processes: BTreeMap<u32, Arc<WatchedValue<ProcessState<N>>>>,
-    /// Of the last process of each node, if it has TLS.
+    /// The keys of each node's last process, if it has TLS.
     keys: BTreeMap<u32, Option<Arc<Keys>>>,
     counts: BTreeMap<&'static str, u64>,
     /// A digest of each message with its time.

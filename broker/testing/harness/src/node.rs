@@ -27,14 +27,14 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// On a simulated disk.
+    /// Creates a bench on a simulated disk.
     pub fn sim() -> (Self, SimStorage) {
         let clock = Arc::new(ManualClock::at(START));
         let disk = SimStorage::new(clock.clone());
         (Self { clock, storage: Arc::new(disk.clone()), data_dir: "data".into(), is_gated: false }, disk)
     }
 
-    /// On any disk.
+    /// Creates a bench on any disk.
     pub fn on(storage: impl Storage, data_dir: impl Into<PathBuf>) -> Self {
         Self {
             clock: Arc::new(ManualClock::at(START)),
@@ -97,13 +97,13 @@ impl Node {
         STATE_LIMITS.set(Some((bytes, standby_log_bytes)));
     }
 
-    /// With this much memory for the state of processors.
+    /// Opens a node with this much memory for the state of processors.
     pub fn open_with_memory(options: EngineOptions, bytes: u64) -> Result<Self, OpenError> {
         let (engine, processors) = Engine::open_with(options, |engine| ProcessorService::new(engine, bytes))?;
         Ok(Self { processors, engine })
     }
 
-    /// The same with standbys for each change log above `standby_log_bytes`.
+    /// The same with standbys for each changelog above `standby_log_bytes`.
     pub fn open_with_limits(options: EngineOptions, bytes: u64, standby_log_bytes: u64) -> Result<Self, OpenError> {
         let (engine, processors) = Engine::open_with(options, |engine| {
             ProcessorService::with_options(

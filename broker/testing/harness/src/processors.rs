@@ -16,7 +16,7 @@ pub fn called(text: &str) -> ProcessorName {
     ProcessorName::new(text).expect("a processor's name")
 }
 
-/// From topic `in` to topic `out`.
+/// Returns the spec of a processor from topic `in` to topic `out`.
 pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
     ProcessorSpec {
         sources: vec![from("in", StartPosition::Earliest)],

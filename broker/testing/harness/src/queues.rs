@@ -138,7 +138,7 @@ pub fn extending(jobs: &[Job], lock_ms: Option<u64>) -> Acknowledge {
     Acknowledge { extend: receipts(jobs), lock_ms, ..Acknowledge::default() }
 }
 
-/// With the reason `wrong`.
+/// Returns an acknowledgement that rejects the jobs with the reason `wrong`.
 pub fn rejecting(jobs: &[Job]) -> Acknowledge {
     Acknowledge { reject: receipts(jobs), reason: Some("wrong".to_owned()), ..Acknowledge::default() }
 }
@@ -147,7 +147,7 @@ pub fn receipts(jobs: &[Job]) -> Vec<QueueReceipt> {
     jobs.iter().map(|job| job.receipt).collect()
 }
 
-/// Also checks that each record has its receipt.
+/// Returns the received jobs, and checks that each record has its receipt.
 pub fn jobs(received: &Received) -> Vec<Job> {
     let mut jobs = Vec::new();
     for part in &received.parts {

@@ -22,9 +22,9 @@ pub struct Wait {
 /// The pauses between the checks of a condition.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// Only yields: for a state that passes quickly, or while a paused clock must not move.
+    /// The wait only yields. Use it for a state that passes quickly, or while a paused clock must not move.
     Busy,
-    /// Always the same pause.
+    /// The wait always pauses for this time.
     Every(Duration),
     /// The first pause, plus the time since the start divided by `divisor`: for long work, or for expensive checks.
     Slowing {
@@ -98,7 +98,7 @@ impl Wait {
         }
     }
 
-    /// Like [`until`](Self::until), but blocks the thread.
+    /// Waits like [`until`](Self::until), but blocks the thread.
     #[track_caller]
     #[expect(clippy::disallowed_methods, reason = "a pause between two checks of a condition")]
     pub fn block_until(self, what: &str, mut is_true: impl FnMut() -> bool) {

@@ -27,7 +27,7 @@ pub struct TransactionNumber(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value {
     pub transaction: TransactionNumber,
-    /// From 0, in the order of sending.
+    /// The number within the transaction, from 0, in the order of sending.
     pub number: u32,
 }
 
@@ -35,7 +35,7 @@ pub struct Value {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partition {
     pub topic: TopicName,
-    /// Its index in the topic.
+    /// The partition's index in the topic.
     pub index: PartitionIndex,
 }
 
@@ -93,7 +93,7 @@ pub struct OffsetFetch {
 pub enum Event {
     /// A producer requested to start.
     StartAsked(Life),
-    /// It has started: earlier lives are fenced, and their open transactions are aborted.
+    /// The producer has started: earlier lives are fenced, and their open transactions are aborted.
     Started(Life),
     Begun(TransactionNumber, Option<Life>),
     /// A request sent records to a partition. The same event again is a retry.
@@ -108,7 +108,7 @@ pub enum Event {
     OffsetAdded(TransactionNumber, GroupName, Partition, Offset),
     /// A request to end a transaction.
     EndAsked(TransactionNumber, TransactionOutcome),
-    /// It has ended, and readers can see the outcome.
+    /// The transaction has ended, and readers can see the outcome.
     Ended(TransactionNumber, TransactionOutcome),
     /// A reader got a response.
     Read(Read),

@@ -50,7 +50,7 @@ pub enum Rule {
 /// A guarantee that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The guarantee.
+    /// The violated guarantee.
     pub rule: Rule,
     /// What happened, and where.
     pub what: String,

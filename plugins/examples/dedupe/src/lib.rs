@@ -18,7 +18,7 @@ impl Module for Dedupe {
 }
 
 impl Stateful for Dedupe {
-    /// Only its presence counts.
+    /// Only the presence of the state matters.
     type State = Value;
 
     fn handle(&self, event: Event<'_, Value>) -> Result<Reaction<Value>, Fault> {

@@ -5,14 +5,14 @@ use levada_plugin::{Emitted, Fields, Module, Pointer, Record, Transform, Verdict
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// Most records that may replace one.
+/// The maximum number of records that may replace one.
 const EMITTED_MAX: usize = 100;
 
 /// The transform, and its config.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FlattenArray {
-    /// The array.
+    /// The pointer to the array.
     array: Pointer,
     /// The field of an item that becomes its key. Items without it have the key of the original record.
     #[serde(default)]

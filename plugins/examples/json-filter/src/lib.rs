@@ -9,7 +9,7 @@ use serde_json::Value;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JsonFilter {
-    /// The field.
+    /// The pointer to the field to test.
     field: Pointer,
     /// Whether the field exists. A null exists.
     #[serde(default)]

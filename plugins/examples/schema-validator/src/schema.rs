@@ -137,7 +137,7 @@ impl Schema {
 }
 
 impl Kind {
-    /// In JSON Schema, 2.0 is an integer.
+    /// Returns the type of a value. In JSON Schema, 2.0 is an integer.
     fn of(value: &Value) -> Self {
         match value {
             Value::Null => Self::Null,

@@ -12,7 +12,7 @@ pub struct StrongestQuake;
 pub struct Quake {
     id: String,
     magnitude: f64,
-    /// Its time, in milliseconds since 1970 (UTC).
+    /// The time of the earthquake, in milliseconds since 1970 (UTC).
     time: i64,
     #[serde(default)]
     place: Option<String>,

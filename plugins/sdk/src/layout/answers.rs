@@ -14,7 +14,7 @@ impl AnswerWriter {
         Self { bytes: vec![LAYOUT_VERSION, 0, 0, 0, 0, 0, 0, 0], count: 0 }
     }
 
-    /// None is null.
+    /// Appends an answer. `None` is written as null.
     pub(crate) fn put(&mut self, answer: Option<&[u8]>) {
         put_nullable(&mut self.bytes, answer);
         self.count += 1;

@@ -17,21 +17,21 @@ pub(crate) struct Batch<'a> {
 /// A record from the broker.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
-    /// Its topic.
+    /// The record's topic.
     pub topic: &'a str,
-    /// Its partition.
+    /// The record's partition.
     pub partition: u32,
-    /// Its offset. A validator gets records before they have an offset; then it counts from 0.
+    /// The record's offset. A validator gets records before they have an offset; then it counts from 0.
     pub offset: u64,
-    /// Its time, in milliseconds since 1970 (UTC).
+    /// The record's timestamp, in milliseconds since 1970 (UTC).
     pub timestamp_ms: i64,
-    /// Its key, if it has one.
+    /// The record's key, if it has one.
     pub key: Option<&'a [u8]>,
-    /// Its value. A record without a value is a tombstone.
+    /// The record's value. A record without a value is a tombstone.
     pub value: Option<&'a [u8]>,
     /// The clock and the random seed of this call.
     pub call: Call,
-    /// Its index in the call.
+    /// The record's index in the call.
     pub(crate) index: u32,
     /// The header count and the headers, not parsed yet.
     header_bytes: &'a [u8],
@@ -68,7 +68,7 @@ impl<'a> Record<'a> {
         pointer.find(self.value.unwrap_or_default())
     }
 
-    /// Its headers. They are empty if [`Module::FIELDS`](crate::Module::FIELDS) does not name them.
+    /// Returns the headers. They are empty if [`Module::FIELDS`](crate::Module::FIELDS) does not name them.
     pub fn headers(&self) -> Headers<'a> {
         let mut at = 0;
         let left = varint::take(self.header_bytes, &mut at).unwrap_or(0);

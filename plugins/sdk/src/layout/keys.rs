@@ -19,15 +19,15 @@ pub(crate) struct Keys<'a> {
 /// A record for a partitioner. Parts that [`Module::FIELDS`](crate::Module::FIELDS) does not name are empty.
 #[derive(Clone, Debug)]
 pub struct KeyRecord<'a> {
-    /// The topic.
+    /// The record's topic.
     pub topic: &'a str,
-    /// Its time, in milliseconds since 1970 (UTC).
+    /// The record's timestamp, in milliseconds since 1970 (UTC).
     pub timestamp_ms: i64,
-    /// Its key, if it has one.
+    /// The record's key, if it has one.
     pub key: Option<&'a [u8]>,
-    /// Its value. A record without a value is a tombstone.
+    /// The record's value. A record without a value is a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Its headers in order: each a name, and bytes or null.
+    /// The record's headers in order: each a name, and bytes or null.
     pub headers: Vec<(&'a str, Option<&'a [u8]>)>,
     /// The clock and the random seed of this call.
     pub call: Call,

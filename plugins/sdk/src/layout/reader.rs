@@ -76,13 +76,13 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(length)?).map_err(|_| LayoutError { at, detail: "not UTF-8" })
     }
 
-    /// Reads a u32 length and so many bytes.
+    /// Reads a u32 length and this many bytes.
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], LayoutError> {
         let length = self.u32()? as usize;
         self.take(length)
     }
 
-    /// Reads an i32 length and so many bytes; -1 is null.
+    /// Reads an i32 length and this many bytes; -1 is null.
     #[inline]
     pub(super) fn nullable(&mut self) -> Result<Option<&'a [u8]>, LayoutError> {
         match self.array().map(i32::from_le_bytes)? {

@@ -31,7 +31,7 @@ fn read_long(bytes: &[u8]) -> Option<(u64, usize)> {
     None
 }
 
-/// Reads the length at `at` and so many bytes, or null. Returns none if they are cut off.
+/// Reads the length at `at` and this many bytes, or null. Returns none if they are cut off.
 #[inline(always)]
 pub(super) fn take_part<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
     let length = take(bytes, at)?;

@@ -19,9 +19,9 @@ use crate::{Fault, Fields, Stateful};
 pub struct TestKey<'a, M> {
     module: &'a M,
     key: String,
-    /// Its state, as a query shows it.
+    /// The key's state, as a query shows it.
     pub state: Option<Value>,
-    /// Its timer.
+    /// The key's timer.
     pub timer_ms: Option<i64>,
 }
 
@@ -30,7 +30,7 @@ pub struct TestKey<'a, M> {
 pub struct TestOutput {
     /// The name of its output, or none for the sink.
     pub to: Option<String>,
-    /// The record.
+    /// The emitted record.
     pub record: TestRecord,
 }
 

@@ -107,7 +107,7 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
     Ok(())
 }
 
-/// It fails if nothing was removed: the user must not believe that a permission is gone.
+/// Revokes grants. Fails if nothing was removed, so that the user does not believe that a permission is gone.
 pub(super) async fn revoke(args: &GrantArgs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let removed = client.revoke_grants(&args.request()?).await?;
     let name = &args.name;

@@ -12,7 +12,7 @@ use crate::output::{Format, Printer, counted};
 
 /// Largest latency, in µs: ten minutes.
 const LATENCY_US_MAX: u64 = 600_000_000;
-/// As Kafka's performance tools define it.
+/// A megabyte, as Kafka's performance tools define it.
 const MB: f64 = 1024.0 * 1024.0;
 
 /// The counters of all connections. Cheap to clone.

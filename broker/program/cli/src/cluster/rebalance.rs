@@ -130,7 +130,7 @@ fn plan_text(plan: &RebalancePlan) -> String {
     format!("{total}\n\n{nodes}{}", move_table(&plan.moves, plan.move_count))
 }
 
-/// With an empty line before it; empty without moves.
+/// Formats the moves as a table after an empty line. Returns an empty string if there are no moves.
 fn move_table(moves: &[PartitionMove], count: u64) -> String {
     if moves.is_empty() {
         return String::new();

@@ -47,7 +47,7 @@ pub(super) fn only_word(text: &str) -> Result<&str, String> {
     }
 }
 
-/// Also the end-of-file mark of DOS.
+/// Whether a character is blank, NUL, or the end-of-file mark of DOS.
 fn is_invisible(char: char) -> bool {
     is_blank(char) || matches!(char, '\u{1a}' | '\0')
 }

@@ -23,7 +23,7 @@ use crate::output::note;
 use crate::signals::Shutdown;
 use crate::units::milliseconds;
 
-/// Most records of one request. After the program was killed, at most so many are printed again or are missing.
+/// The maximum number of records in a request. After a kill, at most this many are printed again or are missing.
 const PAGE_RECORDS: u64 = 500;
 /// How long the broker waits for a record if the command stops at the end of the partitions.
 const END_WAIT_MS: u64 = 500;

@@ -127,7 +127,7 @@ async fn is_missing(client: &Client, group: &str) -> bool {
     described.is_err_and(|error| error.has_code(ErrorCode::GroupNotFound))
 }
 
-/// There is no question if the reset overwrites no committed offset.
+/// Returns the confirmation prompt, or `None` if the reset overwrites no committed offset.
 async fn question(
     client: &Client,
     group: &str,

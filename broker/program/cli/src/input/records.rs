@@ -29,7 +29,7 @@ pub(crate) use with_topics::LineRecord;
 const HEADING: &str = "Input";
 const CSV_HEADING: &str = "CSV (overrides for what is detected)";
 
-/// After so long without input, the rows of a table that have arrived decide its form.
+/// The pause in the input after which the rows that have arrived decide the form of a table.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A record with the number of its line.
@@ -309,7 +309,7 @@ impl RecordArgs {
 
 const RECORDS_HINT: &str = "the input has whole records, and each is taken as a value; --format records copies their keys, \
                             times, headers and tombstones";
-/// It applies only if the array is the only value.
+/// The hint for an input whose only value is an array.
 const ARRAY_HINT: &str = "the input is one array, which is one record; --format array makes a record of each element";
 
 fn new_value(value: Value) -> NewValue {

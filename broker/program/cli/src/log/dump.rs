@@ -26,7 +26,7 @@ struct BatchLine<'a> {
     record_count: u32,
     compression: &'static str,
     timestamp_type: &'static str,
-    /// None if compaction has replaced it with the delete horizon.
+    /// The base timestamp; `None` if compaction has replaced it with the delete horizon.
     base_timestamp: Option<i64>,
     max_timestamp: i64,
     /// When compaction may delete the tombstones of the batch.

@@ -8,7 +8,7 @@ pub(crate) fn one_line(bytes: &[u8]) -> String {
     std::str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), |text| escape_except(text, &[]))
 }
 
-/// As [`one_line`], for a text with its own lines and columns.
+/// Escapes like [`one_line`], but keeps line breaks and tabs.
 pub(super) fn safe_lines(text: &str) -> String {
     escape_except(text, &['\n', '\t'])
 }

@@ -7,7 +7,7 @@ use super::{is_interactive, one_line, stderr};
 
 /// Moves to the start of the line, and clears the line.
 const ERASE: &str = "\r\x1b[K";
-/// Between these two, a narrow terminal cuts a text. A second line could not be erased.
+/// The escape sequence that makes a narrow terminal cut the text, because a second line could not be erased.
 const STOP_WRAPPING: &str = "\x1b[?7l";
 const START_WRAPPING: &str = "\x1b[?7h";
 

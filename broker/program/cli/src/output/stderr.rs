@@ -9,7 +9,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Most bytes that wait for the reader. Further lines are dropped.
+/// The maximum number of bytes that wait for the reader. Further lines are dropped.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// How long [`flush`] waits for a reader that takes no line.
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ static WRITTEN: Condvar = Condvar::new();
 struct Queue {
     has_thread: bool,
     lines: VecDeque<Vec<u8>>,
-    /// With the line that the thread is writing.
+    /// The size of the queued lines, including the line that the thread is writing.
     size_bytes: usize,
     /// The lines that were dropped since the last report.
     dropped: u64,

@@ -10,7 +10,7 @@ use levada_model::csv::CsvSchema;
 use levada_model::{RecordPart, RequiredSchemas, SchemaChoice, WireFormat};
 use serde_json::Value;
 
-/// It says nothing if the values are not encoded, or their schema is missing or invalid: the produce reports that.
+/// Returns the value schema: empty if values are not encoded, or it is missing or invalid (the produce reports that).
 pub(super) async fn of_values(client: &Client, topic: &str, choice: Option<SchemaChoice>) -> anyhow::Result<CsvSchema> {
     let settings = settings_of(client, topic).await?;
     let required = settings.get("schema.required").and_then(|value| RequiredSchemas::named(value.as_str()?));

@@ -193,7 +193,7 @@ fn deletion_question(changes: &[PlannedChange]) -> Option<Question> {
     Some(Question::new(format!("Delete {}?", counted(details.len() as u64, "definition")), details))
 }
 
-/// It has the definitions that change, and those with a note.
+/// Formats the plan: the definitions that change, and those with a note.
 fn plan_text(changes: &[PlannedChange], count: usize) -> String {
     let mut lines = Vec::new();
     for PlannedChange { action, kind, name, notes, repeats, unresolved, losses } in changes {

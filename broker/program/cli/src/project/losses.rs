@@ -88,7 +88,7 @@ pub(super) async fn of_setting(client: &Client, topic: &Topic, loss: SettingLoss
     }
 }
 
-/// None if the new number of partitions loses nothing.
+/// Describes what a new number of partitions loses. Returns `None` if it loses nothing.
 pub(super) fn of_partitions(topic: &Topic, count: u32, is_compacted: bool) -> Option<String> {
     if is_compacted && has_records(topic) {
         let records = records_text(&topic.partitions);

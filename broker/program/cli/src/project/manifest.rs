@@ -43,7 +43,7 @@ pub(super) struct Manifest {
 pub(super) struct Entry<'a> {
     manifest: &'a Manifest,
     pointer: String,
-    /// Empty in a list.
+    /// The entry's name, which is empty in a list.
     pub(super) name: &'a str,
     pub(super) members: Value,
 }
@@ -134,7 +134,7 @@ impl Manifest {
         number.map(Value::Number).ok_or_else(|| self.error(pointer, "expected a finite number that fits into 64 bits"))
     }
 
-    /// To TOML, `retention.ms = 1` is a table with the member `ms`. Among settings, it is one name.
+    /// Adds a table's fields. TOML reads `retention.ms = 1` as a nested table, but among settings it is one name.
     fn add_members(
         &mut self,
         table: &DeTable<'_>,

@@ -21,7 +21,7 @@ const SECTIONS: [(&str, &str, DefinitionKind); 8] = [
     ("mirrors", "mirror", DefinitionKind::Mirror),
 ];
 
-/// Empty for a folder without a name.
+/// Returns the members of the project, or nothing if the project has no name.
 pub(super) fn read(manifest: &Manifest) -> anyhow::Result<Vec<ProjectMember>> {
     if manifest.name().is_none() {
         return Ok(Vec::new());

@@ -20,7 +20,7 @@ const URL_RULE: &str = r#"a password does not belong into this file: write { env
 pub(super) struct CheckedMirror<'a> {
     entry: Entry<'a>,
     change: PlannedChange,
-    /// None for `--check` of a new mirror without its URL.
+    /// The mirror's definition; `None` for `--check` of a new mirror without its URL.
     document: Option<PutMirror>,
     /// The tables of its publication that have no topic yet.
     pub(super) new_tables: Vec<MirrorTable>,
@@ -114,7 +114,7 @@ async fn stored(client: &Client) -> anyhow::Result<Vec<Mirror>> {
     }
 }
 
-/// Unless secrets are needed, a URL that cannot be read is that of `old`.
+/// Reads a mirror's definition. Unless secrets are needed, an unreadable URL is replaced by the URL of `old`.
 fn read(entry: &mut Entry<'_>, old: Option<&PutMirror>, needs_secrets: bool) -> anyhow::Result<Option<PutMirror>> {
     if entry.members["ca"].is_object() {
         entry.resolve_secret("/ca", true)?;

@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 
 use super::manifest::MANIFEST;
 
-/// With a number and an extension, such a name stays within the limit of file systems.
+/// The longest name that, with a number and an extension, stays within the limit of file systems.
 const NAME_CHARS_MAX: usize = 200;
 
 #[derive(Default)]
 pub(super) struct NewFolder {
-    /// Only definitions whose names begin with it are exported.
+    /// Only definitions whose names begin with this prefix are exported.
     prefix: String,
-    /// If it is set, only these are exported.
+    /// The members to export, if the export is limited to them.
     members: Option<BTreeSet<ProjectMember>>,
     manifest: String,
     files: BTreeMap<String, Vec<u8>>,

@@ -22,7 +22,7 @@ pub(super) struct Context<'a> {
     pub(super) manifest: &'a Manifest,
     /// The entries of `[mirrors]`.
     pub(super) mirrors: Vec<CheckedMirror<'a>>,
-    /// Those that the broker has.
+    /// The topics that the broker has.
     pub(super) topics: Vec<Topic>,
     pub(super) modules: Vec<Module>,
     /// What the broker gives a topic without `retention.ms`.

@@ -16,7 +16,7 @@ use super::plan::{Context, Plan};
 use super::topics::setting_error;
 use crate::output::{note, plain};
 
-/// For `--check`, in place of a URL that it cannot read.
+/// The placeholder that `--check` uses for a URL that it cannot read.
 const UNKNOWN_URL: &str = "https://unknown.invalid/";
 
 pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Plan<'a>) -> anyhow::Result<()> {

@@ -173,7 +173,7 @@ async fn own_level(client: &Client, subject: &str) -> Result<Option<Compatibilit
     Ok(config.and_then(|config| config.compatibility_level))
 }
 
-/// Without a level, the subject follows the registry again.
+/// Sets a subject's compatibility level. With `None`, the subject follows the registry again.
 async fn set_level(client: &Client, subject: &str, level: Option<Compatibility>) -> Result<(), ClientError> {
     let mut change =
         AlterRegistryConfig { compatibility: level.map(|level| level.to_string()), ..AlterRegistryConfig::default() };

@@ -38,7 +38,7 @@ impl<'a> Statements<'a> {
         Self { context, files, request: ApplySql { files: texts.collect(), ..context.options.clone() } }
     }
 
-    /// If it `waits`, the plan is that after the rebuild which an interrupted run has left.
+    /// Plans the statements. With `waits`, it plans after the rebuild that an interrupted run has left.
     pub(super) async fn dry_run(&mut self, assume: &Assumed, waits: bool) -> anyhow::Result<SqlPlan> {
         loop {
             let request = ApplySql { dry_run: true, assume: assume.clone(), ..self.request.clone() };
@@ -59,7 +59,7 @@ impl<'a> Statements<'a> {
         }
     }
 
-    /// After a module or a schema has changed, nothing else would show that its queries differ.
+    /// Announces the plan first. After a module or schema has changed, nothing else would show that its queries differ.
     pub(super) fn announce(&self, assume: &Assumed, sql: &SqlPlan, plan: &mut Plan<'a>) {
         let has_cause = !assume.modules.is_empty() || sql.changes.iter().any(|change| change.kind == "schema");
         let has_change =

@@ -92,7 +92,7 @@ fn command_line() -> Command {
     cli
 }
 
-/// Without `--help` and `--version`.
+/// Returns the visible arguments of a command, except `--help` and `--version`.
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| {
         !arg.is_hide_set() && !matches!(arg.get_action(), clap::ArgAction::Help | clap::ArgAction::Version)
@@ -131,7 +131,7 @@ fn rows(command: &Command, name: &str, listed: &mut BTreeMap<[String; 3], String
     all
 }
 
-/// Its names, its default and its meaning.
+/// Returns an argument's names, default and description.
 fn row(arg: &Arg) -> [String; 3] {
     let mut names = code(&match arg.get_long() {
         None => value_name(arg),

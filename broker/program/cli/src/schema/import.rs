@@ -20,7 +20,7 @@ use crate::output::{Printer, counted, note};
 use crate::signals::Shutdown;
 use source::{Contents, Source};
 
-/// It has a schema only for a moment: a registry never gives an id below one that it has had.
+/// A subject that has a schema only for a moment: a registry never assigns an id below one that it has had.
 const PLACEHOLDER: &str = "levada-import-placeholder";
 
 #[derive(Debug, Args)]

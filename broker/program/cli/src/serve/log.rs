@@ -26,7 +26,7 @@ const PANIC: &str = "levada::panic";
 
 const LEVELS: &str =
     "expected error, warn, info, debug, trace or off, or levels per module such as warn,levada_http=debug";
-/// It has the names of all crates of the program. A target is one of them, or a module in one.
+/// The lock file, which names all crates of the binary. A log target is such a crate, or a module in one.
 const LOCK_FILE: &str = include_str!("../../../../../Cargo.lock");
 /// The Raft library. It logs an error for each missed heartbeat, so it is off unless the filter names it.
 const RAFT: &str = "openraft";

@@ -5,7 +5,7 @@ use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::one_line;
 
-/// Most characters that are shown before the wrong part, of it, and after it.
+/// The maximum number of characters that are shown before the wrong part, of it, and after it.
 const SHOWN_CHARS_MAX: usize = 60;
 
 /// Two indented lines that are safe for a terminal.

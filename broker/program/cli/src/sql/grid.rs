@@ -14,7 +14,7 @@ use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::{Printer, note, one_line};
 
-/// Most rows that wait, and most bytes of them.
+/// The maximum number of waiting rows, and their maximum size in bytes.
 const WAITING_MAX: (usize, usize) = (1_000, 4 << 20);
 /// A longer value does not widen its column, and shifts only the rest of its own row.
 const WIDTH_MAX: usize = 80;
@@ -22,7 +22,7 @@ const WIDTH_MAX: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Table,
-    /// With changes, each row begins with `row` or `delete`, and its key.
+    /// With `has_changes`, each row begins with `row` or `delete`, and its key.
     Csv {
         has_changes: bool,
     },
@@ -47,7 +47,7 @@ struct Column {
 
 struct Row {
     key: String,
-    /// None for a deletion. Cells are ready to print, and end before columns that were added later.
+    /// The printable cells, which end before columns that were added later; `None` for a deletion.
     cells: Option<Vec<String>>,
 }
 

@@ -12,9 +12,9 @@ struct Stage {
     /// The tree of relations. A broker of an earlier release sends none.
     plan: Option<String>,
     processor: String,
-    /// None for a stage that only a bounded query has.
+    /// The processor's definition; `None` for a stage that only a one-time query has.
     document: Option<Box<RawValue>>,
-    /// In the last stage of a `SELECT`: whether the query is routed, indexed and shared.
+    /// Whether the query is routed, indexed and shared. Only the last stage of a `SELECT` has this.
     cost: Option<String>,
     /// Statements that make it cheaper.
     advice: Option<String>,

@@ -10,7 +10,7 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// A push query is often a few records behind, and its line would flicker.
 const LIVE_LAG_MAX: u64 = 1_000;
 
-/// How far one query has come.
+/// The progress of one query.
 pub(super) struct Progress {
     pub(super) started: Instant,
     pub(super) is_push: bool,
@@ -19,7 +19,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// None while the query is young, and while a push query keeps up with its sources.
+    /// Describes the progress. Returns `None` early in a query, and while a push query keeps up with its sources.
     pub(super) fn describe(&self, now: Instant) -> Option<String> {
         let time = now.duration_since(self.started);
         if time < QUIET_TIME || (self.is_push && self.lag <= LIVE_LAG_MAX) {

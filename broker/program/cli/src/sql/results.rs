@@ -16,7 +16,7 @@ use crate::output::{Format, Output, Printer, counted, is_interactive, note, stat
 pub(super) struct Results {
     printer: Printer,
     output: Output,
-    /// None between two results.
+    /// The result that is being printed; `None` between two results.
     current: Option<Current>,
     has_unwritten: bool,
     cursor: Option<String>,
@@ -32,7 +32,7 @@ struct Current {
     progress: Progress,
     /// Whether its rows replace and delete earlier ones.
     has_changes: bool,
-    /// None for JSON, for a plan, and for a live result.
+    /// The grid of rows; `None` for JSON, for a plan, and for a live result.
     grid: Option<Grid>,
     /// A live result, unless the output is JSON.
     live: Option<LiveTable>,
@@ -196,7 +196,7 @@ impl Results {
         self.inform(&format!("{rows} as of {}; Ctrl-C ends the query", time_text(version.as_of)))
     }
 
-    /// While rows go to a file, the line of progress stays.
+    /// Erases the progress line, unless the rows go to a file.
     fn make_room_for_rows(&self) {
         if self.printer.is_terminal() {
             status::erase();

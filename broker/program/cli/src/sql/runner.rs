@@ -49,7 +49,7 @@ struct Preview {
 
 /// How a text has ended without an error.
 pub(super) enum Ending {
-    /// It has no statement.
+    /// The text has no statement.
     Empty,
     Complete,
     /// A signal has ended its last statement, a push query.
@@ -170,7 +170,7 @@ impl Runner {
         SqlRequest { sql: [&self.set, piece.text()].concat(), params, from, cursor, strict_changes, ..self.fields }
     }
 
-    /// None if `stop` returns first.
+    /// Sends a statement. Returns `None` if `stop` completes first.
     async fn send_until(
         &mut self,
         piece: &Piece<'_>,
@@ -276,7 +276,7 @@ impl<'t> Piece<'t> {
         Ok(sentences)
     }
 
-    /// None unless it is a `DELETE` whose `SELECT` succeeds. If that has warnings, one question can show them too.
+    /// Previews a `DELETE` with a `SELECT`, whose warnings the prompt can show. `None` means no `DELETE`, or a failure.
     async fn preview(&self, client: &Client, params: Vec<Box<RawValue>>) -> Option<Preview> {
         let sql = format!("SELECT COUNT(*) AS n{}", self.after_keyword("DELETE")?);
         let mut response = client.sql(&SqlRequest { sql, params, ..SqlRequest::default() }).await.ok()?;

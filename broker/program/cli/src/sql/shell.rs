@@ -98,7 +98,7 @@ fn history_file() -> Option<PathBuf> {
     Some(state.or_else(|| Some(env::home_dir()?.join(".local/state")))?.join("levada/sql-history"))
 }
 
-/// After an error, the shell continues without the file.
+/// Runs `work` on the history file. After an error, the shell continues without the file.
 fn use_history(file: &mut Option<PathBuf>, work: impl FnOnce(&Path) -> rustyline::Result<()>) {
     if let Some(path) = file
         && let Err(error) = work(path)
@@ -108,7 +108,7 @@ fn use_history(file: &mut Option<PathBuf>, work: impl FnOnce(&Path) -> rustyline
     }
 }
 
-/// Only the user can read the file.
+/// Saves the history in a file that only the user can read.
 fn save(editor: &mut Editor<Statements, FileHistory>, path: &Path) -> rustyline::Result<()> {
     path.parent().map(fs::create_dir_all).transpose()?;
     editor.append_history(path)

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::output::note;
 
-/// A double keeps so many decimal digits.
+/// A double keeps this many decimal digits.
 const DOUBLE_DIGITS: u8 = 15;
 
 /// The columns of a stream or table of SQL that are in the values of its topic, for a table with the `present` ones.

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::options::ServerOptions;
 
-/// While all connections are in use, one that has not sent a whole head of a request for so long is closed for another.
+/// At the connection limit, a connection that has sent no complete request head for this long is closed to make room.
 const SILENT_MS: u64 = 1_000;
 /// The times of another node's connection. That node closes an idle one earlier, whatever the options for clients are.
 const PEER_TIMES: Times = Times { header_ms: 30_000, idle_ms: 75_000, write_ms: 30_000 };
@@ -130,7 +130,7 @@ pub(super) struct Activity {
     open: Arc<OpenConnections>,
 }
 
-/// Between two requests.
+/// The connection is between two requests.
 const IDLE: u8 = 0;
 /// The head of a request is awaited: of the first one from the start, of others from their first byte.
 const HEAD: u8 = 1;

@@ -16,12 +16,12 @@ use tokio::time::timeout;
 
 use super::activity::Busy;
 
-/// Most time and bytes for reading the rest of a rejected request, so that its client gets to read the response.
+/// The time and byte limits for reading the rest of a rejected request, so that its client gets to read the response.
 const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 /// Largest piece of a response that hyper gets at once, so that the rest stays here, where it is counted.
 const PIECE_BYTES: usize = 64 << 10;
-/// After so many bytes, a response offers its thread to other tasks, because often no other thread polls the sockets
-/// meanwhile. hyper polls twice in a row, so only every second offer has an effect.
+/// A response yields to other tasks after this many bytes, because often no other thread polls the sockets meanwhile.
+/// hyper polls twice in a row, so only every second yield has an effect.
 const TURN_BYTES: usize = 2 * PIECE_BYTES;
 
 /// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory

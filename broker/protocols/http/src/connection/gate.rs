@@ -41,7 +41,7 @@ pub(crate) struct Gate {
     has_tls: bool,
     /// The paths of the files for browsers.
     open_files: Vec<&'static str>,
-    /// For the connections of principals. The acceptor limits all.
+    /// The permits for the connections of principals. The acceptor limits the total of all connections.
     connections: PermitPool,
     pub(super) streams: Streams,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Client {
     /// The identity in its certificate, if it has sent one.
     certificate: Option<Result<ExternalIdentity, LoginError>>,
     login: Mutex<RecentLogin>,
-    /// It counts for the principal of its last request. Through a proxy, several principals can use one connection.
+    /// The connection counts for the principal of its last request. Through a proxy, several principals can share it.
     counted: Mutex<Option<(Permit, Option<CountedConnection>)>>,
     /// Set when the connection becomes a WebSocket.
     pub(super) socket: Mutex<Option<OpenStream>>,
@@ -247,8 +247,8 @@ impl Gate {
             && (rests.any(|rest| rest.is_empty() || rest.starts_with('/')) || self.open_files.contains(&path))
     }
 
-    /// Unless `is_strict`, a client without a valid credential is anonymous: programs send any `Authorization` to a
-    /// broker that needs none.
+    /// Authenticates a request. Unless `is_strict`, a client without a valid credential is anonymous, because programs
+    /// send arbitrary `Authorization` headers to a broker that needs none.
     fn log_in(
         &self,
         engine: &Engine,

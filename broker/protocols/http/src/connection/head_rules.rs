@@ -34,11 +34,11 @@ pub(crate) struct HeadRules {
 /// The rules that a request does not need, because a web page gains nothing without a credential.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Exemptions {
-    /// It needs a login, and DNS rebinding gets no cookie. This does not apply if the options name the hosts.
+    /// The request needs authentication, and DNS rebinding gets no cookie. Ignored if the options name the hosts.
     pub(super) any_host: bool,
-    /// It passes only with its ticket.
+    /// The request passes only with its ticket.
     pub(super) any_origin: bool,
-    /// It passes only with the secret of its inlet, so neither its host nor its origin counts.
+    /// The request passes only with the secret of its inlet, so neither its host nor its origin matters.
     pub(super) any_source: bool,
 }
 

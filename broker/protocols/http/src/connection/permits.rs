@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
 
 use crate::metrics::GaugeGuard;
 
-/// Most accepted connections that wait for a permit, on a node with peers.
+/// The maximum number of accepted connections that wait for a permit, on a node with peers.
 const WAITING_MAX: usize = 128;
 /// The first bytes that a node sends without TLS. It writes the head of its request at once.
 const CALL_START: &[u8] = b"POST /peer/";

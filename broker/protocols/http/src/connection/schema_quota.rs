@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) struct SchemaQuota(Meter);
 
 impl SchemaQuota {
-    /// None unless a principal with quotas reads the registry.
+    /// Returns `None` unless a principal with quotas reads the registry.
     pub(super) fn of(parts: &Parts, state: &AppState) -> Option<Self> {
         parts.extensions.get::<HasQuota>()?;
         if parts.method != Method::GET || !is_registry_path(parts.uri.path()) {

@@ -13,7 +13,7 @@ const BASIC_CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"lev
 /// The client of a request that may write records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sender {
-    /// After a challenge for Basic, it would ask its user for a password, and then send it by itself.
+    /// After a Basic challenge, a browser would ask its user for a password, and then send it automatically.
     Browser,
     Program,
 }
@@ -25,7 +25,7 @@ impl Sender {
         may_write.then(|| if headers.contains_key(header::ORIGIN) { Self::Browser } else { Self::Program })
     }
 
-    /// If the response is that of a write with problems: reports their causes, and offers Basic.
+    /// Reports the causes of a write's problems, and offers Basic authentication. Other responses stay unchanged.
     pub(super) fn finish(self, response: &mut Response, path: &str, state: &AppState) {
         let Some(causes) = response.extensions_mut().remove::<Causes>() else { return };
         let topic = written_topic(path);

@@ -45,8 +45,8 @@ const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const REQUEST_ID_BYTES_MAX: usize = 128;
 /// How long a browser may remember the response to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
-/// After the end of its login, a handler has this time to finish, or to respond with a more exact error. A request that
-/// is younger is not watched, which would take a lock that all connections share.
+/// The time that a handler has to finish, or to respond with a more exact error, after its credential ends. Younger
+/// requests are not watched, because watching takes a lock that all connections share.
 const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
 
 type Inner = BoxCloneSyncService<Request, Response, Infallible>;
@@ -291,7 +291,7 @@ pub(crate) async fn no_route() -> Response {
     response
 }
 
-/// It allows no credentials, so no other page can read what it has requested with the cookie or a client certificate.
+/// Builds a CORS layer without credentials, so other pages cannot read responses for a cookie or client certificate.
 fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
     let exposed = [
         header::ALLOW,

@@ -23,7 +23,7 @@ use crate::state::AppState;
 pub(super) struct Streams {
     state: AppState,
     streams: PermitPool,
-    /// For streams and long polls together.
+    /// The permits that streams and long polls share.
     waiting: PermitPool,
     warning: RareWarning,
 }

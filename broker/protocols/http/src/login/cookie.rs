@@ -20,7 +20,7 @@ impl Cookie {
         Self::new("session", "Strict", engine, is_secure)
     }
 
-    /// The cookie of a company login that has begun. Browsers must send it with the provider's redirect.
+    /// The cookie of an SSO login that has begun. Browsers must send it with the provider's redirect.
     pub(crate) fn of_oidc_attempt(engine: &Engine, is_secure: bool) -> Self {
         Self::new("oidc", "Lax", engine, is_secure)
     }
@@ -33,7 +33,7 @@ impl Cookie {
         Self { name: format!("{prefix}levada-{kind}-{cluster:.12}"), same_site, is_secure }
     }
 
-    /// Its value in a request. The cookies of other servers on this host may contain any bytes.
+    /// Returns the cookie's value in a request. The cookies of other servers on this host may contain any bytes.
     pub(crate) fn find<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let pairs = headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
         let mut values =

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::provider::{PROVIDER_TIMEOUT, fetch_json, new_client};
 use crate::options::{OidcOptions, OptionError, is_safe_url};
 
-/// Most codes that are exchanged at the same time.
+/// The maximum number of codes that are exchanged at the same time.
 const EXCHANGES_MAX: usize = 8;
 /// How long the provider's description and keys are used.
 const PROVIDER_AGE_MS_MAX: u64 = 10 * 60 * 1000;
@@ -238,7 +238,7 @@ impl Oidc {
         scopes.join(" ")
     }
 
-    /// Only a provider on this machine may name an endpoint without https.
+    /// Reads an endpoint from the discovery document. Only a provider on this machine may name one without https.
     fn endpoint(&self, description: &Value, name: &str) -> Result<Url, String> {
         let url = description[name].as_str().and_then(|text| Url::parse(text).ok()).filter(is_safe_url);
         let url = url.filter(|url| url.scheme() == "https" || self.options.issuer.starts_with("http:"));

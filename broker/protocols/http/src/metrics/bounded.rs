@@ -18,7 +18,7 @@ pub(super) const NEVER: u64 = u64::MAX;
 /// The values of the labels of a series, and its own value.
 pub(super) type Series = (Vec<String>, u64);
 
-/// Which series of a gauge stay, and what the one for the others has.
+/// The rule for which series of a gauge are kept, and how the others are combined into one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rest {
     /// The highest stay.

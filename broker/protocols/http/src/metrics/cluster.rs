@@ -8,7 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Most partitions that are named, in the metrics and in the description of the cluster.
+/// The maximum number of partitions that are named, in the metrics and in the description of the cluster.
 const NAMED_MAX: usize = 1_000;
 
 /// The condition of all partitions.

@@ -33,10 +33,10 @@ use crate::options::ClusterSecret;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shorter than the time after which the other node closes an idle connection: a call must not meet that.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Most idle connections to one node.
+/// The maximum number of idle connections to one node.
 const IDLE_CONNECTIONS_MAX: usize = 256;
 
-/// The transport of the program.
+/// The HTTP transport for calls between nodes.
 pub(crate) struct HttpPeers {
     client: Client<Connector, MessageBody>,
     /// Names this node in the logs of proxies.
@@ -57,7 +57,7 @@ struct Connector {
 }
 
 impl HttpPeers {
-    /// It sets `first_call` when it is first used: from then on, the node has peers.
+    /// Creates the transport. Its first use sets `first_call`: from then on, the node has peers.
     pub(crate) fn new(
         listen: SocketAddr,
         secret: Option<ClusterSecret>,

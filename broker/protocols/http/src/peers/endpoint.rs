@@ -44,7 +44,7 @@ pub(crate) enum PeerCaller {
     Node,
     /// Nothing: its call has an invitation, or asks whether it belongs to this cluster.
     Guest,
-    /// It has a join secret. The response needs this proof.
+    /// The caller has a join secret. The response needs this proof.
     Joining(String),
 }
 

@@ -10,9 +10,9 @@ use crate::response::ProblemResponse;
 /// Where a request has its fields, such as `from`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FieldsIn {
-    /// In a body or a frame.
+    /// The fields are in a body or a frame.
     Json,
-    /// In query parameters.
+    /// The fields are query parameters.
     Url,
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn of_files(ApplyError { error, pointer }: ApplyError) -> Problem {
     }
 }
 
-/// The problem that has ended a statement after so many rows.
+/// The problem that has ended a statement after this many rows.
 fn ended_early(rows: u64, cause: Problem) -> Problem {
     let count = if cause.effect == Effect::None { rows.to_string() } else { format!("at least {rows}") };
     let detail = format!("the statement has ended early, and has changed {count} of its rows: {}", cause.detail);

@@ -28,7 +28,7 @@ use crate::state::{AppState, BodyLimits};
 
 /// How much of a declared size is reserved, as a multiple of what has come.
 const AHEAD_FACTOR: usize = 4;
-/// Most bytes of one piece of a decompressed stream.
+/// The maximum number of bytes of one piece of a decompressed stream.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// A whole body, decompressed: at most `--max-body-bytes`. Keep its share of the memory for all bodies as long as the
@@ -80,8 +80,8 @@ impl BodyBytes {
         Ok(Self(bytes, held))
     }
 
-    /// From now on, the memory counts for `owner`. A body that cannot be decompressed stays as it is, and comes with
-    /// its problem.
+    /// Decompresses the body, and charges its memory to `owner` from now on. A body that cannot be decompressed is
+    /// returned unchanged, with its problem.
     pub(crate) async fn decompressed(
         self,
         headers: &HeaderMap,
@@ -435,7 +435,7 @@ mod tests {
     const LIMITS: BodyLimits =
         BodyLimits { bytes_max: 16 << 20, setting: "--max-body-bytes", timeout: Duration::from_secs(30) };
 
-    /// A request whose client sends so many bytes and then stops.
+    /// A request whose client sends this many bytes and then stops.
     fn unfinished(bytes: usize) -> Request {
         let come = stream::iter([Ok::<_, Infallible>(Bytes::from(vec![b' '; bytes]))]);
         Request::new(Body::from_stream(come.chain(stream::pending())))

@@ -100,7 +100,7 @@ impl InputMemory {
         self.held.bytes() > INCOMING_BYTES_FREE
     }
 
-    /// Its share of the budget. Keep it as long as the bytes are used.
+    /// Returns the input's share of the budget. Keep it as long as the bytes are used.
     pub(crate) fn into_held(self) -> HeldBytes {
         self.held
     }

@@ -73,8 +73,8 @@ pub(crate) fn accepts(headers: &HeaderMap, offered: &[&'static str]) -> Result<&
     })
 }
 
-/// For routes whose responses are always JSON: rejects requests that do not accept it. The response to a deletion is
-/// empty, unless its handler takes [`AcceptsJson`].
+/// Wraps a route that always responds with JSON, to reject requests that do not accept JSON. The response to a deletion
+/// is empty, unless its handler takes [`AcceptsJson`].
 pub(crate) fn require_json(
     mut route: Route,
 ) -> impl Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone {
@@ -88,7 +88,7 @@ pub(crate) fn require_json(
     })
 }
 
-/// For deletions that respond with JSON: rejects requests that do not accept it.
+/// An extractor for deletions that respond with JSON. It rejects requests that do not accept JSON.
 pub(crate) struct AcceptsJson;
 
 impl<S: Sync> FromRequestParts<S> for AcceptsJson {

@@ -25,9 +25,9 @@ pub(crate) struct PageParams {
 
 /// The requested page of a list.
 pub(crate) struct Page<N> {
-    /// Most entries.
+    /// The maximum number of entries.
     pub(crate) limit: usize,
-    /// It begins after this name.
+    /// The page begins after this name.
     pub(crate) after: Option<N>,
 }
 

@@ -30,7 +30,7 @@ impl<S: Sync> FromRequestParts<S> for Params {
     }
 }
 
-/// For endpoints without query parameters: rejects all, before a body is read.
+/// An extractor for endpoints without query parameters. It rejects any parameter before the body is read.
 pub(crate) struct NoParams;
 
 impl<S: Sync> FromRequestParts<S> for NoParams {

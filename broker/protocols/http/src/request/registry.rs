@@ -18,7 +18,7 @@ use crate::problems::registry::{INVALID_SCHEMA, NO_SCHEMA};
 use crate::response::ConfluentProblem;
 use crate::state::AppState;
 
-/// Before a name, these mean the default context and all contexts. This registry has only the default one.
+/// The name prefixes for the default context and for all contexts. This registry has only the default context.
 const DEFAULT_CONTEXTS: [&str; 2] = [":.:", ":*:"];
 /// A longer field of a left-out feature is not empty.
 const EMPTY_BYTES_MAX: usize = 1_000;
@@ -79,7 +79,7 @@ pub(crate) struct RegistryBody<T, const CODE: u32>(pub(crate) T);
 /// A body with a schema.
 pub(crate) struct SentSchema {
     pub(crate) schema: NewSchema,
-    /// For an import. Some clients send 0 or -1 for none.
+    /// The id that an import requests. Some clients send 0 or -1 for no id.
     pub(crate) id: Option<SchemaId>,
     pub(crate) version: Option<u32>,
     pub(crate) guid: Option<SchemaGuid>,
@@ -264,7 +264,7 @@ fn count(params: &mut Params, name: &'static str) -> Result<Option<usize>, Probl
     Ok(number.and_then(|number| usize::try_from(number).ok()))
 }
 
-/// It builds no tree of a large field.
+/// Rejects a body that uses an unsupported feature, without parsing large fields into a tree.
 fn refuse_left_out(body: &[u8]) -> Result<(), Problem> {
     let body = json::check(body)
         .map_err(|error| Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}")))?;

@@ -22,7 +22,7 @@ const PROXY_ROOTS: [&str; 5] = ["topics", "v3", "kafka", "consumers", "brokers"]
 #[derive(Debug)]
 pub(crate) struct ConfluentProblem {
     pub(crate) problem: Problem,
-    /// None means the status.
+    /// Confluent's error code. `None` means that the code equals the HTTP status.
     pub(crate) code: Option<u32>,
 }
 

@@ -83,7 +83,7 @@ struct WebFile {
 struct Encoding {
     /// The entity tag, with its quotes. It is sent as a weak one, because it stands for both forms of the file.
     tag: String,
-    /// None if it is not smaller.
+    /// The compressed file; `None` if compression does not make it smaller.
     gzip: Option<Bytes>,
 }
 

@@ -26,7 +26,7 @@ pub(super) fn routes() -> ApiRouter {
         .route_also_under(EMBEDDED, operation!(v3::produce_stream))
 }
 
-/// To REST Proxy, an unknown partition is a missing resource, and not an invalid field.
+/// Reports an unknown partition as REST Proxy does: as a missing resource, not as an invalid field.
 fn missing_partition(fault: &RecordFault) -> Option<Problem> {
     matches!(fault, RecordFault::NoPartition(_)).then(|| Problem::new(ErrorCode::PartitionNotFound, fault.to_string()))
 }

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use levada_kafka::sasl::{ScramStart, bearer_token, plain_password};
 
-/// That of the example in RFC 7677.
+/// The server nonce of the example in RFC 7677.
 pub const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
 /// Returns whether the bytes are all messages of a client in one mechanism. A line break separates the two of SCRAM.

@@ -14,7 +14,7 @@ use crate::call::Call;
 use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::{create_acls, delete_acls, describe_acls};
 
-/// In a filter, for each of its numbers.
+/// The value that matches anything in each numeric field of a filter.
 const ANY: i8 = 1;
 const ALLOW: i8 = 3;
 
@@ -25,7 +25,7 @@ const RESOURCES: [(i8, ResourceKind); 4] = [
     (5, ResourceKind::TransactionalId),
 ];
 const CLUSTER_NAME: &str = "kafka-cluster";
-/// As a literal name: all names. As a host: all hosts.
+/// The literal name that matches all names, and the host that matches all hosts.
 const WILDCARD: &str = "*";
 
 // The types of patterns. The first is for filters: all patterns that apply to a name.
@@ -118,7 +118,7 @@ pub(super) async fn delete_acls(call: &Call<'_>, request: delete_acls::Request) 
     response
 }
 
-/// It finds only what earlier filters have left, so a small request cannot get all ACLs many times.
+/// Deletes a filter's ACLs. It finds only what earlier filters left, so a small request cannot get all ACLs repeatedly.
 async fn delete(call: &Call<'_>, filter: &Filter) -> Result<Vec<delete_acls::MatchingAcl>, Failure> {
     let image = call.engine.describe_access(call.who)?;
     let found = find(&image, filter).await;

@@ -13,12 +13,12 @@ use crate::options::AdvertisedAddress;
 /// The cluster at one moment, for one client.
 pub(super) struct Brokers {
     pub(super) cluster: ClusterDescription,
-    /// By id. This node is among them, because the client has reached it, unless the others may have replaced it.
+    /// The live brokers by id. This node is included, since the client reached it, unless it may have been replaced.
     pub(super) live: Vec<Broker>,
     pub(super) dead: Vec<Broker>,
 }
 
-/// What a coordinator is found by.
+/// The key by which a coordinator is found.
 #[derive(Clone, Copy)]
 pub(super) enum CoordinatorKey<'a> {
     Group(&'a str),
@@ -65,7 +65,7 @@ impl Brokers {
             .find(|id| self.live.iter().any(|broker| broker.broker_id == *id && broker.rack.as_deref() == Some(rack)))
     }
 
-    /// Without a controller it is this node, whose errors then say what is missing.
+    /// Returns the controller's id. Without a controller it names this node, whose errors then say what is missing.
     pub(super) fn controller_id(&self) -> i32 {
         self.serving(self.cluster.controller.unwrap_or(self.cluster.node)).broker_id
     }

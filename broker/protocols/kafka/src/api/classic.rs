@@ -11,11 +11,11 @@ use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::messages::{heartbeat, join_group, leave_group, sync_group};
 
-/// From this version of JoinGroup on, a new member first asks for its id (KIP-394).
+/// The first version of JoinGroup in which a new member starts by asking for its id (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version of JoinGroup on, a leader can skip the assignment (KIP-814).
+/// The first version of JoinGroup in which a leader can skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
-/// From this version on, LeaveGroup has a list of members.
+/// The first version of LeaveGroup that has a list of members.
 const LEAVE_MANY_FROM: i16 = 3;
 
 pub(super) async fn join_group(call: &Call<'_>, request: join_group::Request) -> join_group::Response {

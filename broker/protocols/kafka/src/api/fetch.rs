@@ -92,7 +92,7 @@ fn prepare(
     (responses, reads)
 }
 
-/// For each partition, the broker in the consumer's rack that it should read from. Empty for a consumer without a rack.
+/// Returns the read replica in the consumer's rack for each partition, or nothing if the consumer has no rack.
 fn read_replicas(call: &Call<'_>, rack: &str, partitions: &[KafkaFetchPartition]) -> Vec<Option<i32>> {
     if rack.is_empty() {
         return Vec::new();
@@ -101,7 +101,7 @@ fn read_replicas(call: &Call<'_>, rack: &str, partitions: &[KafkaFetchPartition]
     partitions.iter().map(|wanted| brokers.read_replica(&wanted.address, rack)).collect()
 }
 
-/// With a `read_replica` the consumer gets no records. The read has then only checked its permission, epoch and offset.
+/// Fills in an entry. With a `read_replica` it gets no records: the read only checked permission, epoch and offset.
 fn set_records(entry: &mut PartitionData, fetched: KafkaFetched, read_replica: Option<i32>) {
     entry.high_watermark = fetched.high_watermark.0.cast_signed();
     entry.last_stable_offset = fetched.last_stable_offset.0.cast_signed();

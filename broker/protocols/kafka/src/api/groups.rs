@@ -20,7 +20,7 @@ use crate::messages::{
     describe_groups, list_groups,
 };
 
-/// From this version of DescribeGroups on, a group that does not exist is an error (KIP-1043).
+/// The first version of DescribeGroups in which a missing group is an error (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
 /// The type of a member whose partitions the coordinator assigns.
 const CONSUMER_MEMBER: i8 = 1;

@@ -107,7 +107,7 @@ async fn find_all(
     found
 }
 
-/// After `LEADER_NOT_AVAILABLE` the client asks again.
+/// Describes a topic, and creates it if allowed. After `LEADER_NOT_AVAILABLE` the client asks again.
 async fn find(
     call: &Call<'_>,
     name: &str,

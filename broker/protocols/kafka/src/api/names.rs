@@ -16,8 +16,8 @@ pub(super) fn group_name(name: &str) -> Result<GroupName, Failure> {
     GroupName::new(name).map_err(|error| Failure::new(ErrorCode::INVALID_GROUP_ID, error))
 }
 
-/// With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes `_` and two hexadecimal
-/// digits. The zero byte with which version 0 of ConsumerGroupHeartbeat returns an id is not part of it.
+/// Converts a member id. With KIP-848 clients choose their ids, and some use `+`, `/` or `=`. Each such byte becomes
+/// `_` and two hex digits. The zero byte that version 0 of ConsumerGroupHeartbeat adds to an id is removed.
 pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
     let mut escaped = String::new();
     for byte in id.trim_end_matches('\0').bytes().take(limits::MEMBER_ID_CHARS_MAX + 1) {

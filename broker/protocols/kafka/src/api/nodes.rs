@@ -14,7 +14,7 @@ use crate::failure::{Failure, code_and_message, invalid};
 use crate::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use crate::messages::{api_versions, describe_cluster, describe_log_dirs, find_coordinator, produce};
 
-/// With these levels, clients use the groups of KIP-848, the share groups of KIP-932 and the transactions of KIP-890.
+/// The feature levels that make clients use KIP-848 groups, KIP-932 share groups and KIP-890 transactions.
 const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
 const BROKER_ENDPOINT: i8 = 1;
 const GROUP_KEY: i8 = 0;

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::failure::transactions::TransactionCodes;
 use crate::messages::{offset_commit, offset_delete, txn_offset_commit};
 
-/// From this version on, TxnOffsetCommit follows KIP-890.
+/// The first version of TxnOffsetCommit that follows KIP-890.
 const NEW_TRANSACTIONS_FROM: i16 = 5;
 
 /// The valid offsets of a request.

@@ -14,7 +14,7 @@ use crate::messages::offset_fetch::{
     ResponseTopics,
 };
 
-/// From this version on, a request has a list of groups.
+/// The first version whose requests have a list of groups.
 const MANY_GROUPS_FROM: i16 = 8;
 
 pub(super) async fn offset_fetch(call: &Call<'_>, request: Request) -> Response {
@@ -43,7 +43,7 @@ pub(super) async fn offset_fetch(call: &Call<'_>, request: Request) -> Response 
     response
 }
 
-/// Without `topics`, all offsets of the group.
+/// Returns a group's committed offsets in `topics`, or all of them if `topics` is `None`.
 async fn of_group(
     call: &Call<'_>,
     group_id: String,

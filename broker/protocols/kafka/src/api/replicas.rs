@@ -82,7 +82,7 @@ pub(super) async fn list_partition_reassignments(call: &Call<'_>, request: list:
     list::Response { topics: topics.collect(), ..Default::default() }
 }
 
-/// As in Kafka, this includes the internal topics, and the response omits the partitions that needed no election.
+/// Elects all leaders. As in Kafka, it includes internal topics, and omits partitions that needed no election.
 async fn elect_all(call: &Call<'_>, election: Election) -> elect::Response {
     let mut outcomes = match call.engine.elect_leaders(call.who, election, None).await {
         Ok(outcomes) => outcomes,
@@ -122,7 +122,7 @@ fn election_entry(partition_id: i32, result: &Result<(), Failure>) -> elect::Par
     elect::PartitionResult { partition_id, error_code, error_message }
 }
 
-/// Without replicas it cancels the running reassignment.
+/// Reassigns a partition. A request without replicas cancels the running reassignment.
 async fn reassign(call: &Call<'_>, topic: &str, wanted: &alter::ReassignablePartition) -> Result<(), Failure> {
     let topic = topic_name(topic)?;
     let partition = partition_index(wanted.partition_index);

@@ -34,7 +34,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 /// The partitions that a request names, each with its acknowledgements.
 type NamedPartitions = BTreeMap<TopicPartition, Vec<AcknowledgementBatch>>;
 
-/// The partitions of a response.
+/// Blocks the segment swaps of compactions from now on.
 #[derive(Default)]
 struct PartitionResults(BTreeMap<TopicPartition, PartitionData>);
 
@@ -92,7 +92,7 @@ pub(super) async fn share_acknowledge(call: &Call<'_>, request: acknowledge::Req
     acknowledge::Response { error_code, error_message, acquisition_lock_timeout_ms, responses, ..Default::default() }
 }
 
-/// Only a fetch opens a session, or changes its partitions. An error of the request leaves the session open.
+/// Serves either request. Only a fetch opens a session or changes its partitions. An error leaves the session open.
 async fn serve(
     call: &Call<'_>,
     request: &Request,

@@ -40,7 +40,7 @@ pub(super) async fn delete_share_group_offsets(call: &Call<'_>, request: delete:
     delete::Response { error_code, error_message, responses: result.unwrap_or_default(), ..Default::default() }
 }
 
-/// Without `topics`, all offsets of the queue. As in Kafka, a missing queue or partition has no offsets, and no error.
+/// Returns a queue's offsets, all if `topics` is `None`. As in Kafka, a missing queue or partition is empty, no error.
 async fn describe_offsets(
     call: &Call<'_>,
     queue: &str,

@@ -18,15 +18,15 @@ use crate::failure::{Failure, code_and_message, read_code};
 use crate::messages::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use crate::messages::{create_partitions, create_topics, delete_records, delete_topics};
 
-/// In DeleteRecords: all records up to the high watermark.
+/// The offset in DeleteRecords that means all records up to the high watermark.
 const ALL_RECORDS: i64 = -1;
 
 /// The partitions and replicas of a new topic.
 struct Layout {
     partitions: u32,
-    /// None: the default, which grows with the cluster.
+    /// The replication factor. `None` means the default, which grows with the cluster.
     factor: Option<usize>,
-    /// Empty: the cluster chooses the nodes.
+    /// The replicas of each partition. If the list is empty, the cluster chooses the nodes.
     assignments: Vec<Vec<NodeId>>,
 }
 

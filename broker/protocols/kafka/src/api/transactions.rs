@@ -13,7 +13,7 @@ use crate::failure::transactions::TransactionCodes;
 use crate::failure::{Failure, invalid};
 use crate::messages::{add_offsets_to_txn, add_partitions_to_txn, end_txn, init_producer_id};
 
-/// From this version on, EndTxn follows KIP-890.
+/// The first version of EndTxn that follows KIP-890.
 const NEW_TRANSACTIONS_FROM: i16 = 5;
 
 pub(super) async fn init_producer_id(

@@ -116,7 +116,7 @@ impl Decoder {
         if self.elements > KAFKA_ELEMENTS_MAX { Err(self.error(Fault::TooManyElements)) } else { Ok(count) }
     }
 
-    /// Reads a length and so many bytes, which share the memory of the frame.
+    /// Reads a length and this many bytes, which share the memory of the frame.
     pub(super) fn bytes(&mut self, length: Length) -> Result<BytesMut, DecodeError> {
         let count = self.length(length)?;
         self.take(count)

@@ -16,8 +16,8 @@ pub struct Encoder {
     flexible: bool,
     /// Whether the field that is being written may be null.
     pub(super) nullable: bool,
-    /// Unless it is 0, it replaces the field `throttle_time_ms`. Nearly all responses have that, and no handler knows
-    /// its value.
+    /// The value for the field `throttle_time_ms`, unless it is 0. Nearly all responses have that field, and no handler
+    /// knows its value.
     pub(super) throttle_ms: i32,
 }
 

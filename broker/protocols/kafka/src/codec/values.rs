@@ -232,7 +232,7 @@ impl<T: Wire + Default> Wire for Vec<T> {
     }
 }
 
-/// In a version without null, none is written as the empty value.
+/// In a version without null, `None` is written as the empty value.
 impl<T: Wire + Default> Wire for Option<T> {
     fn decode(&mut self, input: &mut Decoder) -> Result<(), DecodeError> {
         *self = if input.null(T::length())? { None } else { Some(input.read()?) };

@@ -39,7 +39,7 @@ pub(super) struct Frame {
     pub(super) api: &'static Api,
     /// Whether it is a message of SASL without a header.
     pub(super) is_raw: bool,
-    /// Without the length. It has its own allocation, because the tail cache keeps produced batches.
+    /// The frame without its length. It has its own allocation, because the tail cache keeps produced batches.
     pub(super) bytes: BytesMut,
     pub(super) memory: HeldBytes,
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// The size of one read ahead.
 const AHEAD_STEP_BYTES: usize = 32 << 10;
-/// After a wait of this length, many clients have given up.
+/// The wait after which many clients have given up.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 /// How far the broker reads ahead after a short wait, and how long it waits for each further part. More would let a
 /// busy client send more requests, which then wait too.

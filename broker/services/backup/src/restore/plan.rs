@@ -20,17 +20,17 @@ use super::trim::Trim;
 use crate::fit::Fit;
 use crate::format::{Backup, Positions};
 
-/// All that a restore writes.
+/// The plan of everything that a restore writes.
 pub(super) struct Plan {
     pub(super) backup: FinishedBackup,
-    /// Without nodes, and without the store's row.
+    /// The new cluster's image, without nodes and without the store's row.
     pub(super) image: Image,
     pub(super) positions: Positions,
-    /// With their sizes.
+    /// The modules, with their sizes.
     pub(super) modules: Vec<(ModuleDigest, u64)>,
     pub(super) downloads: Vec<Download>,
     pub(super) trims: Vec<Trim>,
-    /// As after a dry run.
+    /// The report, as a dry run returns it.
     pub(super) report: RestoreReport,
     offsets: Offsets,
 }

@@ -35,7 +35,7 @@ pub struct RestoreReport {
     pub bad_objects: Vec<BadObject>,
     /// The processors that continue from their offsets, with their state, when they are resumed.
     pub paused_processors: Vec<ProcessorName>,
-    /// Those of them that are materialized views, which compute all their rows again.
+    /// The paused processors that are materialized views, which compute all their rows again.
     pub paused_views: Vec<ProcessorName>,
     /// The processors that have lost their state. They are paused too, and begin at the first records of their sources.
     pub reset_processors: Vec<ProcessorName>,
@@ -98,7 +98,7 @@ pub struct BehindPartition {
 }
 
 impl RestoreReport {
-    /// With all that a backup's image and groups say.
+    /// Creates a report with everything that a backup's image and groups show.
     pub(super) fn new(store_id: StoreId, backup: &Backup, bad: &[BadObject]) -> Self {
         let image = &backup.image;
         let groups = &backup.positions.groups;

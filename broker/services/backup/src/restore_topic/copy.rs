@@ -25,7 +25,7 @@ pub(super) struct TopicCopy<'a> {
     store: &'a Store,
     source: &'a Source,
     id: TopicId,
-    /// Only for a compacted topic.
+    /// The new logs, which only a compacted topic has.
     logs: Option<&'a RestoredLogs>,
     skips_damaged: bool,
     now: Timestamp,
@@ -33,7 +33,7 @@ pub(super) struct TopicCopy<'a> {
     memory: Semaphore,
 }
 
-/// What a partition has got.
+/// The result of copying a partition.
 pub(super) struct CopiedPartition {
     pub(super) index: PartitionIndex,
     pub(super) row: RestoredPartition,
@@ -57,7 +57,7 @@ impl<'a> TopicCopy<'a> {
         Self { store, source, id, logs, skips_damaged, now, memory: Semaphore::new(MemoryBudget::Uploads.bytes()) }
     }
 
-    /// By number, also the dropped partitions.
+    /// Copies all partitions, including the dropped ones, and returns them in order.
     #[boxed]
     pub(super) async fn all_partitions(&self) -> Result<Vec<CopiedPartition>, RestoreTopicError> {
         let indexes: Vec<_> = (0..).map(PartitionIndex).take(self.source.topic.partitions.len()).collect();
@@ -97,7 +97,7 @@ impl<'a> TopicCopy<'a> {
         Ok(copied)
     }
 
-    /// None are left if a bad manifest is skipped, and their footers do not show which they are.
+    /// Lists a partition's objects. The list is empty if a bad manifest is skipped and the footers cannot replace it.
     async fn list_objects(&self, from: &Tier, index: PartitionIndex) -> Result<Vec<Entry>, RestoreTopicError> {
         let facts = self.source.row(index).and_then(|row| manifest_facts(row, self.now)).expect("it has offsets");
         match self.unless_skipped(with_retries(TRIES, || from.objects(&facts.name)).await)? {

@@ -11,16 +11,16 @@ use thiserror::Error;
 
 use crate::error::BackupError;
 
-/// Most backups, topics or objects that a message names.
+/// The maximum number of backups, topics or objects that a message names.
 const NAMES_MAX: usize = 20;
 
 /// Why a topic was not restored.
 #[derive(Debug, Error)]
 pub enum RestoreTopicError {
-    /// As for any call about the store.
+    /// An error that any call about object storage can have.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// As for any new topic.
+    /// An error that the creation of any topic can have.
     #[error(transparent)]
     Topic(#[from] TopicError),
     /// A storage quota is reached, or the disk is too small for a compacted topic.

@@ -19,7 +19,7 @@ use crate::context::MirrorContext;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 /// Longest wait for the end of the process that has used the slot.
 const SLOT_WAIT: Duration = Duration::from_secs(5);
-/// Membership in a role can mend a table's fault, and changes no catalog of the sum. So faults are read again this
+/// Membership in a role can fix a table's fault, and changes no catalog of the sum. So faults are read again this
 /// often.
 const FAULT_CHECK: Duration = Duration::from_secs(2);
 /// How long a statement may wait for a copy that has early locks.

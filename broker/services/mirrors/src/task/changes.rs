@@ -11,7 +11,7 @@ use super::tables::{LiveTable, Tables};
 use super::writer::Writer;
 use crate::context::MirrorContext;
 
-/// Most bytes of previous values that are read together.
+/// The maximum number of bytes of previous values that are read together.
 const READ_AHEAD_BYTES: usize = 8 << 20;
 
 /// The methods take the id that a table has in the database. They skip the changes of marked and failed tables, and of
@@ -23,7 +23,7 @@ pub(super) struct ChangeWriter<'a> {
     pub(super) open_keys: OpenKeys,
     /// The id of the database's transaction with the present change.
     pub(super) xid: u32,
-    /// Of the live tables, by id.
+    /// The indexes of the live tables, by table id.
     indexes: BTreeMap<u32, usize>,
     /// The tables that the stream describes with other columns.
     misfits: BTreeSet<u32>,
@@ -204,7 +204,7 @@ impl<'a> ChangeWriter<'a> {
     }
 }
 
-/// The old key of an update of this table that needs its previous record. A faulty message fails in its own turn.
+/// The old key of an update of this table that needs its previous record. An invalid message fails when it is applied.
 fn key_with_omitted_value(table: &mut LiveTable, message: &StreamMessage) -> Option<Vec<u8>> {
     let StreamMessage::Data(bytes) = message else { return None };
     match Change::parse(bytes).ok()? {

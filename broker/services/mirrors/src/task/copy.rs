@@ -25,7 +25,7 @@ use crate::context::MirrorContext;
 
 /// The memory of a comparison. The rest of a table goes to a temporary file.
 const COMPARISON_BYTES: usize = 8 << 20;
-/// After so many bytes of rows, a copy reports its progress and lets other tasks run.
+/// The bytes of rows after which a copy reports its progress and yields to other tasks.
 const STEP_BYTES: usize = 64 << 10;
 /// One read of a topic.
 const READ_BYTES: usize = 1 << 20;
@@ -50,12 +50,12 @@ pub(super) struct CopySession {
     wait: Duration,
 }
 
-/// What a copy has seen of the database.
+/// The snapshot of the database that a copy has seen.
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
-    /// It has the transactions whose commit begins before this position.
+    /// The snapshot has the transactions whose commit begins before this position.
     pub(super) position: Lsn,
-    /// It has all commits before this time.
+    /// The snapshot has all commits before this time.
     pub(super) as_of: Timestamp,
 }
 
@@ -309,7 +309,7 @@ impl Copier<'_> {
 }
 
 impl Pass {
-    /// Blocks.
+    /// Returns the next page of records for this pass. It blocks the thread.
     fn next_page(self, comparison: &mut Comparison) -> Result<DifferencePage, FileError> {
         let mut page = match self {
             Self::Differences | Self::Tombstones => comparison.next_changes()?,

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::halt::Halt;
 
-/// After so many streams that have ended before they caught up, the changes themselves count as the cause.
+/// If this many streams end before they catch up, the changes themselves count as the cause.
 const BROKEN_STREAMS_MAX: u32 = 5;
 /// A table whose copy has failed is tried again after this time, or when its shape changes.
 const COPY_RETRY: Duration = Duration::from_secs(60);
-/// A table that has overtaken so many copies in a row fails, so that the copy of the other tables can commit.
+/// A table that has overtaken this many copies in a row fails, so that the copy of the other tables can commit.
 const OVERTAKEN_COPIES_MAX: u32 = 6;
 /// The longest random delay after a copy that did not finish.
 const SNAPSHOT_JITTER_MAX: Duration = Duration::from_secs(5);
@@ -24,13 +24,13 @@ const SNAPSHOT_JITTER_MAX: Duration = Duration::from_secs(5);
 const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest between any two, so that the slot advances and readers know that the tables are current.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-/// With a backlog, the task works so many times as long as its last commit took, within this limit. Else slow commits
-/// would leave it no time to catch up.
+/// With a backlog, the task works this many times as long as its last commit took, within this limit. Otherwise slow
+/// commits would leave it no time to catch up.
 const BACKLOG_FACTOR: u32 = 4;
 const BACKLOG_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// The smallest page of WAL that servers have in practice.
 const WAL_PAGE_BYTES: u64 = 8 << 10;
-/// So many answers in a row with the same position show that the sender waits for WAL.
+/// This many consecutive answers with the same position show that the sender waits for WAL.
 const IDLE_ANSWERS: u32 = 3;
 
 /// Where in the database a commit is. It is a part of the commit record.
@@ -45,16 +45,16 @@ pub(super) struct Source {
     pub(super) copies: u64,
 }
 
-/// What earlier attempts have shown. It need not be stored: a new task reads the same changes, and learns the same.
+/// The results of earlier attempts. They need not be stored: a new task reads the same changes, and learns the same.
 #[derive(Default)]
 pub(super) struct Lessons {
     /// The tables that need a copy, with the causes.
     copy_causes: BTreeMap<TopicName, String>,
     /// The tables that the last copy has not read, as its snapshot had them.
     unread: Vec<Description>,
-    /// By the id of a table: how many copies it has *overtaken*, by a truncation before the copy had read it.
+    /// The number of copies that each table has *overtaken* (it was truncated before the copy read it), by table id.
     overtaken_copies: BTreeMap<u32, u32>,
-    /// While a copy has its snapshot and no commit: how long it has waited for the snapshot.
+    /// How long a copy waited for its snapshot. It is set from the snapshot until the commit.
     snapshot_wait: Option<Duration>,
     failed_copies: Vec<FailedCopy>,
     /// The number of requested copies when those have failed.

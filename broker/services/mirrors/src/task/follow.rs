@@ -32,7 +32,7 @@ const GATHER_TIME: Duration = Duration::from_millis(5);
 const FEW_MESSAGES: usize = 256;
 /// After this silence, the task asks the sender for its position, if a question is open.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
-/// Of more transactions, the older half is visible to SQL for certain: each of the others would need a session.
+/// Above this many transactions, the older half is certainly visible to SQL: each of the others would need a session.
 const UNCHECKED_TRANSACTIONS_MAX: usize = 16_384;
 
 pub(super) struct Follower<'a> {
@@ -137,7 +137,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Also returns without messages when there may be something else to do.
+    /// Receives messages. It also returns without any when there may be something else to do.
     async fn receive(&mut self) -> Result<(), Halt> {
         if self.transaction.is_some() {
             return self.stream.receive(&mut self.messages, Instant::now() + RECEIVE_WAIT).await;
@@ -235,8 +235,7 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Between two transactions: checks the catalog, commits if that is due, and answers the questions that are
-    /// reached.
+    /// Checks the catalog, commits if that is due, and answers the reached questions. It runs between transactions.
     async fn settle(&mut self) -> Result<(), Halt> {
         let began = Instant::now();
         // Before the check, because a query must also see the changes of the catalog before its question.

@@ -10,7 +10,7 @@ use levada_streams::FileError;
 
 use crate::error::MirrorError;
 
-/// Each text is the cause, for users.
+/// Each string is the cause, for users.
 #[derive(Debug)]
 pub(super) enum Halt {
     /// The next attempt finds out what to do.

@@ -100,7 +100,7 @@ fn announcement(context: &MirrorContext, image: &Image, name: &TopicName, table:
     Some(context.command(MirrorChange::Migrate { table: name.clone(), step }))
 }
 
-/// They are one change, so that no query gets the new declaration with the old start of the rows.
+/// Returns the commands that declare a table. They are one change, so no query gets it with the old start of the rows.
 fn declaration_commands(context: &MirrorContext, image: &Image, name: &TopicName, table: &StoredTable) -> Vec<Command> {
     let mut commands = Vec::new();
     if let Some((rewrite, migration)) = table.rewrite.zip(migration_of(table)) {

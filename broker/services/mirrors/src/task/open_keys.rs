@@ -7,18 +7,18 @@ use std::hash::{BuildHasher, RandomState};
 use bytes::Bytes;
 use levada_model::Offset;
 
-/// Most keys of a transaction that are noted.
+/// The maximum number of keys of a transaction that are noted.
 const KEYS_MAX: usize = 100_000;
 /// Each update that keeps a large value allows one more key, up to this number. The map then has about 18 MB.
 const EXTRA_KEYS_MAX: usize = 800_000;
-/// Most bytes of the kept values.
+/// The maximum number of bytes of the kept values.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 
 /// A table is its index among the followed ones.
 #[derive(Default)]
 pub(super) struct OpenKeys {
     hasher: RandomState,
-    /// By the hash of a table and a key.
+    /// The offset of each key's last record, by the hash of the table and the key.
     offsets: HashMap<u64, Offset>,
     /// How many keys the map may have beyond [`KEYS_MAX`].
     extra_keys: usize,
@@ -34,7 +34,7 @@ pub(super) struct OpenKeys {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LastRecord {
     Value(Bytes),
-    /// In the open transaction, unless the record there has another key.
+    /// The record is at this offset in the open transaction, unless the record there has another key.
     Open(Offset),
     Committed,
     Unknown,

@@ -25,13 +25,13 @@ pub(crate) struct Progress {
 
 #[derive(Default)]
 struct State {
-    /// Without what [`Progress::status`] computes.
+    /// The status, without the fields that [`Progress::status`] computes.
     status: MirrorStatus,
     /// The tables have all commits before this time.
     as_of: Option<Timestamp>,
     /// The requests for a copy that the status knows of.
     copies: Option<u64>,
-    /// Since when the storage or a quota holds the task up.
+    /// The time since which the storage or a quota has delayed the task.
     held_up_since: Option<Instant>,
     /// Whether an attempt has failed since the tables were last current.
     has_failed: bool,
@@ -137,7 +137,7 @@ impl Progress {
         self.state.lock().status.findings = findings.iter().cloned().map(to_finding).collect();
     }
 
-    /// For what the task waits, although it has not failed.
+    /// Sets the reason why the task waits, although it has not failed.
     pub(super) fn set_reason(&self, reason: Option<String>) {
         self.state.lock().status.reason = reason;
     }

@@ -8,13 +8,13 @@ use levada_model::Timestamp;
 use levada_postgres::Lsn;
 use levada_threads::WatchedValue;
 
-/// With more open questions, a new one takes the place of the newest.
+/// The maximum number of open questions. Beyond it, a new question replaces the newest.
 const OPEN_MAX: usize = 1_024;
 
 pub(super) struct Questions {
     /// The number of the last question that has begun, and whether a query waits for the next one.
     asked: WatchedValue<(u64, bool)>,
-    /// Those that the mirror has not reached. The oldest is first.
+    /// The questions whose position the mirror has not reached, oldest first.
     open: WatchedValue<VecDeque<Question>>,
     /// The number of the last question that it has reached, and why it cannot reach more now.
     reached: WatchedValue<(u64, Option<String>)>,

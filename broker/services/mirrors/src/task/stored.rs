@@ -21,19 +21,19 @@ use crate::context::{MirrorContext, source_of};
 
 /// The key of the record with all [`StoredTable`]s. They are large, so only a commit that changes them has it.
 pub(super) const TABLES_KEY: &[u8] = b"tables";
-/// Most keys of a table's [`CutRows`].
+/// The maximum number of keys of a table's [`CutRows`].
 const CUT_KEYS_MAX: usize = 100;
 
 /// A table that a commit has with all its rows.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct StoredTable {
     pub(super) description: Description,
-    /// As JSON text.
+    /// The table's declaration, as JSON.
     pub(super) declaration: String,
     /// The log start of its topic when it was copied.
     pub(super) start: Offset,
     pub(super) cut_rows: CutRows,
-    /// If the attempt of the commit has written all its rows again.
+    /// The rewrite, if the attempt that made the commit wrote all rows of the table again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rewrite: Option<Rewrite>,
     /// The end of a copy whose replaced records must leave the topic soon. Later attempts keep it until it is declared.
@@ -60,7 +60,7 @@ pub(super) struct LastCommit {
     pub(super) as_of: Timestamp,
     /// Each with its end.
     pub(super) tables: BTreeMap<TopicName, (StoredTable, Offset)>,
-    /// Why it cannot be trusted, and the history that a copy mends.
+    /// The reason why it cannot be trusted, and the history that a copy repairs.
     pub(super) doubt: Option<(MirrorDoubt, MirrorHistory)>,
 }
 
@@ -107,7 +107,7 @@ impl CutRows {
         true
     }
 
-    /// It names no key, because all readers of the table get it.
+    /// Returns the warning about cut rows. It names no key, because all readers of the table get it.
     pub(super) fn warning(&self) -> Option<String> {
         let rows = match self.columns.len() {
             _ if self.has_more => "many rows are".to_owned(),

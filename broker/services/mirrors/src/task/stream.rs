@@ -16,9 +16,9 @@ use super::halt::Halt;
 use super::progress::Progress;
 use crate::context::MirrorContext;
 
-/// Most bytes of messages that are taken at once, except the last message.
+/// The maximum number of bytes of messages that are taken at once, except the last message.
 const READ_BYTES_MAX: usize = 128 << 10;
-/// About what a message takes besides its change.
+/// The approximate size of a message, excluding its change.
 const MESSAGE_BYTES: usize = 32;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A sender answers a heartbeat within half of its own time-out, also while it decodes a huge transaction.
@@ -89,7 +89,7 @@ impl Stream {
         state.send_status(false).await
     }
 
-    /// With `wants_reply`, the server answers with a keepalive.
+    /// Sends a status message. With `wants_reply`, the server answers with a keepalive.
     pub(super) async fn send_status(&self, wants_reply: bool) -> Result<(), Halt> {
         self.0.lock().await.send_status(wants_reply).await
     }

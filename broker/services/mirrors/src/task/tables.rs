@@ -42,11 +42,11 @@ pub(super) struct Placement<'a> {
 
 pub(super) struct Tables {
     publication: Arc<Publication>,
-    /// Those that get rows.
+    /// The tables that get rows.
     pub(super) live: Vec<LiveTable>,
-    /// Those whose queries fail, with their ends.
+    /// The tables whose queries fail, with their end offsets.
     failed: Vec<(TopicName, Offset, MirrorTable)>,
-    /// Those without a topic, with the name that they could get later.
+    /// The tables without a topic, with the name that they could get later.
     nameless: Vec<(Option<TopicName>, MirrorTable)>,
     name_retry_at: Instant,
     /// When a failed copy is tried again.

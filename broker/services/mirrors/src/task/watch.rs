@@ -50,7 +50,7 @@ pub(super) async fn check_server(progress: &Progress, catalog: &Catalog) -> Resu
     refusal.map_or(Ok(()), |finding| Err(Halt::Refused(finding)))
 }
 
-/// For a task that does not use its slot: drops the slot if it holds too much WAL.
+/// Drops the slot of a task that does not use it, if the slot holds too much WAL.
 pub(super) async fn limit_slot(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<(), Halt> {
     if holds_too_much(context, progress, catalog).await? {
         catalog.connection().await.drop_slot(&context.slot).await?;

@@ -20,19 +20,19 @@ use super::halt::Halt;
 use super::progress::Progress;
 use crate::context::MirrorContext;
 
-/// So many bytes of records are appended together.
+/// The bytes of records that are appended together.
 const SEND_BYTES: usize = 256 << 10;
 /// PostgreSQL moves values out of a row from about 2 kB on. So an update rarely omits a value of a smaller row.
 const LARGE_ROW_BYTES: usize = 1 << 10;
-/// A batch ends after so many bytes of large rows. An update that keeps a large value reads its row's whole batch.
+/// A batch ends after this many bytes of large rows. An update that keeps a large value reads its row's whole batch.
 const LARGE_BATCH_BYTES: usize = 16 << 10;
-/// Most bytes of batches that are read back at once.
+/// The maximum number of bytes of batches that are read back at once.
 const READ_BYTES: usize = 1 << 20;
-/// Reading past so many large rows costs about as much as another fetch.
+/// Reading past this many large rows costs about as much as another fetch.
 const NEAR_OFFSETS: u64 = 32;
-/// About what a record takes in a batch besides its key and value.
+/// The approximate size of a record in a batch, excluding its key and value.
 const RECORD_BYTES: usize = 10;
-/// With more bytes on their way to the disk, the task waits.
+/// The task waits while more than this many bytes are on their way to the disk.
 const PENDING_BYTES_MAX: usize = 4 << 20;
 /// The same for the appends in the queue of one partition.
 const QUEUED_APPENDS_MAX: usize = 16;
@@ -60,7 +60,7 @@ struct Output {
     partition: Arc<PartitionHandle>,
     /// The offset of the next record.
     next: Offset,
-    /// As in the commit record.
+    /// The topic's end offset, as the commit record stores it.
     end: Offset,
     committed_end: Offset,
     unsent: Option<Unsent>,
@@ -267,7 +267,7 @@ impl Writer {
         has_waited
     }
 
-    /// With `is_last`, the tables' appends share their sync with that of the internal topic.
+    /// Appends the unsent records. With `is_last`, the tables share their fsync with the internal topic.
     async fn append(&mut self, is_last: bool) -> Result<TransactionHandle, Halt> {
         let MirrorContext { engine, owner, .. } = &self.context;
         let transaction = match self.transaction {

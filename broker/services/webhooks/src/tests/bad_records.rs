@@ -14,7 +14,7 @@ fn fail_bad(receiver: &Receiver, time: Duration, reply: PostResult) {
     receiver.follow(move |post| if post.body == "bad" { (time, reply.clone()) } else { (Duration::ZERO, status(200)) });
 }
 
-/// Stores so many bad and good records in turn, and returns how long the good ones take.
+/// Stores this many bad and good records in turn, and returns how long the good ones take.
 fn time_of_good_records(runs: &[usize], reply: &PostResult, config: &[(&str, Value)]) -> Duration {
     simulate(1, async {
         let (_cluster, node, receiver) = start(1, config).await;

@@ -18,7 +18,7 @@ fn body(bytes: impl Into<Bytes>) -> PostResult {
     PostResult::Body(StatusCode::OK, bytes.into())
 }
 
-/// As [`start`], with the topic `out`, and a receiver that returns each body after this time.
+/// Starts like [`start`], with the topic `out`, and a receiver that returns each body after this time.
 async fn start_echo(nodes: u32, config: &[(&str, Value)], time: Duration) -> (ClusterOf<Node>, Node, Receiver) {
     let (cluster, node, receiver) = start(nodes, config).await;
     create(&node, "out", 1, &[]).await;

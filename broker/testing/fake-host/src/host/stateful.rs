@@ -17,7 +17,7 @@ use super::{CPU, Configured, module, state_version, stopped};
 /// Creates a module's behaviour from a config.
 type Create = Arc<dyn Fn(&Value) -> Arc<dyn Stateful> + Send + Sync>;
 
-/// For all hosts of the process, so that each node of a cluster can load a module. The document's `native` is an index.
+/// The native modules of all hosts in the process, so that any node can load one. A document's `native` is an index.
 static NATIVE: Mutex<Vec<Create>> = Mutex::new(Vec::new());
 
 /// A module with a config.

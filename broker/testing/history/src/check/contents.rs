@@ -25,7 +25,7 @@ pub(super) struct Found {
 pub(super) struct Sighting {
     pub(super) partition: Partition,
     pub(super) offset: Offset,
-    /// By the first reader of each isolation level.
+    /// The first read that saw the record, for each isolation level.
     pub(super) committed: Option<At>,
     pub(super) uncommitted: Option<At>,
 }

@@ -49,7 +49,7 @@ enum Plan {
     End(TransactionOutcome),
     /// Request a commit, and crash before the response.
     CommitUnheard,
-    /// Crash.
+    /// Crash without ending the transaction.
     Leave,
     /// Wait until the transaction times out.
     Hang,

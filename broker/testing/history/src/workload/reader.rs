@@ -65,7 +65,7 @@ impl<B: Broker> Workload<B> {
         self.read_to_end().await;
     }
 
-    /// Only the last read, for loads that do not end properly.
+    /// Runs only the last read, for loads that do not end properly.
     pub async fn read_to_end(&self) {
         self.history.note(Event::Settled);
         for partition in &self.setting.partitions {

@@ -63,7 +63,7 @@ impl RecordArgs {
     }
 }
 
-/// Empty if the value is no JSON object.
+/// Returns the fields of a record's value, or nothing if the value is not a JSON object.
 fn members(record: &NewRecord) -> Members<'_> {
     let json = match &record.value {
         NewValue::Json(json) => json.get(),

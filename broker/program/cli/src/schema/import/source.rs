@@ -39,7 +39,7 @@ pub(super) struct Source {
 pub(super) struct Contents {
     /// Each version comes after its references, and after the earlier versions of its subject.
     pub(super) versions: Vec<SubjectSchema>,
-    /// That without a subject is the registry's.
+    /// The configs by subject. The config without a subject is the registry's.
     pub(super) configs: Vec<(Option<String>, RegistryConfig)>,
     /// The highest id that it has given, which may be that of a permanently deleted version.
     pub(super) highest_id: u32,

@@ -37,7 +37,7 @@ pub(super) fn add_up(members: BTreeMap<u32, Option<OwnSample>>, interval_ms: u64
     ClusterSample { broker, topics, nodes, missing_nodes }
 }
 
-/// Only what is counted during the interval is scaled.
+/// Adds a node's sample to the sum. Only the values that are counted during the interval are scaled.
 fn add(sum: &BrokerSample, node: &BrokerSample, scale: f64) -> BrokerSample {
     BrokerSample {
         records_in: sum.records_in + scaled(node.records_in, scale),

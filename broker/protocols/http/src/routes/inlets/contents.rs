@@ -149,7 +149,7 @@ impl Envelope {
         Contents { id, values, is_strict: on_error == OnError::Fail, whole: self.request, response }
     }
 
-    /// None if the inlet has no decoder, or the decoder lets the request pass.
+    /// Runs the decoder. Returns `None` if the inlet has none, or the decoder passes the request through.
     async fn decode(
         &self,
         target: &Target,

@@ -33,9 +33,9 @@ const SANDBOX: HeaderValue = HeaderValue::from_static("sandbox; default-src 'non
 
 /// A request that may pass.
 enum Admission {
-    /// Its sender is known. The body is as it was sent, since a signature is for those bytes.
+    /// The sender is authenticated. The body is as it was sent, since a signature covers those bytes.
     Delivery(Box<InletRequest>, BodyBytes),
-    /// It has no signature, and only gets this text.
+    /// The request has no signature, and only gets this text as its response.
     Challenge(String),
 }
 
@@ -189,7 +189,7 @@ fn failed(delivery: InletDelivery, problem: &Problem) -> InletDelivery {
     InletDelivery { status: problem.status, reason: Some(problem.detail.clone()), ..delivery }
 }
 
-/// Only the owner can fix these problems, and the sender should retry until then.
+/// Reports the problems that only the owner can fix as an unavailable inlet, so that the sender retries until then.
 fn as_owners_problem(ProblemResponse(problem): ProblemResponse) -> Problem {
     match problem.code {
         ErrorCode::Denied | ErrorCode::Unauthenticated | ErrorCode::TopicNotFound | ErrorCode::NoDeadLetters => {

@@ -42,7 +42,7 @@ pub(super) struct Storing<'a> {
 /// Plans the steps for the present portion of a delivery.
 struct Planner<'a> {
     storing: &'a Storing<'a>,
-    /// Without the values of the portion.
+    /// The contents of the delivery, without the values of the current portion.
     contents: &'a Contents,
     /// The values of the whole delivery.
     total: usize,

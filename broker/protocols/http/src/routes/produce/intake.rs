@@ -18,7 +18,7 @@ use crate::response::ProblemResponse;
 use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
-/// Most lines of one batch.
+/// The maximum number of lines of one batch.
 const BATCH_LINES_MAX: usize = 1_000;
 /// Bytes of lines after which a batch is full.
 const BATCH_BYTES: usize = 1 << 20;
@@ -94,7 +94,7 @@ impl Intake {
         }
     }
 
-    /// After the last line: the problem if the reading has ended early. None from the second call on.
+    /// Finishes after the last line, and returns the problem if reading ended early. Later calls return `None`.
     pub(crate) fn finish(&mut self) -> Option<Option<Box<Problem>>> {
         let State::Ended(problem) = std::mem::replace(&mut self.state, State::Finished) else { return None };
         Some(problem)

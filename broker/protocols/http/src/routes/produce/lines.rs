@@ -8,7 +8,7 @@ use levada_model::Unmarked as _;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Line {
     pub(super) number: u64,
-    /// Its bytes without the line break; none if there were too many.
+    /// The line's bytes without the line break; `None` if the line was too long.
     pub(crate) text: Option<Bytes>,
 }
 
@@ -16,7 +16,7 @@ pub(crate) struct Line {
 #[derive(Debug)]
 pub(crate) enum Boundary {
     LineBreak,
-    /// After the last bracket of a JSON object or array, and at a line break outside of one.
+    /// A line ends after the last bracket of a JSON object or array, and at a line break outside of one.
     JsonEnd(Nesting),
 }
 

@@ -36,7 +36,7 @@ use crate::request::{Params, memory_full, with_cause};
 use crate::response::{CountedPiece, ProblemResponse, streamed};
 use crate::state::AppState;
 
-/// The response begins anyway after so many refused lines, since their results wait in memory.
+/// The response begins anyway after this many refused lines, since their results wait in memory.
 const LEADING_REFUSED_LINES_MAX: u64 = 10_000;
 /// The response begins anyway if the first line takes so long: the client may wait for it before it sends.
 const FIRST_LINE_WAIT: Duration = Duration::from_secs(2);
@@ -101,7 +101,7 @@ struct Upload {
     refused: u64,
     /// Why no line is stored so far, while the response has not begun.
     refusal: Option<Refusal>,
-    /// Those that are not reported yet.
+    /// The causes that are not reported yet.
     causes: Causes,
 }
 

@@ -65,7 +65,7 @@ pub(crate) struct WriteOptions {
     pub(crate) trace: Trace,
 }
 
-/// As [`NoParams`], for an [`Endpoint::Repeatable`]: it also rejects the headers that such an endpoint cannot honour.
+/// Like [`NoParams`], for an [`Endpoint::Repeatable`]: it also rejects the headers that such an endpoint cannot honour.
 pub(crate) struct NoWriteOptions;
 
 impl Endpoint {

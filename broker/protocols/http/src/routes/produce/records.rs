@@ -188,7 +188,7 @@ async fn produce_json(
     Ok(response::records(&produced, request_info, notes)?)
 }
 
-/// Unless `on_error` is `fail`, a body with a malformed record is read again, one record at a time.
+/// Parses a JSON body. Unless `on_error` is `fail`, a malformed record causes a second pass, one record at a time.
 fn parse_body(body: &Bytes, on_error: OnError) -> Result<(Vec<RecordIn>, Unreadable), Problem> {
     let error = match parse_records(body) {
         Ok(records) => return Ok((records, Unreadable::default())),

@@ -47,7 +47,7 @@ pub(super) struct OnErrorParams {
 #[derive(Default)]
 pub(crate) struct Unreadable {
     pub(crate) records: Vec<InvalidRecord>,
-    /// Of the first records. A problem can be much larger than its record.
+    /// The problems of the first records only, because a problem can be much larger than its record.
     pub(crate) problems: Vec<Problem>,
 }
 

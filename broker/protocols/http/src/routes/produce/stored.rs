@@ -14,7 +14,7 @@ use crate::problems::produce;
 /// What has happened to a record.
 pub(super) enum Outcome {
     Placed(Placed),
-    /// It is skipped, or stored as a dead letter.
+    /// The record is skipped, or stored as a dead letter.
     Invalid(Problem),
     Failed(Problem),
 }
@@ -22,7 +22,7 @@ pub(super) enum Outcome {
 /// The result of a request.
 #[derive(Default)]
 pub(crate) struct StoreReport {
-    /// For the first records of the body, in order.
+    /// The outcomes of the first records of the body, in order.
     pub(super) outcomes: Vec<Outcome>,
     /// The records that this request has stored.
     pub(crate) new: usize,

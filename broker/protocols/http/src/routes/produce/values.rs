@@ -155,7 +155,7 @@ pub(super) async fn produce_values(
     Ok(response::records(&produced, request_info, values.notes)?)
 }
 
-/// Without records, no call of the engine checks the permission.
+/// Checks the write permission of a request without records, which makes no engine call that would check it.
 fn authorize_empty(Target { engine, who, topic }: &Target, values: &Values) -> Result<(), Problem> {
     if values.request.records.is_empty() && who.ticket_write(topic).is_none() {
         engine.authorize(who, Operation::Write, Resource::Topic(topic)).map_err(|error| denied(&error))?;

@@ -13,7 +13,7 @@ use levada_model::limits::{
 
 use crate::problems::invalid_field;
 
-/// It takes the body, which may be large, so that a waiting request does not keep it.
+/// Converts a receive request. It consumes the body, which may be large, so that a waiting request does not keep it.
 pub(super) fn receive_request(body: Receive) -> Result<levada_engine::Receive, Problem> {
     Ok(levada_engine::Receive {
         max_records: size("/max_records", body.max_records, QUEUE_RECEIPTS_MAX)?.unwrap_or(1),

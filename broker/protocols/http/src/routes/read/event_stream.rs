@@ -32,9 +32,9 @@ use crate::record_texts::{Events, READ_TEXT_BYTES_MAX};
 use crate::response::{RETRY_MS, streamed, write_problem_event};
 use crate::routes::throttle::{Throttle, pause};
 
-/// Most records of one chunk that the stream reads itself.
+/// The maximum number of records of one chunk that the stream reads itself.
 const CHUNK_RECORDS_MAX: usize = 500;
-/// Most stored bytes of one chunk; the first batch is read whatever its size.
+/// The maximum number of stored bytes of one chunk; the first batch is read whatever its size.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The stream as a response.

@@ -70,8 +70,8 @@ impl FedReader {
         Self { log, permissions, subscriptions: subscriptions.unwrap_or_default(), woken }
     }
 
-    /// As [`TopicsReader::next`], but a feed's read has any number of records. While it waits for a feed, it does not
-    /// notice that a permission is lost.
+    /// Reads like [`TopicsReader::next`], but a feed's read has any number of records. While the reader waits for a
+    /// feed, it does not notice a lost permission.
     pub(crate) async fn next(
         &mut self,
         max_records: usize,
@@ -144,8 +144,8 @@ impl FedReader {
         Some(Bytes::from_owner(HeldText { _memory: self.hold(text.len())?, text }))
     }
 
-    /// For a stream of one topic that lacks one small read: the events that another stream has written, and the
-    /// position after them. The positions of the reader do not move.
+    /// Returns the events that another stream has written, and the position after them, if this stream has one topic
+    /// and is one small read behind. The positions of the reader do not move.
     pub(super) fn written_events(
         &self,
         before: &Positions,

@@ -176,7 +176,7 @@ enum Separator {
 
 /// Records of one partition that are not written yet.
 struct RecordsToWrite {
-    /// Their topic, if the response has records of several topics.
+    /// The topic of the records, if the response has records of several topics.
     topic: Option<TopicName>,
     writer: RecordWriter,
     records: FetchedRecords,

@@ -76,7 +76,7 @@ fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// As Java's `Double.toString`. Jackson puts an infinity in quotes.
+/// Formats a number like Java's `Double.toString`. Jackson puts an infinity in quotes.
 fn java_double(number: f64) -> String {
     if number.is_infinite() {
         return if number > 0.0 { r#""Infinity""# } else { r#""-Infinity""# }.to_owned();

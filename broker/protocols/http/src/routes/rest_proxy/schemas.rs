@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use crate::problems::registry;
 use crate::routes::produce::Target;
 
-/// Which schema a request wants.
+/// The schema that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Selection {
     pub(super) subject: SubjectChoice,
@@ -43,10 +43,10 @@ pub(super) enum SubjectNameStrategy {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum VersionChoice {
-    /// None is the latest version.
+    /// A version number; `None` means the latest version.
     Number(Option<u32>),
     Id(SchemaId),
-    /// It is registered, unless the subject has it.
+    /// A schema to register, unless the subject already has it.
     Text(SchemaType, Arc<str>),
 }
 

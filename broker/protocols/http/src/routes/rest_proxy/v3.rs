@@ -95,7 +95,7 @@ struct Parsed {
 struct Prepared {
     record: ProduceRecord,
     once: Idempotence,
-    /// For the key and the value, if the object has them.
+    /// The format and schema version of the key and of the value, if the object has them.
     parts: [Option<(ProxyFormat, Option<FoundVersion>)>; 2],
 }
 
@@ -114,7 +114,7 @@ struct Upload {
     intake: Intake,
     /// The objects that have arrived.
     count: usize,
-    /// After malformed JSON, nothing shows where the next object begins.
+    /// Whether malformed JSON has made it impossible to find the start of the next object.
     is_lost: bool,
 }
 

@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 use super::QueryOutput;
 use crate::response::streamed;
 
-/// The response begins after so many bytes of lines.
+/// The response begins after this many bytes of lines.
 const WAITING_BYTES: usize = 1 << 20;
 /// The number of warnings that came before the response began, if there were any.
 const WARNINGS: HeaderName = HeaderName::from_static("levada-warnings");
@@ -42,7 +42,7 @@ struct Writer {
     waiting: VecDeque<SqlChunk>,
 }
 
-/// What turns rows into CSV.
+/// The converter from rows to CSV.
 struct Layout {
     columns: Vec<SqlColumn>,
     completeness: Completeness,
@@ -114,7 +114,7 @@ impl Writer {
 }
 
 impl Layout {
-    /// After `*` on a topic without declared columns, the first rows add their fields to the columns.
+    /// Determines the columns. With `*` on a topic without declared columns, the first rows add their fields.
     fn new(first: &VecDeque<SqlChunk>, completeness: Completeness) -> Result<Self, Problem> {
         let described = first.iter().flat_map(|chunk| lines_of(chunk, SqlLineType::Columns)).next();
         let Some(Ok(SqlLine::Columns(described))) = described.map(SqlLine::from_json) else {

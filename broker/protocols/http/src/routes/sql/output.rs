@@ -23,9 +23,9 @@ pub(crate) struct QueryOutput {
 
 /// A query that a client asks for.
 pub(in crate::routes) enum QueryRequest {
-    /// With its text.
+    /// A query whose text the client sends.
     Own(SqlRequest),
-    /// By its name in the client's ticket.
+    /// A query that is named in the client's ticket.
     Named(NamedQuery),
 }
 
@@ -42,7 +42,7 @@ impl QueryOutput {
         Self { lines, throttle, is_admitted: false, registration: None }
     }
 
-    /// For a request whose quota was checked before it ran. It learns at once what its statements have done.
+    /// Marks a request whose quota was checked before it ran, so the results of its statements are sent at once.
     pub(super) fn admitted(self) -> Self {
         Self { is_admitted: true, ..self }
     }

@@ -19,7 +19,7 @@ use crate::routes::read::{NextItem, PIECE_BYTES, PartitionRead, gaps, new_piece}
 pub(super) struct Read {
     pub(super) topic: usize,
     pub(super) fetched: Fetched,
-    /// Its records, if other subscriptions share their text.
+    /// The serialized records, if other subscriptions share them.
     pub(super) text: Option<TextRead>,
 }
 

@@ -31,7 +31,7 @@ pub(super) enum Command {
     Acknowledge(Box<Acknowledge>),
     /// Send a version with all earlier writes, and then `synced` with this number.
     Sync(u64),
-    /// Unsubscribe.
+    /// Ends the subscription.
     End,
 }
 

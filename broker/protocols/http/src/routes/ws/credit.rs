@@ -27,7 +27,7 @@ impl CreditBalance {
         was_granted && self.records != Some(0) && self.bytes != Some(0)
     }
 
-    /// Subtracts records with so many bytes, and returns whether they may be sent. A record that is larger than the
+    /// Subtracts records with this many bytes, and returns whether they may be sent. A record that is larger than the
     /// rest of the bytes is still sent if it is `alone` in its frame, and uses all of the rest.
     pub(super) fn spend(&mut self, records: u64, bytes: u64, alone: bool) -> bool {
         let is_enough = self.records.is_none_or(|left| left >= records) && self.bytes.is_none_or(|left| left >= bytes);

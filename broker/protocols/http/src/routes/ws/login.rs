@@ -17,9 +17,9 @@ const NOTICE: Duration = Duration::from_millis(LOGIN_NOTICE_MS);
 
 /// What happens to a socket's credential.
 pub(super) enum LoginEvent {
-    /// It ends after this time.
+    /// The credential expires after this time.
     Expiring(Duration),
-    /// It has expired or was revoked, or the broker requires authentication and the socket has no credential.
+    /// The credential has expired or was revoked, or the broker requires authentication and the socket has none.
     Ended(Denied),
 }
 
@@ -72,7 +72,7 @@ fn first_event(engine: &Engine, who: &Principal) -> BoxFuture<'static, LoginEven
     Box::pin(next_event(engine.clone(), who.clone(), Some(notice)))
 }
 
-/// Without `notice`, the client was already notified.
+/// Waits for the credential's next event. `notice` is `None` if the client was already notified of the expiry.
 async fn next_event(engine: Engine, who: Principal, notice: Option<Duration>) -> LoginEvent {
     let changed = Notify::new();
     // The check runs after each change. A change can also move the credential's expiry: the rotation of a token does.

@@ -40,7 +40,7 @@ impl Pieces {
         self.before.push_back(piece);
     }
 
-    /// As [`push`](Self::push), for bytes that another value owns.
+    /// Appends bytes that another value owns, like [`push`](Self::push).
     pub(super) fn push_owned(&mut self, owner: impl AsRef<[u8]> + Send + 'static) {
         match owner.as_ref() {
             small if small.len() < SHARED_BYTES_MIN => self.last.extend_from_slice(small),

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::request::running_now;
 
-/// After so many pings without a response the connection is dropped.
+/// The number of unanswered pings after which the connection is dropped.
 const PINGS_MISSED_MAX: u32 = 2;
 
 pub(super) struct Pings {

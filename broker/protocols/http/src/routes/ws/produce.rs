@@ -26,7 +26,7 @@ pub(super) struct FinishedProduce {
     pub(super) bytes: usize,
 }
 
-/// About how many bytes one record takes in a response: a partition, an offset and a time.
+/// The approximate size of one record in a response: a partition, an offset and a time.
 const PLACEMENT_BYTES: usize = 64;
 
 /// Starts to store records. Also returns the bytes that count until the response is there: those of the frame, and

@@ -34,9 +34,9 @@ use transport::Transport;
 const READ_BUFFER_BYTES: usize = 8 << 10;
 /// Largest frame that is sent: usually one piece of records, which ends with the record that fills it.
 const FRAME_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 4;
-/// Messages that are ready are written together, up to about so many bytes.
+/// Messages that are ready are written together, up to about this many bytes.
 pub(super) const WRITE_BYTES: usize = 4 * PIECE_BYTES;
-/// If more bytes than these wait for the peer, including pongs, nothing more is read from it.
+/// The limit of unsent bytes, including pongs, above which nothing more is read from the peer.
 const PENDING_BYTES_MAX: usize = WRITE_BYTES + 2 * FRAME_BYTES;
 /// How long a close waits until the peer closes too, and how many bytes it reads meanwhile: closing a connection with
 /// unread bytes would take the reason away from the peer.
@@ -46,14 +46,14 @@ const FULL: Close = Close { code: 1013, reason: "the messages of all clients tog
 
 #[derive(Clone, Debug)]
 pub(super) enum Outgoing {
-    /// JSON.
+    /// A text message with JSON.
     Text(Pieces),
     /// A header and record batches.
     Binary(Pieces),
 }
 
 impl Outgoing {
-    /// Its bytes.
+    /// Returns the size of the message in bytes.
     pub(super) fn len(&self) -> usize {
         let (Self::Text(bytes) | Self::Binary(bytes)) = self;
         bytes.len()
@@ -84,7 +84,7 @@ pub(super) enum Event {
 pub(super) struct Close {
     /// RFC 6455 §7.4.
     pub(super) code: u16,
-    /// At most 123 bytes.
+    /// The close reason, of at most 123 bytes.
     pub(super) reason: &'static str,
 }
 
@@ -97,7 +97,7 @@ struct Sending {
 pub(super) struct Socket {
     inner: WebSocketStream<Transport<TokioIo<Upgraded>>>,
     receiving: InputMemory,
-    /// The library has at most so many bytes that it has not returned in a message.
+    /// The library has at most this many bytes that it has not returned in a message.
     buffered_bytes: usize,
     /// Whether a large message has made the library's buffer grow.
     is_buffer_large: bool,

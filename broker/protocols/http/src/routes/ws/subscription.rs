@@ -63,8 +63,8 @@ pub(super) struct Subscription {
     out: FrameQueue,
     form: StreamForm,
     replays: Arc<ReplayTexts>,
-    /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read
-    /// runs.
+    /// The next read begins when only this many offsets are left to send: while one half of a read is sent, the next
+    /// read runs.
     refill_at: u64,
     /// Whether to read once without credit, because the first frame may be a gap.
     reads_without_credit: bool,

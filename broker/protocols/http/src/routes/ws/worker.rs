@@ -30,7 +30,7 @@ use crate::routes::throttle::{Throttle, pause};
 
 /// The wait after a receive that failed with an error that passes.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
-/// So many of these failures in a row end the subscription.
+/// The number of consecutive transient receive failures that ends the subscription.
 const FAILED_RECEIVES_MAX: u32 = 60;
 
 /// A worker that receives for a client.

@@ -180,7 +180,7 @@ impl Reading {
         self.options.key_pointer.is_some()
     }
 
-    /// Only a request with dead letters continues after a syntax error in an array. Any other fails as a whole.
+    /// Applies `on_error`. Only a request with dead letters continues after a syntax error in an array; others fail.
     pub(super) fn set_on_error(&mut self, on_error: OnError) {
         self.options.stops_at_array_faults = on_error != OnError::DeadLetter;
     }
@@ -230,8 +230,8 @@ impl Reading {
         }
     }
 
-    /// For plain text that was taken for JSON and has faults: chooses lines if it is a log that only begins with JSON.
-    /// Returns whether the format has changed.
+    /// Reconsiders plain text that failed to parse as JSON, and switches to lines if it is a log that only begins with
+    /// JSON. Returns whether the format has changed.
     pub(super) fn guess_again(&mut self, body: &[u8]) -> bool {
         if self.media.as_deref() != Some(TEXT) || self.options.format != Format::Array {
             return false;

@@ -98,7 +98,7 @@ pub(super) fn parse(text: &[u8]) -> Result<(ProduceRecord, [Option<Form>; 2]), P
     Ok((ProduceRecord { record, timestamp, partition: object.partition_id.map(PartitionIndex) }, forms))
 }
 
-/// To REST Proxy a number means seconds, as to Jackson.
+/// Parses a timestamp. REST Proxy, like Jackson, reads a number as seconds.
 fn time_of(sent: &RawValue) -> Result<Timestamp, Problem> {
     let text = json::text(sent.get()).unwrap_or_default();
     let time = match TimeReading::of(&text, Counting::Field(TimeUnit::Seconds)).map(TimeReading::certain) {

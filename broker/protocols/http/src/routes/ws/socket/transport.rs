@@ -14,18 +14,18 @@ use tokio::time::Instant;
 use crate::request::running_now;
 use crate::routes::ws::pieces::Pieces;
 
-/// Most pieces of one write.
+/// The maximum number of pieces of one write.
 const WRITE_PIECES_MAX: usize = 128;
 const TAKEN: &str = "a transport is not used after `take`";
 
 /// A connection whose writes only add to a queue. Its owner limits that queue, and sends it.
 #[derive(Debug)]
 pub(super) struct Transport<T> {
-    /// None after [`take`](Self::take).
+    /// The connection; `None` after [`take`](Self::take).
     inner: Option<T>,
     read_bytes: usize,
     queue: Pieces,
-    /// Since when the peer has accepted nothing. None if it has accepted all.
+    /// The time since which the peer has accepted no bytes; `None` if it has accepted all.
     waiting_since: Option<Instant>,
 }
 
