@@ -283,14 +283,14 @@ impl Record {
 }
 
 /// A key or value as it is stored, and as it is decoded.
-type Part = (Option<Bytes>, Option<Result<Bytes, String>>);
+type KeyOrValue = (Option<Bytes>, Option<Result<Bytes, String>>);
 
 fn read_part(
     text: Option<String>,
     base64: Option<String>,
     schema_id: Option<IgnoredAny>,
     error: Option<String>,
-) -> Result<Part, serde_json::Error> {
+) -> Result<KeyOrValue, serde_json::Error> {
     let text = text.map(Bytes::from);
     let bytes = base64.map(decode).transpose()?;
     if schema_id.is_some() && error.is_none() {

@@ -101,7 +101,7 @@ impl BackupService {
     pub async fn verify_store(&self, who: &Principal, options: VerifyOptions) -> Result<Verified, BackupError> {
         let store = self.used_store(who).await?;
         let verified = async {
-            let _turn = self.verifying.lock().await;
+            let _guard = self.verifying.lock().await;
             verify(&self.health, who, &store, options).await
         };
         let check = &|| self.engine.check_access(who, Operation::Alter, Resource::Cluster);

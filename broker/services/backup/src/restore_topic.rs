@@ -72,7 +72,7 @@ impl BackupService {
         let check = &|| check_access(&self.engine, who, &request);
         check().map_err(|denied| BackupError::Denied(engine.access().reject(denied)))?;
         let preparing = async { (self.restoring.lock().await, prepare(engine, who, &request).await) };
-        let (turn, prepared) = tokio::select! {
+        let (guard, prepared) = tokio::select! {
             biased;
             prepared = preparing => prepared,
             denied = engine.access().until_denied(who, check) => return Err(BackupError::Denied(denied).into()),
@@ -82,7 +82,7 @@ impl BackupService {
         let has_logs = logs.is_some();
         let unfit = spec.misfits.clone();
         engine.add_restored_topic(who, spec, logs).await?;
-        drop(turn);
+        drop(guard);
         report.warnings.extend(misfits::warnings(&engine.image(), &unfit));
         tracing::info!(topic = %report.topic, source = %report.source, backup = %report.backup, "a topic was restored");
         if has_logs && timeout(REPLICAS_WAIT, engine.wait_for_image(|image| is_replicated(image, id))).await.is_err() {

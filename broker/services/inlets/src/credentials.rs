@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::error::{InletError, VerifyError};
-use crate::request::{InletRequest, Place};
+use crate::request::{InletRequest, RequestField};
 use crate::signature::Signature;
 
 /// A header whose name has one of these words is a credential. Some senders sign a request twice, in an old and a new
@@ -39,7 +39,7 @@ enum SecretPlace {
     Authorization,
     /// The first segment below the inlet.
     Path,
-    Other(Place),
+    Other(RequestField),
 }
 
 impl Credentials {
@@ -91,11 +91,11 @@ impl Credentials {
             || self
                 .places
                 .iter()
-                .any(|place| matches!(place, SecretPlace::Other(Place::Header(other)) if other == name))
+                .any(|place| matches!(place, SecretPlace::Other(RequestField::Header(other)) if other == name))
     }
 
     pub(crate) fn are_in_body(&self) -> bool {
-        self.places.iter().any(|place| matches!(place, SecretPlace::Other(Place::Body(_))))
+        self.places.iter().any(|place| matches!(place, SecretPlace::Other(RequestField::Body(_))))
     }
 
     pub(crate) fn remove_from(&self, request: &mut InletRequest) {
@@ -113,7 +113,7 @@ impl SecretPlace {
         match text {
             "authorization" => Ok(Self::Authorization),
             "path" => Ok(Self::Path),
-            _ => Place::parse_for_request("/secret_in", text).map(Self::Other).map_err(|_| {
+            _ => RequestField::parse_for_request("/secret_in", text).map(Self::Other).map_err(|_| {
                 InletError::field("/secret_in", "expected authorization, path, header:NAME, query:NAME or body:POINTER")
             }),
         }
@@ -135,11 +135,11 @@ impl SecretPlace {
                 request.path = rest.to_owned();
                 part
             }
-            Self::Other(Place::Query(name)) => {
+            Self::Other(RequestField::Query(name)) => {
                 remove_parameter(&mut request.query, name);
                 format!("{name}=")
             }
-            Self::Other(Place::Body(pointer)) => {
+            Self::Other(RequestField::Body(pointer)) => {
                 request.body =
                     with_empty_members(&request.body, pointer.names().last().unwrap_or_default(), secret).into();
                 return;

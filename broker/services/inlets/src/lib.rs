@@ -17,6 +17,6 @@ mod signature;
 
 pub use decoder::{Decoded, Decoder, InletResponse};
 pub use error::{DecodeError, InletError, VerifyError};
-pub use request::{InletRequest, Place};
+pub use request::{InletRequest, RequestField};
 pub use service::{InletService, OpenInlet};
 pub use settings::{InletSettings, options_to_check};

@@ -24,7 +24,7 @@ pub struct InletRequest {
 }
 
 /// The location of a string in a request.
-pub enum Place {
+pub enum RequestField {
     Header(HeaderName),
     Query(String),
     /// A field in a body that is one JSON value.
@@ -37,7 +37,7 @@ pub enum Place {
     All(Vec<Self>),
 }
 
-impl Place {
+impl RequestField {
     /// Reads the text of the document's field at `field`.
     pub(crate) fn parse(field: &'static str, text: &str) -> Result<Self, InletError> {
         let place = match text.split_once(':') {

@@ -13,7 +13,7 @@ use levada_model::limits::INCOMING_BYTES_FREE;
 use crate::credentials::Credentials;
 use crate::error::{InletError, VerifyError};
 use crate::presets::{KEEP_MEMBERS, SenderSettings, with_preset};
-use crate::request::{InletRequest, Place};
+use crate::request::{InletRequest, RequestField};
 
 const VALUES_POINTER: &str = "values_pointer";
 const KEEP_HEADERS: &str = "keep_headers";
@@ -21,11 +21,11 @@ const KEEP_HEADERS: &str = "keep_headers";
 /// The settings that say what an inlet does with a request.
 pub struct InletSettings {
     /// The location of the delivery's id.
-    pub id: Place,
+    pub id: RequestField,
     /// Whether the document or its preset names that place.
     pub expects_id: bool,
     /// The location of the event type.
-    pub event_type: Option<Place>,
+    pub event_type: Option<RequestField>,
     /// The text of each successful response.
     pub response: Option<String>,
     credentials: Credentials,
@@ -36,9 +36,9 @@ pub struct InletSettings {
 }
 
 struct Challenge {
-    when: Place,
+    when: RequestField,
     expected: String,
-    echo: Place,
+    echo: RequestField,
 }
 
 impl InletSettings {
@@ -52,12 +52,12 @@ impl InletSettings {
             ));
         }
         let settings = Self {
-            id: Place::parse_joined("/id", document.id.as_deref().unwrap_or("header:idempotency-key"))?,
+            id: RequestField::parse_joined("/id", document.id.as_deref().unwrap_or("header:idempotency-key"))?,
             expects_id: document.id.is_some(),
             event_type: document
                 .event_type
                 .as_deref()
-                .map(|text| Place::parse_joined("/event_type", text))
+                .map(|text| RequestField::parse_joined("/event_type", text))
                 .transpose()?,
             credentials: Credentials::new(&document, login)?,
             of_sender,
@@ -67,7 +67,7 @@ impl InletSettings {
             options: document.options.into_iter().collect(),
         };
         for (field, place) in [("/id", Some(&settings.id)), ("/event_type", settings.event_type.as_ref())] {
-            if let Some(Place::Header(name)) = place
+            if let Some(RequestField::Header(name)) = place
                 && settings.credentials.is_credential(name)
             {
                 return Err(InletError::field(
@@ -161,8 +161,8 @@ pub fn options_to_check(document: &PutInlet) -> Result<BTreeMap<String, String>,
 impl Challenge {
     fn new(document: InletChallenge) -> Result<Self, InletError> {
         Ok(Self {
-            when: Place::parse_for_request("/challenge/when", &document.when)?,
-            echo: Place::parse_for_request("/challenge/echo", &document.echo)?,
+            when: RequestField::parse_for_request("/challenge/when", &document.when)?,
+            echo: RequestField::parse_for_request("/challenge/echo", &document.echo)?,
             expected: document.expected,
         })
     }

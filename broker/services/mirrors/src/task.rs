@@ -33,7 +33,7 @@ use tokio::time::{sleep, timeout};
 use self::catalog::Catalog;
 use self::changes::ChangeWriter;
 use self::copy::{Copier, CopySession};
-use self::decisions::{Lessons, Source};
+use self::decisions::{AttemptHistory, Source};
 use self::follow::Follower;
 use self::halt::Halt;
 use self::stored::LastCommit;
@@ -56,7 +56,7 @@ const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Task {
     context: MirrorContext,
     progress: Arc<Progress>,
-    lessons: Lessons,
+    attempts: AttemptHistory,
     /// The running attempt's writer. It and `catalog` outlive the attempt's future, which may be dropped at any moment.
     writer: Option<Writer>,
     catalog: Option<Arc<Catalog>>,
@@ -65,7 +65,7 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn new(context: MirrorContext) -> Self {
         let progress = Arc::new(Progress::new(context.clone()));
-        Self { context, progress, lessons: Lessons::default(), writer: None, catalog: None }
+        Self { context, progress, attempts: AttemptHistory::default(), writer: None, catalog: None }
     }
 
     pub(crate) fn handle(&self) -> Arc<Progress> {
@@ -97,15 +97,15 @@ impl Task {
             if self.progress.questions.reached() > reached {
                 change_backoff.reset();
                 failure_backoff.reset();
-                self.lessons.note_progress();
+                self.attempts.note_progress();
             }
             let wait = if halt.is_failure() { failure_backoff.next_wait() } else { change_backoff.next_wait() };
-            let wait = wait + self.lessons.snapshot_jitter(random_id().as_u64_pair().0);
+            let wait = wait + self.attempts.snapshot_jitter(random_id().as_u64_pair().0);
             self.progress.note_halt(&halt, copies);
             if let Some(catalog) = self.end_attempt().await {
                 let _ = timeout(CLEANUP_WAIT, watch::limit_slot(&self.context, &self.progress, &catalog)).await;
             }
-            self.lessons.learn(halt);
+            self.attempts.learn(halt);
             tokio::select! {
                 biased;
                 () = self.context.wait_for_copies(copies) => {}
@@ -116,8 +116,8 @@ impl Task {
 
     /// `copies` is the number of requested copies that it serves.
     async fn attempt(&mut self, copies: u64) -> Result<Infallible, Halt> {
-        let Self { context, progress, lessons, .. } = self;
-        lessons.note_requests(copies);
+        let Self { context, progress, attempts, .. } = self;
+        attempts.note_requests(copies);
         let opened = match Writer::open(context, progress).await {
             Ok(writer) => {
                 let writer = self.writer.insert(writer);
@@ -139,7 +139,7 @@ impl Task {
                 ended.unwrap_or_else(|error| Err(Halt::wait(error)))
             }
             () = context.wait_for_copies(copies) => Err(Halt::Again("a user has requested a copy".to_owned())),
-            ended = Box::pin(copy_and_follow(context, progress, catalog, writer, lessons, last, copies)) => ended,
+            ended = Box::pin(copy_and_follow(context, progress, catalog, writer, attempts, last, copies)) => ended,
         }
     }
 
@@ -161,7 +161,7 @@ async fn copy_and_follow(
     progress: &Progress,
     catalog: &Catalog,
     writer: &mut Writer,
-    lessons: &mut Lessons,
+    attempts: &mut AttemptHistory,
     last: LastCommit,
     copies: u64,
 ) -> Result<Infallible, Halt> {
@@ -175,12 +175,12 @@ async fn copy_and_follow(
         copies,
     };
     let new_slot = last.doubt.as_ref().map(|(doubt, _)| doubt.to_string());
-    let new_slot = new_slot.or_else(|| lessons.new_slot_cause(last.source.as_ref(), &source, slot));
+    let new_slot = new_slot.or_else(|| attempts.new_slot_cause(last.source.as_ref(), &source, slot));
     let is_requested = last.source.is_some_and(|last| last.copies < copies);
     let cause_for_all = new_slot.clone().or_else(|| is_requested.then(|| "a user has requested it".to_owned()));
 
     let placement =
-        Placement { context, catalog, last: &last.tables, lessons, cause_for_all: cause_for_all.as_deref() };
+        Placement { context, catalog, last: &last.tables, attempts, cause_for_all: cause_for_all.as_deref() };
     let mut tables = open_tables(&placement, publication.clone(), progress, writer).await?;
     let mut snapshot = None;
     if let Some(cause) = cause_for_all.clone().or_else(|| tables.first_cause()) {
@@ -193,7 +193,7 @@ async fn copy_and_follow(
         if described.tables != publication.tables {
             tables = open_tables(&placement, Arc::new(described), progress, writer).await?;
         }
-        let copied = Copier { context, progress, catalog, lessons, tables: &mut tables, writer }.run(session).await?;
+        let copied = Copier { context, progress, catalog, attempts, tables: &mut tables, writer }.run(session).await?;
         // No table needs the changes before the snapshot.
         if tables.live.iter().all(|table| table.copy_cause.is_some()) {
             source.position = copied.position;
@@ -206,7 +206,7 @@ async fn copy_and_follow(
     let work = async {
         if let Some(snapshot) = snapshot {
             follower.commit_copy(snapshot).await?;
-            lessons.note_copy();
+            attempts.note_copy();
         }
         follower.declare().await?;
         if let Some((_, history)) = last.doubt {

@@ -1,7 +1,7 @@
 //! The task of a table: when it commits, and the steps of a commit.
 //!
 //! The log is its buffer. The task reads nothing until a commit is due, and then writes the whole file at once, so a
-//! table holds no records between two commits. Each turn begins at the row in the image. A commit applies only to that
+//! table holds no records between two commits. Each round begins at the row in the image. A commit applies only to that
 //! version of the row, and changes the table's metadata and its positions together. So each record is in the table
 //! once, whatever fails.
 //!
@@ -88,7 +88,7 @@ struct Opened {
 }
 
 /// The inputs of one round. The topic's image, its settings and the row are from one image.
-struct Turn {
+struct Round {
     began: Instant,
     image: Arc<TopicImage>,
     config: Arc<TableConfig>,
@@ -126,7 +126,7 @@ impl Task {
     pub(crate) async fn run(mut self, shown: Arc<Mutex<Shown>>) {
         let mut backoff = STORE_BACKOFF;
         loop {
-            let result = self.take_turn().await;
+            let result = self.run_round().await;
             let error = result.as_ref().err().map(ToString::to_string);
             let error = error.or_else(|| self.read_error.clone()).or_else(|| self.merge_error.clone());
             let warning = self.columns.as_ref().and_then(|(_, columns)| columns.warning.clone());
@@ -156,28 +156,28 @@ impl Task {
         }
     }
 
-    /// Commits if that is due. Returns the wait before the next turn.
-    async fn take_turn(&mut self) -> Result<Duration, TaskError> {
-        let Some(turn) = self.begin_turn().await? else { return Ok(POLL_INTERVAL) };
-        let mut table = self.open(&turn).await?;
-        self.set_columns(&turn, &mut table).await;
-        let interval = Duration::from_millis(turn.config.commit_ms.unsigned_abs());
+    /// Commits if that is due. Returns the wait before the next round.
+    async fn run_round(&mut self) -> Result<Duration, TaskError> {
+        let Some(round) = self.begin_round().await? else { return Ok(POLL_INTERVAL) };
+        let mut table = self.open(&round).await?;
+        self.set_columns(&round, &mut table).await;
+        let interval = Duration::from_millis(round.config.commit_ms.unsigned_abs());
         let is_due = self.caught_up_at.is_none_or(|at| at.elapsed() >= interval);
-        let retention_ms = if is_due { turn.config.retention_ms } else { None };
+        let retention_ms = if is_due { round.config.retention_ms } else { None };
         let expired_before = retention_ms.map(|ms| Timestamp(self.engine.deletion_time().0.saturating_sub(ms)));
-        let positions = Positions::new(&turn.image, turn.row.commit.as_ref());
-        let state = turn.topic.state_full();
+        let positions = Positions::new(&round.image, round.row.commit.as_ref());
+        let state = round.topic.state_full();
         let lag = positions.lag(&state);
         let has_work = lag >= self.file_offsets
-            || (is_due && (lag > 0 || self.read_error.is_some() || positions.may_be_invalid(&turn.image, &state)))
-            || (table.rows() > 0 && positions.is_within(&turn.old_ends))
+            || (is_due && (lag > 0 || self.read_error.is_some() || positions.may_be_invalid(&round.image, &state)))
+            || (table.rows() > 0 && positions.is_within(&round.old_ends))
             || table.needs_commit(expired_before);
-        let has_committed = has_work && self.commit(&turn, table, positions, expired_before).await?;
+        let has_committed = has_work && self.commit(&round, table, positions, expired_before).await?;
         Ok(if has_committed { Duration::ZERO } else { interval.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL) })
     }
 
     /// Begins a round. Returns `None` if the topic is not open yet, has no table any more, or is being rebuilt.
-    async fn begin_turn(&mut self) -> Result<Option<Turn>, TaskError> {
+    async fn begin_round(&mut self) -> Result<Option<Round>, TaskError> {
         if self.engine.image().store.is_none() {
             self.engine.use_store().await.map_err(TaskError::Node)?;
         }
@@ -205,12 +205,12 @@ impl Task {
         };
         let rebuilds = all.rebuilds_of(&self.name);
         let old_ends = all.results.get(&self.name).map(|result| result.old_ends.clone()).unwrap_or_default();
-        Ok(Some(Turn { began: Instant::now(), image, config, row, topic, folder, layout, rebuilds, old_ends }))
+        Ok(Some(Round { began: Instant::now(), image, config, row, topic, folder, layout, rebuilds, old_ends }))
     }
 
     /// The table that the row names. It also writes the version hint, so that a task which ended before that leaves no
     /// old one.
-    async fn open(&mut self, Turn { row, folder, .. }: &Turn) -> Result<Table, TaskError> {
+    async fn open(&mut self, Round { row, folder, .. }: &Round) -> Result<Table, TaskError> {
         let (Some(commit), store) = (&row.commit, folder.store.id()) else {
             (self.caught_up_at, self.merge_error) = (None, None);
             return Ok(Table::new(&folder.location(), random_id()));
@@ -234,7 +234,7 @@ impl Task {
     }
 
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
-    async fn set_columns(&mut self, Turn { config, folder, .. }: &Turn, table: &mut Table) {
+    async fn set_columns(&mut self, Round { config, folder, .. }: &Round, table: &mut Table) {
         // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's
         // types.
         let has_older_node = !self.engine.image().nodes.has(Feature::ConnectTypes);
@@ -265,22 +265,22 @@ impl Task {
     /// Reads, writes the files, and proposes the commit. Returns false if there was nothing to commit.
     async fn commit(
         &mut self,
-        turn: &Turn,
+        round: &Round,
         mut table: Table,
         before: Positions,
         expired_before: Option<Timestamp>,
     ) -> Result<bool, TaskError> {
         let mut positions = before.clone();
-        let mut readable = positions.check(&turn.image, &self.engine.image().nodes, &turn.topic.state_full()).await;
-        let begins_again = before.is_within(&turn.old_ends) && has_lost_old_rows(&mut readable, &turn.old_ends)?;
+        let mut readable = positions.check(&round.image, &self.engine.image().nodes, &round.topic.state_full()).await;
+        let begins_again = before.is_within(&round.old_ends) && has_lost_old_rows(&mut readable, &round.old_ends)?;
         if begins_again {
             // The old records that it has not read are no loss.
             positions.skipped = before.skipped;
         }
         let replaces_rows = begins_again && table.rows() > 0;
-        let is_first = turn.row.commit.is_none();
+        let is_first = round.row.commit.is_none();
         let engine = self.engine.clone();
-        let mut reads = Reads::new(&engine, &turn.topic, &positions, readable, self.first_partition);
+        let mut reads = Reads::new(&engine, &round.topic, &positions, readable, self.first_partition);
         if is_first {
             // The table begins empty, so that engines find it at once. What is gone by now is not its loss.
             reads.end()?;
@@ -291,10 +291,10 @@ impl Task {
             let caught_up = engine.catch_up().await;
             caught_up.map_err(|error| TaskError::Node(format!("its node cannot get the newest schemas: {error}")))?;
             let now = engine.image();
-            if now.is_publishing(&self.name) || now.rebuilds_of(&self.name) != turn.rebuilds {
+            if now.is_publishing(&self.name) || now.rebuilds_of(&self.name) != round.rebuilds {
                 return Ok(false);
             }
-            self.set_columns(turn, &mut table).await;
+            self.set_columns(round, &mut table).await;
         }
         let decoder =
             self.engine.schemas().decoder(&self.name, self.decoded).and_then(|decoder| decoder.only([false, true]));
@@ -302,15 +302,15 @@ impl Task {
         let decoder = decoder.map(|decoder| decoder.with_wanted(Some(Arc::new(wanted))));
         let file = DataFile::begin(&table, positions, decoder, &self.memory, reads.offsets()).await;
         let DataFile { writer, positions, memory: _memory, full_in, .. } =
-            file.fill(&turn.folder.owner, &mut reads).await?;
+            file.fill(&round.folder.owner, &mut reads).await?;
         self.read_error = reads.end().err().map(|error| error.to_string());
         let offsets = positions.moved_since(&before);
         let commit = if writer.rows() > 0 || replaces_rows || table.needs_commit(expired_before) {
             let now = self.engine.now();
-            let layout = turn.layout;
+            let layout = round.layout;
             let data = Some(writer);
             let change = Change { now, data, replaces_rows, offsets, expired_before, layout, ..Change::default() };
-            let opened = self.write_files(turn, table, change).await?;
+            let opened = self.write_files(round, table, change).await?;
             let rows = opened.table.rows();
             let bad_rows = opened.table.bad_rows();
             let metadata = opened.metadata.clone();
@@ -318,45 +318,45 @@ impl Task {
             self.opened = Some(opened);
             Some(TableCommit { metadata, rows, bad_rows, positions: positions.all, skipped: positions.skipped })
         } else {
-            let last = if positions == before { None } else { turn.row.commit.clone() };
+            let last = if positions == before { None } else { round.row.commit.clone() };
             last.map(|last| TableCommit { positions: positions.all, skipped: positions.skipped, ..last })
         };
         let Some(commit) = commit else { return Ok(false) };
-        let is_applied = self.propose(turn, commit).await?;
+        let is_applied = self.propose(round, commit).await?;
         if let Some(partition) = full_in {
             self.first_partition = PartitionIndex(partition.0 + 1);
         }
         let has_all = is_applied && !is_first && full_in.is_none();
-        self.caught_up_at = has_all.then_some(turn.began);
+        self.caught_up_at = has_all.then_some(round.began);
         Ok(true)
     }
 
     /// Adds the small files to a change, and PUTs its files.
-    async fn write_files(&mut self, turn: &Turn, table: Table, mut change: Change) -> Result<Opened, TaskError> {
+    async fn write_files(&mut self, round: &Round, table: Table, mut change: Change) -> Result<Opened, TaskError> {
         let mut merge_error = None;
-        match turn.folder.get_all(&table.files_to_merge()).await {
+        match round.folder.get_all(&table.files_to_merge()).await {
             Ok(files) => change.small_files = files,
             Err(error) if error.is_damage() => merge_error = Some(error.to_string()),
             Err(error) => return Err(error.into()),
         }
-        let version = turn.row.version;
+        let version = round.row.version;
         let rows = change.data.as_ref().map_or(0, DataWriter::rows);
-        let commit = compute(&turn.folder.owner, move || table.commit(change, &mut || names::stem(version))).await?;
-        turn.folder.put_all(&commit.files).await?;
+        let commit = compute(&round.folder.owner, move || table.commit(change, &mut || names::stem(version))).await?;
+        round.folder.put_all(&commit.files).await?;
         let merge_error = merge_error.or(commit.merge_error.map(|error| error.to_string()));
         self.merge_error = merge_error.map(|error| format!("small files cannot be merged: {error}"));
         if let Some(offsets) = (rows * FILE_BYTES).checked_div(commit.data_bytes) {
             self.file_offsets = offsets.max(1);
         }
         let metadata = metadata_name(&commit.metadata_path).to_owned();
-        Ok(Opened { store: turn.folder.store.id(), metadata, table: commit.table, has_hint: false })
+        Ok(Opened { store: round.folder.store.id(), metadata, table: commit.table, has_hint: false })
     }
 
-    /// Returns false if the row has changed since the turn began. After an error the commit may still apply; then the
+    /// Returns false if the row has changed since the round began. After an error the commit may still apply; then the
     /// next one does not.
-    async fn propose(&self, turn: &Turn, commit: TableCommit) -> Result<bool, TaskError> {
-        let skipped = commit.skipped - turn.row.commit.as_ref().map_or(0, |last| last.skipped);
-        let command = Command::CommitTable { topic: self.id, version: turn.row.version, commit };
+    async fn propose(&self, round: &Round, commit: TableCommit) -> Result<bool, TaskError> {
+        let skipped = commit.skipped - round.row.commit.as_ref().map_or(0, |last| last.skipped);
+        let command = Command::CommitTable { topic: self.id, version: round.row.version, commit };
         let change = self.engine.propose(&Principal::broker(), command).await;
         let change = change.map_err(|error| TaskError::Node(format!("its commit was not confirmed: {error}")))?;
         let is_applied = matches!(change.applied, Applied::Rows { changed: 1.. });

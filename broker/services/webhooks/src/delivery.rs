@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::{Endpoint, PostResult};
 use crate::event::{Event, fingerprint};
-use crate::pace::{Finding, Lane, RETRY_AFTER_MAX};
+use crate::pace::{EndpointState, Lane, RETRY_AFTER_MAX};
 use crate::permissions::check_owner;
 use crate::replies::{ReplyError, ReplyForm, ReplyWriter};
 use crate::request::{Failure, FailureKind, RequestForm};
@@ -47,7 +47,7 @@ pub(crate) struct DeliveryContext {
     pub(crate) endpoint: Box<dyn Endpoint>,
     pub(crate) replies: Option<ReplyWriter>,
     /// The `concurrency` of the webhook.
-    pub(crate) turns: Arc<Semaphore>,
+    pub(crate) request_permits: Arc<Semaphore>,
     /// This webhook's share of the node's memory for webhooks.
     pub(crate) memory: ByteBudget,
     /// The node's requests, and whose share of them the webhook uses.
@@ -211,7 +211,7 @@ impl DeliveryContext {
 
     async fn attempt(&self, lane: Lane, record: &LockedRecord) -> Outcome {
         let (requests, user) = &self.requests;
-        let _turn = self.turns.acquire().await;
+        let _permit = self.request_permits.acquire().await;
         let _permit = requests.take(user).await;
         if !self.status.lock().pace.begin(lane, Instant::now()) {
             return Outcome::Returned;
@@ -227,10 +227,10 @@ impl DeliveryContext {
 
     fn note_outcome(&self, lane: Lane, outcome: &Outcome) {
         let mut status = self.status.lock();
-        let finding = match outcome {
+        let endpoint_state = match outcome {
             Outcome::Sent | Outcome::Replied => {
                 status.failed_in_a_row = 0;
-                Finding::Works
+                EndpointState::Works
             }
             Outcome::Failed(failure) => {
                 status.failed_in_a_row += 1;
@@ -242,15 +242,15 @@ impl DeliveryContext {
                     status.pace.retry_after(lane, wait, Instant::now());
                 }
                 match failure.kind {
-                    FailureKind::Refused => Finding::Works,
-                    FailureKind::Declined => Finding::Declined,
-                    FailureKind::Counted | FailureKind::Deferred => Finding::Doubtful,
-                    FailureKind::Unsent | FailureKind::Gone => Finding::Unreachable,
+                    FailureKind::Refused => EndpointState::Works,
+                    FailureKind::Declined => EndpointState::Declined,
+                    FailureKind::Counted | FailureKind::Deferred => EndpointState::Doubtful,
+                    FailureKind::Unsent | FailureKind::Gone => EndpointState::Unreachable,
                 }
             }
-            Outcome::Dropped | Outcome::Rejected(_) | Outcome::Returned => Finding::Nothing,
+            Outcome::Dropped | Outcome::Rejected(_) | Outcome::Returned => EndpointState::Unknown,
         };
-        status.pace.end(lane, finding, Instant::now());
+        status.pace.end(lane, endpoint_state, Instant::now());
         self.status.changed.notify_waiters();
     }
 
@@ -324,7 +324,7 @@ impl DeliveryContext {
         limit.is_some_and(|limit| u64::from(receipt.delivery_count) >= limit)
     }
 
-    /// A record may have waited long for its turn.
+    /// A record may have waited long for a permit.
     fn may_send(&self) -> bool {
         self.engine.image().webhooks.get(&self.queue) == Some(&self.webhook)
             && check_owner(&self.engine, &self.queue, &self.webhook).is_ok()

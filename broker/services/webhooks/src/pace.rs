@@ -43,7 +43,7 @@ pub(crate) struct Pace {
 
 /// The state of the endpoint, as one delivery has shown it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum EndpointState {
     /// The endpoint has accepted the record, or has said that the record is wrong.
     Works,
     /// The endpoint or the record is the cause of a failure.
@@ -53,7 +53,7 @@ pub(crate) enum Finding {
     /// Any record would have failed.
     Unreachable,
     /// The delivery has sent no request.
-    Nothing,
+    Unknown,
 }
 
 /// Why a lane begins no delivery, and until when.
@@ -127,18 +127,20 @@ impl Pace {
     }
 
     /// Ends a delivery that has begun.
-    pub(crate) fn end(&mut self, lane: Lane, finding: Finding, now: Instant) {
+    pub(crate) fn end(&mut self, lane: Lane, endpoint_state: EndpointState, now: Instant) {
         self.lanes[lane as usize].running -= 1;
-        match finding {
-            Finding::Works => {
+        match endpoint_state {
+            EndpointState::Works => {
                 // If the records have caused the last failures, further such runs are likely.
                 let failures = if self.doubts_records { self.lanes[Lane::New as usize].failures_in_a_row } else { 0 };
                 let tolerance = (4 * failures).max(self.tolerance * 9 / 10);
                 self.tolerance = tolerance.clamp(TOLERANCE_MIN, TOLERANCE_MAX);
                 self.lanes.iter_mut().for_each(LanePace::forget_failures);
             }
-            Finding::Doubtful | Finding::Declined | Finding::Unreachable => self.count_failure(lane, finding, now),
-            Finding::Nothing => (),
+            EndpointState::Doubtful | EndpointState::Declined | EndpointState::Unreachable => {
+                self.count_failure(lane, endpoint_state, now)
+            }
+            EndpointState::Unknown => (),
         }
     }
 
@@ -151,7 +153,7 @@ impl Pace {
         }
     }
 
-    fn count_failure(&mut self, lane: Lane, finding: Finding, now: Instant) {
+    fn count_failure(&mut self, lane: Lane, endpoint_state: EndpointState, now: Instant) {
         let [new, retries] = &mut self.lanes;
         retries.failures_in_a_row += 1;
         // Requests that fail together double a backoff once.
@@ -161,16 +163,18 @@ impl Pace {
             }
             return;
         }
-        self.doubts_records = finding != Finding::Unreachable;
+        self.doubts_records = endpoint_state != EndpointState::Unreachable;
         new.failures_in_a_row += 1;
         if new.failures_in_a_row >= self.tolerance && new.running == 0 {
             let probes = new.failures_in_a_row - self.tolerance;
-            let wait_max = match finding {
-                Finding::Declined => DECLINED_WAIT_MAX,
+            let wait_max = match endpoint_state {
+                EndpointState::Declined => DECLINED_WAIT_MAX,
                 // The records have caused such a run of failures a short time ago.
-                Finding::Doubtful if self.tolerance > TOLERANCE_MIN && probes < self.tolerance => DECLINED_WAIT_MAX,
-                Finding::Doubtful if probes < EARLY_PROBES => EARLY_PROBE_WAIT_MAX,
-                Finding::Doubtful => PROBE_WAIT_MAX,
+                EndpointState::Doubtful if self.tolerance > TOLERANCE_MIN && probes < self.tolerance => {
+                    DECLINED_WAIT_MAX
+                }
+                EndpointState::Doubtful if probes < EARLY_PROBES => EARLY_PROBE_WAIT_MAX,
+                EndpointState::Doubtful => PROBE_WAIT_MAX,
                 _ => Duration::MAX,
             };
             new.backoff_end = Some(now + new.backoff.next_wait().min(wait_max));
@@ -203,7 +207,7 @@ mod tests {
         let now = Instant::now();
         assert!(pace.begin(Lane::New, now));
         pace.retry_after(Lane::New, Duration::MAX, now);
-        pace.end(Lane::New, Finding::Works, now);
+        pace.end(Lane::New, EndpointState::Works, now);
         let end = now + Duration::from_secs(3_600);
         for lane in [Lane::New, Lane::Retries] {
             assert_eq!(pace.wait(lane, now), Some(Wait::RetryAfter(end)));

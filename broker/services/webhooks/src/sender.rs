@@ -52,7 +52,7 @@ struct Sender<'a> {
     status: &'a Arc<SharedStatus>,
     intakes: [Intake; 2],
     /// The `concurrency`, which the lanes share.
-    turns: Arc<Semaphore>,
+    request_permits: Arc<Semaphore>,
     backoff: Backoff,
 }
 
@@ -83,7 +83,7 @@ impl Senders {
         let mut sender = Sender {
             node: self,
             queue,
-            turns: Arc::new(Semaphore::new(webhook.concurrency as usize)),
+            request_permits: Arc::new(Semaphore::new(webhook.concurrency as usize)),
             webhook,
             status,
             intakes: [Lane::New, Lane::Retries].map(Intake::new),
@@ -137,7 +137,7 @@ impl Sender<'_> {
 
     /// Builds the context for deliveries. It takes `&mut self` because a sender is not `Sync`.
     async fn prepare(&mut self) -> Result<DeliveryContext, String> {
-        let Self { node, queue, webhook, status, turns, .. } = self;
+        let Self { node, queue, webhook, status, request_permits, .. } = self;
         let engine = &node.engine;
         let owner = engine.owner(&webhook.owner);
         // Principals share the node. Without logins all webhooks have one owner, so each gets a share of its own.
@@ -170,7 +170,7 @@ impl Sender<'_> {
             steps: RecordSteps::new(engine.clone(), module_user, webhook.topic.clone(), webhook.steps.clone()).await?,
             form: Arc::new(RequestForm::new(webhook)?),
             replies,
-            turns: Arc::clone(turns),
+            request_permits: Arc::clone(request_permits),
             memory: node.memory.of(&user),
             requests: (node.requests.clone(), user),
             status: Arc::clone(status),

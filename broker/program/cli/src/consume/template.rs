@@ -9,10 +9,10 @@ use crate::output::time_text;
 
 /// The parts of each line that is printed for a record.
 #[derive(Clone, Debug)]
-pub(crate) struct Template(Vec<Vec<Part>>);
+pub(crate) struct Template(Vec<Vec<TemplateToken>>);
 
 #[derive(Clone, Debug)]
-enum Part {
+enum TemplateToken {
     Text(Vec<u8>),
     Topic,
     Partition,
@@ -27,8 +27,10 @@ enum Part {
 impl Template {
     /// The value, after the key if there is a separator.
     pub(super) fn of_value(key_separator: Option<&[u8]>) -> Self {
-        let key = key_separator.into_iter().flat_map(|separator| [Part::Key, Part::Text(separator.to_vec())]);
-        Self(vec![key.chain([Part::Value]).collect()])
+        let key = key_separator
+            .into_iter()
+            .flat_map(|separator| [TemplateToken::Key, TemplateToken::Text(separator.to_vec())]);
+        Self(vec![key.chain([TemplateToken::Value]).collect()])
     }
 
     /// The lines of a record, without line breaks.
@@ -42,7 +44,7 @@ impl Template {
     }
 }
 
-impl Part {
+impl TemplateToken {
     fn bytes<'a>(&'a self, topic: &'a str, record: &'a Record) -> Cow<'a, [u8]> {
         match self {
             Self::Text(text) => text.into(),
@@ -73,25 +75,25 @@ impl FromStr for Template {
     }
 }
 
-fn parse_line(mut line: &str) -> Result<Vec<Part>, String> {
+fn parse_line(mut line: &str) -> Result<Vec<TemplateToken>, String> {
     let mut parts = Vec::new();
     while let Some((text, rest)) = line.split_once('%') {
         let mut rest = rest.chars();
         let field = match rest.next() {
-            Some('t') => Part::Topic,
-            Some('p') => Part::Partition,
-            Some('o') => Part::Offset,
-            Some('T') => Part::Timestamp,
-            Some('d') => Part::Date,
-            Some('k') => Part::Key,
-            Some('v' | 's') => Part::Value,
-            Some('h') => Part::Headers,
-            Some('%') => Part::Text(b"%".to_vec()),
+            Some('t') => TemplateToken::Topic,
+            Some('p') => TemplateToken::Partition,
+            Some('o') => TemplateToken::Offset,
+            Some('T') => TemplateToken::Timestamp,
+            Some('d') => TemplateToken::Date,
+            Some('k') => TemplateToken::Key,
+            Some('v' | 's') => TemplateToken::Value,
+            Some('h') => TemplateToken::Headers,
+            Some('%') => TemplateToken::Text(b"%".to_vec()),
             _ => return Err("expected t, p, o, T, d, k, v, h or % after %".to_owned()),
         };
-        parts.extend([Part::Text(text.into()), field]);
+        parts.extend([TemplateToken::Text(text.into()), field]);
         line = rest.as_str();
     }
-    parts.push(Part::Text(line.into()));
+    parts.push(TemplateToken::Text(line.into()));
     Ok(parts)
 }

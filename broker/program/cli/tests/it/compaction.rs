@@ -158,7 +158,7 @@ impl Watch {
     }
 
     /// Compares the records that a reader has found with those that it had to find.
-    fn check(&self, owed: AckedByKey, found: &Found) {
+    fn check(&self, owed: AckedByKey, found: &TopicContents) {
         let tried = self.next.load(Ordering::SeqCst);
         for (key, acked) in owed {
             match found.newest.get(&key) {
@@ -176,14 +176,14 @@ impl Watch {
 
 /// The records that a reader has found in a topic.
 #[derive(Default)]
-struct Found {
+struct TopicContents {
     newest: HashMap<String, u64>,
     positions: BTreeMap<(u32, u64), (String, u64)>,
 }
 
 /// Reads a topic from its start to its end.
-async fn read(client: &Client, topic: &str) -> Result<Found, ClientError> {
-    let mut found = Found::default();
+async fn read(client: &Client, topic: &str) -> Result<TopicContents, ClientError> {
+    let mut found = TopicContents::default();
     for partition in 0..PARTITIONS {
         let mut next = 0;
         loop {

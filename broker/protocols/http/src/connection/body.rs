@@ -22,7 +22,7 @@ const LINGERING: (Duration, usize) = (Duration::from_secs(2), 64 << 20);
 const PIECE_BYTES: usize = 64 << 10;
 /// A response yields to other tasks after this many bytes, because often no other thread polls the sockets meanwhile.
 /// hyper polls twice in a row, so only every second yield has an effect.
-const TURN_BYTES: usize = 2 * PIECE_BYTES;
+const YIELD_BYTES: usize = 2 * PIECE_BYTES;
 
 /// A response's body, which keeps the connection busy until it is sent. It is sent in small pieces, so that its memory
 /// stays counted until the client has read most of it.
@@ -31,14 +31,14 @@ pub(super) struct ResponseBody {
     /// The rest of a large piece.
     rest: Bytes,
     /// The bytes since the last pause.
-    turn_bytes: usize,
+    bytes_since_yield: usize,
     pause: Option<BoxFuture<'static, ()>>,
     _busy: Busy,
 }
 
 impl ResponseBody {
     pub(super) fn new(body: Body, busy: Busy) -> Self {
-        Self { body, rest: Bytes::new(), turn_bytes: 0, pause: None, _busy: busy }
+        Self { body, rest: Bytes::new(), bytes_since_yield: 0, pause: None, _busy: busy }
     }
 }
 
@@ -47,9 +47,9 @@ impl HttpBody for ResponseBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.turn_bytes >= TURN_BYTES {
+        if self.bytes_since_yield >= YIELD_BYTES {
             ready!(self.pause.get_or_insert_with(|| Box::pin(yield_now())).as_mut().poll(cx));
-            (self.turn_bytes, self.pause) = (0, None);
+            (self.bytes_since_yield, self.pause) = (0, None);
         }
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose()?.map(Frame::into_data) {
@@ -59,7 +59,7 @@ impl HttpBody for ResponseBody {
             }
         }
         let piece_bytes = self.rest.len().min(PIECE_BYTES);
-        self.turn_bytes += piece_bytes;
+        self.bytes_since_yield += piece_bytes;
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(piece_bytes)))))
     }
 

@@ -119,9 +119,9 @@ impl Oidc {
         now: Timestamp,
     ) -> Result<ExternalIdentity, String> {
         let mut provider = self.provider(PROVIDER_AGE_MS_MAX, now).await?;
-        let turn = timeout(PROVIDER_TIMEOUT, self.exchanges.acquire()).await.map_err(|_| busy())?;
+        let permit = timeout(PROVIDER_TIMEOUT, self.exchanges.acquire()).await.map_err(|_| busy())?;
         let tokens = fetch_json(self.token_request(&provider, attempt, code, callback), "token endpoint").await?;
-        drop(turn);
+        drop(permit);
         let id_token = tokens["id_token"].as_str().ok_or("the provider has returned no ID token")?;
         let nonce = attempt.derive("nonce");
         let mut identity = provider.issuer.verify_id_token(id_token, &nonce, now);

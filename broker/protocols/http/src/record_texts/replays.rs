@@ -62,7 +62,7 @@ impl ReplayTexts {
         }
         let texts = Arc::clone(self);
         let name = name.clone();
-        // Another subscription may write the text while this one waits for its turn.
+        // Another subscription may write the text while this one is queued.
         run_writing(who, fetched, move |own| texts.find(key, &own).or_else(|| texts.write(key, own, &name, form))).await
     }
 

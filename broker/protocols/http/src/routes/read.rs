@@ -15,7 +15,7 @@ mod topic;
 mod volume;
 
 pub(crate) use event_stream::set_position;
-pub(crate) use fed_reader::{FedReader, Part};
+pub(crate) use fed_reader::{FedReader, ReadPart};
 pub(crate) use partition_read::{NextItem, PartitionRead};
 pub(crate) use permissions::ReadPermissions;
 pub(crate) use response::{PIECE_BYTES, PieceWriter, gaps, group_json, new_piece, received_json};

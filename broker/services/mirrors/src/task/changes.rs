@@ -26,7 +26,7 @@ pub(super) struct ChangeWriter<'a> {
     /// The indexes of the live tables, by table id.
     indexes: BTreeMap<u32, usize>,
     /// The tables that the stream describes with other columns.
-    misfits: BTreeSet<u32>,
+    mismatched_tables: BTreeSet<u32>,
     /// The table or partition that the stream has described since the last change.
     described: Option<u32>,
     /// The key that the row of the present change had.
@@ -43,7 +43,7 @@ impl<'a> ChangeWriter<'a> {
             tables,
             open_keys: OpenKeys::default(),
             xid: 0,
-            misfits: BTreeSet::new(),
+            mismatched_tables: BTreeSet::new(),
             described: None,
             old_key: Vec::new(),
         }
@@ -61,9 +61,9 @@ impl<'a> ChangeWriter<'a> {
         self.described = Some(relation.id);
         let Some(index) = self.indexes.get(&relation.id) else { return };
         if self.tables.live[*index].stored.description.matches(relation) {
-            self.misfits.remove(&relation.id);
+            self.mismatched_tables.remove(&relation.id);
         } else {
-            self.misfits.insert(relation.id);
+            self.mismatched_tables.insert(relation.id);
         }
     }
 
@@ -119,7 +119,7 @@ impl<'a> ChangeWriter<'a> {
         if table.copy_cause.is_some() {
             return Ok(None);
         }
-        if self.misfits.contains(&id) {
+        if self.mismatched_tables.contains(&id) {
             return Err(table.halt("its columns have changed"));
         }
         let Some(partition) = described.filter(|other| *other != id) else { return Ok(Some(index)) };

@@ -16,7 +16,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::Catalog;
-use super::decisions::Lessons;
+use super::decisions::AttemptHistory;
 use super::halt::Halt;
 use super::progress::Progress;
 use super::tables::Tables;
@@ -37,7 +37,7 @@ pub(super) struct Copier<'a> {
     pub(super) context: &'a MirrorContext,
     pub(super) progress: &'a Progress,
     pub(super) catalog: &'a Catalog,
-    pub(super) lessons: &'a mut Lessons,
+    pub(super) attempts: &'a mut AttemptHistory,
     pub(super) tables: &'a mut Tables,
     pub(super) writer: &'a mut Writer,
 }
@@ -61,7 +61,7 @@ pub(super) struct Snapshot {
 
 /// A table in the order of a copy.
 #[derive(Clone, Copy)]
-struct Turn {
+struct PlannedTable {
     index: usize,
     estimated_rows: Option<u64>,
     /// Whether the copy has locked it directly after the snapshot.
@@ -107,34 +107,34 @@ impl Copier<'_> {
         let CopySession { mut connection, snapshot, wait } = session;
         let indexes = self.tables.marked();
         let descriptions = indexes.iter().map(|index| self.tables.live[*index].stored.description.clone());
-        self.lessons.note_snapshot(wait, descriptions.collect())?;
-        let mut turns = Vec::new();
+        self.attempts.note_snapshot(wait, descriptions.collect())?;
+        let mut order = Vec::new();
         for index in indexes {
             let description = &self.tables.live[index].stored.description;
             let estimated_rows = connection.estimate_rows(description).await?;
-            turns.push(Turn { index, estimated_rows, is_locked: self.lessons.has_overtaken(description.id) });
+            order.push(PlannedTable { index, estimated_rows, is_locked: self.attempts.has_overtaken(description.id) });
         }
-        let estimated_rows = turns.iter().filter_map(|turn| turn.estimated_rows).reduce(u64::saturating_add);
-        self.progress.set_copy_size(turns.len(), estimated_rows);
-        // A table that is truncated before its turn ends the copy. One that was just truncated has no estimate.
-        ordered::sort_by_key(&mut turns, |turn| (!turn.is_locked, turn.estimated_rows));
+        let estimated_rows = order.iter().filter_map(|planned| planned.estimated_rows).reduce(u64::saturating_add);
+        self.progress.set_copy_size(order.len(), estimated_rows);
+        // A table that is truncated before it is read ends the copy. One that was just truncated has no estimate.
+        ordered::sort_by_key(&mut order, |planned| (!planned.is_locked, planned.estimated_rows));
         // The next `TRUNCATE` waits for an early lock. Only the newest lock can be released.
-        for turn in turns.iter_mut().rev().filter(|turn| turn.is_locked) {
+        for planned in order.iter_mut().rev().filter(|planned| planned.is_locked) {
             self.catalog.set_early_locks(true);
-            turn.is_locked = connection.lock_table(&self.tables.live[turn.index].stored.description).await?;
+            planned.is_locked = connection.lock_table(&self.tables.live[planned.index].stored.description).await?;
         }
-        let last_locked = turns.iter().rposition(|turn| turn.is_locked);
-        for (number, turn) in turns.into_iter().enumerate() {
+        let last_locked = order.iter().rposition(|planned| planned.is_locked);
+        for (number, planned) in order.into_iter().enumerate() {
             self.catalog.set_early_locks(Some(number) <= last_locked);
-            self.copy_table(&mut connection, turn).await?;
+            self.copy_table(&mut connection, planned).await?;
         }
         self.catalog.set_copy_session(None);
         connection.close().await;
         Ok(snapshot)
     }
 
-    async fn copy_table(&mut self, connection: &mut Connection, turn: Turn) -> Result<(), Halt> {
-        let index = turn.index;
+    async fn copy_table(&mut self, connection: &mut Connection, planned: PlannedTable) -> Result<(), Halt> {
+        let index = planned.index;
         let topic = self.tables.live[index].topic.clone();
         self.progress.count_copied(topic.name(), 0, 0);
         let old_end = self.writer.end(index);
@@ -142,10 +142,10 @@ impl Copier<'_> {
         if let Err(error) = self.read_table(connection, index, &mut comparison).await? {
             return Err(self.explain(index, error).await?);
         }
-        if turn.is_locked {
+        if planned.is_locked {
             connection.unlock_table().await?;
         }
-        self.lessons.note_read(self.tables.live[index].stored.description.id);
+        self.attempts.note_read(self.tables.live[index].stored.description.id);
         if let Some(comparison) = comparison {
             tokio::select! {
                 biased;

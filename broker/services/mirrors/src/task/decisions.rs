@@ -47,7 +47,7 @@ pub(super) struct Source {
 
 /// The results of earlier attempts. They need not be stored: a new task reads the same changes, and learns the same.
 #[derive(Default)]
-pub(super) struct Lessons {
+pub(super) struct AttemptHistory {
     /// The tables that need a copy, with the causes.
     copy_causes: BTreeMap<TopicName, String>,
     /// The tables that the last copy has not read, as its snapshot had them.
@@ -146,7 +146,7 @@ impl IdleProbe {
     }
 }
 
-impl Lessons {
+impl AttemptHistory {
     pub(super) fn learn(&mut self, halt: Halt) {
         let now = Instant::now();
         self.failed_copies.retain(|failed| failed.retry_at > now);
@@ -282,25 +282,25 @@ mod tests {
             (LAST, Some(Slot { confirmed: None, ..slot_at(100) }), false),
             (Source { publication: 2, ..LAST }, Some(slot_at(100)), false),
         ] {
-            let cause = Lessons::default().new_slot_cause(Some(&LAST), &now, slot);
+            let cause = AttemptHistory::default().new_slot_cause(Some(&LAST), &now, slot);
             assert_eq!(cause.is_none(), continues, "{now:?} {cause:?}");
         }
-        assert!(Lessons::default().new_slot_cause(None, &LAST, Some(slot_at(0))).is_some());
+        assert!(AttemptHistory::default().new_slot_cause(None, &LAST, Some(slot_at(0))).is_some());
     }
 
     #[test]
     fn a_stream_that_always_ends_before_it_catches_up_gets_a_new_slot_until_a_copy_commits() {
-        let mut lessons = Lessons::default();
+        let mut attempts = AttemptHistory::default();
         for number in 1..=2 * BROKEN_STREAMS_MAX - 1 {
-            assert_eq!(lessons.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))), None);
+            assert_eq!(attempts.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))), None);
             if number == BROKEN_STREAMS_MAX {
-                lessons.note_progress();
+                attempts.note_progress();
             }
-            lessons.learn(Halt::Broken("out of memory".to_owned()));
+            attempts.learn(Halt::Broken("out of memory".to_owned()));
         }
-        assert!(lessons.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))).unwrap().contains("out of memory"));
-        lessons.note_copy();
-        assert_eq!(lessons.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))), None);
+        assert!(attempts.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))).unwrap().contains("out of memory"));
+        attempts.note_copy();
+        assert_eq!(attempts.new_slot_cause(Some(&LAST), &LAST, Some(slot_at(100))), None);
     }
 
     #[test]
@@ -344,17 +344,17 @@ mod tests {
             });
             serde_json::from_value(fields).unwrap()
         };
-        let mut lessons = Lessons::default();
+        let mut attempts = AttemptHistory::default();
         for copy in 0..=OVERTAKEN_COPIES_MAX {
             // The copy reads the first table in time, and the third one does not change.
             let tables = vec![table_with(1, copy), table_with(2, copy), table_with(3, 0)];
-            let noted = lessons.note_snapshot(Duration::from_secs(4), tables);
+            let noted = attempts.note_snapshot(Duration::from_secs(4), tables);
             assert_eq!(noted.is_err(), copy == OVERTAKEN_COPIES_MAX);
-            assert_eq!([1, 2, 3].map(|id| lessons.has_overtaken(id)), [false, copy > 0, false]);
-            assert_eq!(lessons.snapshot_jitter(4_700), Duration::from_millis(700));
-            lessons.note_read(1);
-            lessons.learn(noted.err().unwrap_or_else(Halt::gave_way));
+            assert_eq!([1, 2, 3].map(|id| attempts.has_overtaken(id)), [false, copy > 0, false]);
+            assert_eq!(attempts.snapshot_jitter(4_700), Duration::from_millis(700));
+            attempts.note_read(1);
+            attempts.learn(noted.err().unwrap_or_else(Halt::gave_way));
         }
-        assert_eq!([1, 2, 3].map(|id| lessons.failure_of(&table_with(id, 99)).is_some()), [false, true, false]);
+        assert_eq!([1, 2, 3].map(|id| attempts.failure_of(&table_with(id, 99)).is_some()), [false, true, false]);
     }
 }

@@ -17,7 +17,7 @@ use levada_sql::syntax::parse_type;
 use tokio::time::Instant;
 
 use super::catalog::Catalog;
-use super::decisions::{Lessons, Source};
+use super::decisions::{AttemptHistory, Source};
 use super::halt::Halt;
 use super::migration::Rewrite;
 use super::stored::{CutRows, StoredTable, TABLES_KEY};
@@ -35,7 +35,7 @@ pub(super) struct Placement<'a> {
     pub(super) catalog: &'a Catalog,
     /// The tables of the last commit, each with its end.
     pub(super) last: &'a BTreeMap<TopicName, (StoredTable, Offset)>,
-    pub(super) lessons: &'a Lessons,
+    pub(super) attempts: &'a AttemptHistory,
     /// Why all tables need a copy.
     pub(super) cause_for_all: Option<&'a str>,
 }
@@ -68,7 +68,7 @@ pub(super) struct LiveTable {
 impl Tables {
     /// Gives each table of the publication its topic, and marks those that cannot continue after the last commit.
     pub(super) async fn place(placement: &Placement<'_>, publication: Arc<Publication>) -> Result<Self, Halt> {
-        let Placement { context, lessons, .. } = *placement;
+        let Placement { context, attempts, .. } = *placement;
         let mut tables = Self {
             publication: publication.clone(),
             live: Vec::new(),
@@ -81,7 +81,7 @@ impl Tables {
         let mut names = BTreeSet::new();
         for description in &publication.tables {
             let Some(name) = tables.take_name(context, description, &mut names) else { continue };
-            let declaration = tables.declare(&name, description, lessons);
+            let declaration = tables.declare(&name, description, attempts);
             // Readers need the earlier declaration until the copy commits.
             let is_declared = context.engine.image().declarations.contains_key(&name);
             let first_declaration = if is_declared { None } else { declaration.clone().ok() };
@@ -232,11 +232,16 @@ impl Tables {
     }
 
     /// The declaration of a table, or why its queries fail.
-    fn declare(&mut self, name: &TopicName, description: &Description, lessons: &Lessons) -> Result<String, String> {
+    fn declare(
+        &mut self,
+        name: &TopicName,
+        description: &Description,
+        attempts: &AttemptHistory,
+    ) -> Result<String, String> {
         if let Some(fault) = &description.fault {
             return Err(fault.to_string());
         }
-        if let Some((cause, retry_at)) = lessons.failure_of(description) {
+        if let Some((cause, retry_at)) = attempts.failure_of(description) {
             self.copy_retry_at = Some(self.copy_retry_at.map_or(retry_at, |other| other.min(retry_at)));
             return Err(cause.to_owned());
         }
@@ -336,7 +341,7 @@ impl LiveTable {
         let migrations = placement.context.engine.image().migrations_of(self.topic.name()).cloned();
         self.stored.plan_erasure(last.map(|(last, _)| last), migrations.as_ref(), self.partition.high_watermark());
         let description = &self.stored.description;
-        let cause = match (placement.cause_for_all.or(placement.lessons.copy_cause_of(self.topic.name())), last) {
+        let cause = match (placement.cause_for_all.or(placement.attempts.copy_cause_of(self.topic.name())), last) {
             (Some(cause), _) => cause,
             (None, None) => "it has not been copied",
             (None, Some((last, end))) => {

@@ -11,7 +11,7 @@ use crate::violation::{Rule, Violation};
 
 /// What readers with one isolation level saw at one offset.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct Observation {
     /// The record; `None` if the read skipped this offset.
     pub(super) value: Option<Value>,
     /// The first read that saw it.
@@ -38,13 +38,13 @@ impl Sighting {
 }
 
 /// What readers found, by offset.
-type FoundRecords = HashMap<(View, Partition), Vec<Option<Found>>>;
+type Observations = HashMap<(View, Partition), Vec<Option<Observation>>>;
 
 /// The partitions as readers saw them.
 pub(super) struct Contents {
-    found: FoundRecords,
+    found: Observations,
     sightings: BTreeMap<Value, Vec<Sighting>>,
-    changes: Vec<(Partition, Offset, Found, At, Option<Value>)>,
+    changes: Vec<(Partition, Offset, Observation, At, Option<Value>)>,
 }
 
 impl Contents {
@@ -71,7 +71,7 @@ impl Contents {
             let value = records.next_if(|(next, _)| next.0 == offset).map(|(_, value)| value);
             let found = &mut found[usize::try_from(offset).expect("few")];
             match found {
-                None => *found = Some(Found { value, first: at, last_asked: read.asked }),
+                None => *found = Some(Observation { value, first: at, last_asked: read.asked }),
                 Some(known) => {
                     if known.value != value {
                         self.changes.push((read.partition.clone(), Offset(offset), *known, at, value));
@@ -103,7 +103,7 @@ impl Contents {
     }
 
     /// What readers with an isolation level saw there, if any of them read this offset.
-    pub(super) fn found(&self, view: View, partition: &Partition, offset: Offset) -> Option<Found> {
+    pub(super) fn found(&self, view: View, partition: &Partition, offset: Offset) -> Option<Observation> {
         let found = self.found.get(&(view, partition.clone()))?;
         *found.get(usize::try_from(offset.0).ok()?)?
     }
@@ -151,7 +151,7 @@ impl Contents {
     }
 }
 
-fn changed(account: &Account<'_>, change: &(Partition, Offset, Found, At, Option<Value>)) -> Violation {
+fn changed(account: &Account<'_>, change: &(Partition, Offset, Observation, At, Option<Value>)) -> Violation {
     let (partition, offset, known, at, value) = change;
     let [before, after] =
         [known.value, *value].map(|value| value.map_or("skipped".to_owned(), |value| value.to_string()));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use levada_api::{ErrorCode, InletDelivery, Problem, echo};
 use levada_engine::Idempotence;
-use levada_inlets::{Decoded, InletRequest, InletResponse, InletSettings, OpenInlet, Place};
+use levada_inlets::{Decoded, InletRequest, InletResponse, InletSettings, OpenInlet, RequestField};
 use levada_model::{Header, HeldBytes, Record, Unmarked};
 use levada_threads::{CpuWork, run_for};
 
@@ -51,7 +51,7 @@ struct Envelope {
 }
 
 /// The values of a request, and the response if it depends on the request.
-type Found = (Values, Option<InletResponse>);
+type ValuesAndResponse = (Values, Option<InletResponse>);
 
 impl Contents {
     /// `held` is the memory of the body, which is decompressed unless there is a `fault`. The delivery gets its id and
@@ -140,10 +140,10 @@ impl Envelope {
         }
     }
 
-    fn into_contents(self, (values, response): Found, on_error: OnError) -> Contents {
+    fn into_contents(self, (values, response): ValuesAndResponse, on_error: OnError) -> Contents {
         // That header is not signed. The prefix keeps it from taking the id of another delivery.
         let id = self.id.or_else(|| {
-            let key = Place::Header(IDEMPOTENCY_KEY).in_request(&self.request)?;
+            let key = RequestField::Header(IDEMPOTENCY_KEY).in_request(&self.request)?;
             Some(format!("{IDEMPOTENCY_KEY}: {key}"))
         });
         Contents { id, values, is_strict: on_error == OnError::Fail, whole: self.request, response }
@@ -156,7 +156,7 @@ impl Envelope {
         inlet: &OpenInlet,
         reader: &ValuesReader,
         held: &HeldBytes,
-    ) -> Result<Option<Found>, Problem> {
+    ) -> Result<Option<ValuesAndResponse>, Problem> {
         let Some(decoder) = &inlet.decoder else { return Ok(None) };
         let mut common = reader.common.clone();
         Trace::of(&self.request.headers).add_to(&mut common.record);
@@ -253,9 +253,12 @@ fn set_label(headers: &mut Vec<Header>, name: &str, text: Option<&str>) {
     }
 }
 
-fn places_in_values(settings: &InletSettings) -> impl Iterator<Item = (&'static str, &Place)> {
+fn places_in_values(settings: &InletSettings) -> impl Iterator<Item = (&'static str, &RequestField)> {
     let event_type = settings.event_type.iter().map(|place| (EVENT_TYPE, place));
-    [(EVENT_ID, &settings.id)].into_iter().chain(event_type).filter(|(_, place)| matches!(place, Place::Value(_)))
+    [(EVENT_ID, &settings.id)]
+        .into_iter()
+        .chain(event_type)
+        .filter(|(_, place)| matches!(place, RequestField::Value(_)))
 }
 
 fn read_options(

@@ -8,7 +8,7 @@ use http::{HeaderValue, header};
 use levada_access::{Quota, QuotaExceeded};
 use levada_api::{ErrorCode, InletDelivery, Problem};
 use levada_engine::Acks;
-use levada_inlets::{InletRequest, InletResponse, OpenInlet, Place};
+use levada_inlets::{InletRequest, InletResponse, OpenInlet, RequestField};
 use levada_input_formats::decode_document;
 use levada_model::{BYTE_ORDER_MARK, Principal};
 use levada_threads::{CpuWork, run_for};
@@ -72,7 +72,7 @@ pub(super) async fn store(
     delivery.counts.repeated = stored.repeated as u64;
     if delivery.id.is_none() && contents.id.is_none() && delivery.counts.stored > 0 && inlet.settings.expects_id {
         let hint = match inlet.settings.id {
-            Place::Body(_) => "; an id in a form or in each of several values needs the place value:, not body:",
+            RequestField::Body(_) => "; an id in a form or in each of several values needs the place value:, not body:",
             _ => "",
         };
         delivery.reason = Some(format!("no id was found, so a repeat would be stored again{hint}"));

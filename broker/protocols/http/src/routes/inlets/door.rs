@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 use levada_api::{ErrorCode, InletCounts, InletDelivery, Problem};
 use levada_engine::{Engine, Presented};
-use levada_inlets::{InletRequest, InletResponse, OpenInlet, Place};
+use levada_inlets::{InletRequest, InletResponse, OpenInlet, RequestField};
 use levada_model::{InletName, Operation, Principal, RequestSource, Resource};
 use levada_threads::{CpuWork, run_for, run_to_completion};
 
@@ -171,7 +171,7 @@ async fn deliver(
         let reading = pin!(delivery::read(state, &target, inlet, request, body, delivery));
         sender.finish_work(&memory, reading).await?
     };
-    let has_id = contents.id.is_some() || matches!(inlet.settings.id, Place::Value(_));
+    let has_id = contents.id.is_some() || matches!(inlet.settings.id, RequestField::Value(_));
     let storing = pin!(delivery::store(state, &target, inlet, contents, acks, delivery));
     let stored =
         if has_id { sender.finish_work(&memory, storing).await } else { sender.work_until_hang_up(storing).await };

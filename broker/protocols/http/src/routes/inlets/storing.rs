@@ -18,7 +18,7 @@ use levada_engine::{
     Acks, EngineHandle, Idempotence, InvalidRecord, PendingRecord, ProduceRequest, RequestLetter, StorePlan,
     StorePlanner,
 };
-use levada_inlets::{OpenInlet, Place};
+use levada_inlets::{OpenInlet, RequestField};
 use levada_model::dead_letter::{InletOrigin, RefusedOrigin, RefusedRecord, count_header, part_key};
 use levada_model::{Feature, Record};
 use levada_threads::{CpuWork, run_for};
@@ -123,7 +123,7 @@ impl Storing<'_> {
     }
 
     fn has_value_ids(&self) -> bool {
-        matches!(self.inlet.settings.id, Place::Value(_))
+        matches!(self.inlet.settings.id, RequestField::Value(_))
     }
 
     fn has_origins(&self) -> bool {

@@ -22,7 +22,7 @@ use levada_model::{Offset, PartitionIndex};
 use levada_queries::FeedNews;
 use tokio::time::{Instant, timeout_at};
 
-use super::fed_reader::{FedReader, Part};
+use super::fed_reader::{FedReader, ReadPart};
 use super::partition_read::{NextItem, PartitionRead};
 use super::response::{PIECE_BYTES, finished, new_piece};
 use crate::cursor::encode_topic;
@@ -90,7 +90,7 @@ struct EventStream {
     next_heartbeat: Instant,
     /// What was read and is not written yet: the rest of one part, and whole parts.
     begun: Option<Box<PartitionRead>>,
-    parts: VecDeque<Part>,
+    parts: VecDeque<ReadPart>,
     state: State,
     _registration: Registration,
 }
@@ -211,7 +211,7 @@ impl EventStream {
         }
     }
 
-    async fn read_chunk(&mut self) -> Result<Vec<Part>, FetchError> {
+    async fn read_chunk(&mut self) -> Result<Vec<ReadPart>, FetchError> {
         let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
         let Self { reader, throttle, .. } = self;
         let denial = reader.permissions.clone().lost();

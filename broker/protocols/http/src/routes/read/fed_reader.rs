@@ -34,7 +34,7 @@ pub(crate) struct FedReader {
 }
 
 /// A read of one partition, with at least a record or a gap.
-pub(crate) struct Part {
+pub(crate) struct ReadPart {
     /// The index of the topic in the request.
     pub(crate) topic: usize,
     pub(crate) fetched: Fetched,
@@ -77,7 +77,7 @@ impl FedReader {
         max_records: usize,
         max_bytes: usize,
         wait: Duration,
-    ) -> Result<Vec<Part>, FetchError> {
+    ) -> Result<Vec<ReadPart>, FetchError> {
         let began = Instant::now();
         while let Some(parts) = self.take(max_bytes) {
             if !parts.is_empty() {
@@ -96,12 +96,17 @@ impl FedReader {
         }
         let wait = if wait == Duration::MAX { wait } else { wait.saturating_sub(began.elapsed()) };
         let parts = self.log.next(max_records, max_bytes, wait).await?;
-        Ok(parts.into_iter().map(|TopicPart { topic, fetched }| Part { topic, fetched, shared: None }).collect())
+        Ok(parts.into_iter().map(|TopicPart { topic, fetched }| ReadPart { topic, fetched, shared: None }).collect())
     }
 
     /// The objects of a part's records, if other subscriptions share them and the memory for reads allows it.
-    pub(crate) async fn objects(&self, part: &Part, form: ValueForm, replays: &Arc<ReplayTexts>) -> Option<TextRead> {
-        let Part { topic, fetched, shared } = part;
+    pub(crate) async fn objects(
+        &self,
+        part: &ReadPart,
+        form: ValueForm,
+        replays: &Arc<ReplayTexts>,
+    ) -> Option<TextRead> {
+        let ReadPart { topic, fetched, shared } = part;
         let objects = match shared {
             Some(read) => self.objects_of_feed(*topic, read, form).await?,
             None if fetched.gaps.is_empty()
@@ -120,7 +125,7 @@ impl FedReader {
     /// positions.
     pub(crate) async fn events(
         &self,
-        part: &Part,
+        part: &ReadPart,
         before: &Positions,
         rendering: Rendering,
         write: fn(Fetched, Positions, Rendering) -> Option<Events>,
@@ -189,7 +194,7 @@ impl FedReader {
     }
 
     /// The reads of the feeds after the positions, which then follow these reads. None if it must read the logs itself.
-    fn take(&mut self, max_bytes: usize) -> Option<Vec<Part>> {
+    fn take(&mut self, max_bytes: usize) -> Option<Vec<ReadPart>> {
         if self.subscriptions.is_empty() {
             return None;
         }
@@ -213,7 +218,7 @@ impl FedReader {
             self.log.pass(topic, fetched.partition, fetched.next_offset);
             if !fetched.is_empty() {
                 self.subscriptions[topic].count_read(&fetched);
-                parts.push(Part { topic, fetched, shared: Some(read) });
+                parts.push(ReadPart { topic, fetched, shared: Some(read) });
             }
         }
         // Only markers or aborted records were passed, and more may follow without a notification.

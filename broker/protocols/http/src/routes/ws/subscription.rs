@@ -25,7 +25,7 @@ use crate::problems::{blame_field, denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
 use crate::record_texts::ReplayTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
-use crate::routes::read::{FedReader, Part, ReadPermissions, set_position};
+use crate::routes::read::{FedReader, ReadPart, ReadPermissions, set_position};
 use crate::routes::throttle::{Throttle, pause};
 
 /// Stored bytes of one read of records; the first record is read whatever its size. Reads of older records run on
@@ -322,7 +322,12 @@ impl ClientPositions for Vec<Positions> {
 }
 
 /// Adds the text that other subscriptions share, where that is possible.
-async fn with_texts(reader: &FedReader, parts: Vec<Part>, form: StreamForm, replays: &Arc<ReplayTexts>) -> Vec<Read> {
+async fn with_texts(
+    reader: &FedReader,
+    parts: Vec<ReadPart>,
+    form: StreamForm,
+    replays: &Arc<ReplayTexts>,
+) -> Vec<Read> {
     let mut reads = Vec::with_capacity(parts.len());
     for part in parts {
         let text =

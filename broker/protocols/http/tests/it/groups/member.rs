@@ -160,11 +160,11 @@ pub(crate) async fn settle(members: &mut [Member<'_>], partitions: usize, seen: 
 
 /// One step of every member, at the same time.
 pub(crate) async fn work(members: &mut [Member<'_>], seen: &ReadCounts) {
-    let turns = members.iter_mut().map(|member| turn(member, seen));
-    futures_util::future::join_all(turns).await;
+    let polls = members.iter_mut().map(|member| poll_member(member, seen));
+    futures_util::future::join_all(polls).await;
 }
 
-async fn turn(member: &mut Member<'_>, seen: &ReadCounts) {
+async fn poll_member(member: &mut Member<'_>, seen: &ReadCounts) {
     let records = member.fetch("wait_ms=50&max_records=7").await;
     seen.take(&records);
     if !records.is_empty() {

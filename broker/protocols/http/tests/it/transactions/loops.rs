@@ -19,8 +19,8 @@ enum Death {
     AfterCommit,
 }
 
-/// One turn of a worker. It begins with the committed offset of the group, and returns whether there were records.
-async fn turn(harness: &Harness, death: Death) -> bool {
+/// One iteration of a worker. It begins with the committed offset of the group, and returns whether there were records.
+async fn run_iteration(harness: &Harness, death: Death) -> bool {
     let producer = init(harness, "doubler").await;
     let from = committed_offset(harness, "g").await.unwrap_or_default();
     let path = format!("/v1/topics/in/partitions/0/records?offset={from}&max_records=7");
@@ -64,7 +64,7 @@ async fn every_record_is_processed_once_despite_crashes_and_restarts() {
     store(&harness, "in", RECORDS).await;
     let deaths = [Death::None, Death::AfterProduce, Death::AfterOffsets, Death::AfterCommit];
     for round in 0_usize.. {
-        if !turn(&harness, deaths[round % deaths.len()]).await {
+        if !run_iteration(&harness, deaths[round % deaths.len()]).await {
             break;
         }
         if round % 5 == 4 {
