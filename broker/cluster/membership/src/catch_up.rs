@@ -9,7 +9,7 @@ use levada_raft::Members;
 use levada_replication::Nodes;
 use thiserror::Error;
 
-/// So many voters survive the stop of one.
+/// The smallest number of voters that survives the stop of one.
 const SAFE_VOTERS: usize = 3;
 
 /// Why a node has not caught up. Clients without a login see it, so it names no topic.
@@ -18,7 +18,7 @@ pub enum NotInSync {
     /// The quorum would not survive the stop of another node yet.
     #[error("the node waits for a change of the voters")]
     Voters,
-    /// So many partitions wait for a replica.
+    /// The number of partitions that wait for a replica.
     #[error("the node still catches up in {0} of the partitions")]
     Partitions(usize),
 }
@@ -27,7 +27,7 @@ pub enum NotInSync {
 /// take all nodes out of their load balancer.
 #[derive(Default)]
 pub(crate) struct CatchUpProgress {
-    /// None until the first success. Then the partitions that the node could not copy, because they had no leader.
+    /// The partitions that the node could not copy, because they had no leader. `None` until the first success.
     postponed: Option<BTreeSet<(TopicId, PartitionIndex)>>,
 }
 

@@ -47,7 +47,7 @@ pub trait LocalNode: Send + Sync {
     /// Whether the node answers clients and other nodes.
     fn is_ready(&self) -> bool;
 
-    /// From now on it does.
+    /// Marks the node as ready.
     fn set_ready(&self);
 
     /// Checks that the cluster may get a further node. The error is a message for that node.
@@ -56,7 +56,7 @@ pub trait LocalNode: Send + Sync {
     /// Whether the node is closing or closed.
     fn is_closing(&self) -> bool;
 
-    /// From now on the node is closing and not ready.
+    /// Marks the node as closing and not ready.
     fn stop_serving(&self);
 
     /// Waits until the node's replicas have the roles of the present image.
@@ -88,7 +88,7 @@ pub struct Membership {
 
 #[derive(PartialEq)]
 enum NodeStage {
-    /// With what it waits for.
+    /// The node is starting. The string says what it waits for.
     Starting(String),
     Ready,
     Failed(NodeFailure),
@@ -182,7 +182,8 @@ impl Membership {
         }
     }
 
-    /// None also if no node responds: their addresses may have changed too, or they run an older version.
+    /// Returns the problem with this node's new address, if any. Also returns `None` if no node responds: their
+    /// addresses may have changed too, or they run an older version.
     async fn problem_of_new_address(&self) -> Option<String> {
         let image = self.metadata.image();
         let host = &self.metadata.host;

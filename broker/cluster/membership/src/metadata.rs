@@ -112,7 +112,7 @@ impl dyn Metadata {
     }
 }
 
-/// A command on its way.
+/// A proposed command that is in flight.
 pub type Proposal = BoxFuture<'static, Result<Change, MetadataError>>;
 
 /// What must be true when a command is applied.
@@ -158,7 +158,7 @@ pub fn follow_image<T: ?Sized + Send + Sync + 'static>(
     follow_image_async(metadata, part, move |part| run_blocking(move || follow(&part)));
 }
 
-/// As [`follow_image`], for work that waits and does not block.
+/// Like [`follow_image`], for work that waits and does not block.
 pub fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = bool> + Send>(
     metadata: &dyn Metadata,
     part: &Arc<T>,

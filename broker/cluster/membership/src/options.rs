@@ -46,7 +46,7 @@ pub struct ClusterOptions {
     pub auto_rebalance: bool,
     /// Whether this node registers with the level of the cluster, so that only an operator raises that level.
     pub hold_upgrade: bool,
-    /// The feature level of the program. Tests lower it to stand for an older version.
+    /// The feature level of the binary. Tests lower it to stand for an older version.
     pub feature_level: u32,
 }
 

@@ -24,7 +24,7 @@ pub struct AcceptedWarnings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedOfProcessor {
-    /// After a reset, the same positions belong to new occurrences.
+    /// The processor's reset epoch. After a reset, the same positions belong to new occurrences.
     pub reset_epoch: u64,
     /// For each partition with warnings, the last occurrence.
     pub partitions: Vec<(TopicId, PartitionIndex, Occurrence)>,

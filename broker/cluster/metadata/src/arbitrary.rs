@@ -27,7 +27,7 @@ use draw::{Draw, one_of};
 #[derive(Debug)]
 pub struct RandomCommand {
     pub command: Command,
-    /// Its variant, and then the variants of the commands and changes within it.
+    /// The command's variant, followed by the variants of the commands and changes within it.
     pub kinds: Vec<Kind>,
     /// All variants of these enums.
     pub possible_kinds: Vec<Kind>,
@@ -42,10 +42,10 @@ pub struct Kind {
     pub variant: &'static str,
 }
 
-/// Any command. The same seed and image give the same command.
+/// Draws any command. The same seed and image give the same command.
 ///
-/// Names are short and few, so that commands meet. A module has one letter, and each processor has one step and passes
-/// records from topic `a` to topic `b` or back.
+/// Names are short and few, so that commands collide. A module's name has one letter, and each processor has one step
+/// and passes records from topic `a` to topic `b` or back.
 pub fn command(seed: u64, image: &Image) -> RandomCommand {
     let mut draw = Draw::new(seed, image);
     let command = draw.command();

@@ -26,9 +26,9 @@ use crate::{
 pub enum Command {
     /// Creates a topic with active partitions.
     CreateTopic {
-        /// Its name; no topic may have it.
+        /// The topic's name, which must be unused.
         name: TopicName,
-        /// Its identity, drawn by the proposer; never used before.
+        /// The topic's id, which the proposer generates. It was never used before.
         id: TopicId,
         /// The number of its partitions.
         partitions: u32,
@@ -57,7 +57,7 @@ pub enum Command {
     /// Drops retiring partitions that are empty.
     DropPartitions {
         name: TopicName,
-        /// Its identity: a topic that was created later under the same name does not change.
+        /// The topic's id, so that a topic that was created later under the same name does not change.
         id: TopicId,
         /// The partitions, each with the epoch of the leader that found it empty, and the offset after its last record.
         ends: Vec<(PartitionIndex, LeaderEpoch, Offset)>,
@@ -85,7 +85,7 @@ pub enum Command {
         owner: Principal,
         /// The version, whose bytes are on the disk.
         version: ModuleVersionImage,
-        /// Whether it becomes the active version; the first one always does.
+        /// Whether the new version becomes the active one. The first version always does.
         activate: bool,
     },
     /// Makes another version the active one.
@@ -140,17 +140,17 @@ pub enum Command {
     /// Raises the version of the topic of modules. An upload that began before this must write its chunks again, so
     /// those that no module names can be deleted.
     SweepModules,
-    /// Creates a processor, or replaces its document. The same document again changes nothing.
+    /// Creates a processor, or replaces its definition. The same definition again changes nothing.
     PutProcessor {
         name: ProcessorName,
         /// The user who stores it; the owner, if the processor is new.
         owner: Principal,
-        /// What it does; checked by the proposer.
+        /// The processor's definition, checked by the proposer.
         spec: Arc<ProcessorSpec>,
-        /// For the new generation, if the document has an aggregate and no state fits it.
+        /// The layout of the new generation, if the definition has an aggregate and no state fits it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         layout: Option<StateLayout>,
-        /// The proposer's limit of processors, so that all nodes decide alike; none:
+        /// The proposer's limit of processors, so that all nodes decide alike. `None` means
         /// [`PROCESSORS_MAX`](limits::PROCESSORS_MAX).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         processors_max: Option<usize>,
@@ -158,13 +158,13 @@ pub enum Command {
     /// Begins a new generation of a processor's state, and pauses the processor.
     ResetProcessor {
         name: ProcessorName,
-        /// With topic ids that were never used before.
+        /// The new layout of the state, with topic ids that were never used before.
         layout: StateLayout,
     },
     /// Discards the committed positions of a processor.
     ResetPositions {
         name: ProcessorName,
-        /// With a higher epoch than the last one.
+        /// The reset, with a higher epoch than the last one.
         reset: Arc<ResetImage>,
         /// Another change of the processor. Both are applied, or neither.
         with: Option<Box<Command>>,
@@ -185,7 +185,7 @@ pub enum Command {
     /// Pauses a processor, or resumes it.
     PauseProcessor {
         name: ProcessorName,
-        /// Whether it is paused from now on.
+        /// Whether the processor is paused from now on.
         paused: bool,
     },
     /// Deletes a processor, or the state that was kept of a deleted one.
@@ -198,13 +198,13 @@ pub enum Command {
     /// Stores or removes a stream or a table of SQL.
     Declare {
         name: TopicName,
-        /// As JSON text, checked by the proposer; none removes it.
+        /// The declaration as JSON, checked by the proposer. `None` removes it.
         declaration: Option<Arc<String>>,
     },
     /// The same for a function.
     DeclareFunction {
         name: ModuleName,
-        /// As JSON text, checked by the proposer; none removes it.
+        /// The declaration as JSON, checked by the proposer. `None` removes it.
         declaration: Option<Arc<String>>,
     },
     /// Notes what has happened to the result in a topic, if that exists.
@@ -224,16 +224,16 @@ pub enum Command {
     /// Gives a data directory its node id, the same one each time. The node is not live before it registers.
     AddNode {
         directory: DirectoryId,
-        /// Its addresses, rack and version.
+        /// The node's addresses, rack and version.
         details: NodeDetails,
     },
     /// Begins an incarnation of a node, and ends the one before.
     RegisterNode(Registration),
-    /// Gives nodes that have registered with the level of the cluster the higher one of their programs.
+    /// Gives nodes that have registered with the level of the cluster the higher level of their binaries.
     RaiseLevel {
-        /// The level of their programs.
+        /// The feature level of the nodes' binaries.
         level: FeatureLevel,
-        /// A node that has registered again since is skipped, because it may run another program.
+        /// The nodes to raise. One that has registered again since is skipped, because it may run another binary.
         nodes: Vec<(NodeId, Incarnation)>,
     },
     /// Replaces the listeners of a node that have a name. A registration cannot have them, because older nodes must
@@ -251,7 +251,7 @@ pub enum Command {
     /// Begins or stops moving all work away from a node.
     DrainNode {
         node: NodeId,
-        /// Whether it is draining from now on.
+        /// Whether the node is draining from now on.
         draining: bool,
     },
     /// Removes a dead or drained node for ever, with the replicas that it still has.
@@ -291,7 +291,7 @@ pub enum Command {
         topic: TopicId,
         /// The version of the row when the writer began.
         version: u64,
-        /// What the row has from now on.
+        /// The commit that the table's row has from now on.
         commit: TableCommit,
     },
     /// Names the user for whom a topic's table is written. Does nothing if the topic has no table.
@@ -331,9 +331,9 @@ pub enum Command {
     /// Changes the members of a project. A project without members is removed.
     ChangeProject {
         name: ProjectName,
-        /// Those that do not exist are skipped.
+        /// The members to add. Those that do not exist are skipped.
         joined: Vec<ProjectMember>,
-        /// Their definitions stay.
+        /// The members to release from the project. Their definitions stay.
         released: Vec<ProjectMember>,
     },
     /// Creates the webhook of a queue, or replaces it.
@@ -365,7 +365,7 @@ pub enum Applied {
     OldCopy,
     /// The entries were applied that fitted their rows.
     Rows {
-        /// Their number.
+        /// The number of applied entries.
         changed: usize,
     },
     /// The schema is a version of its subject.

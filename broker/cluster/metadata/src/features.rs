@@ -20,7 +20,7 @@ pub struct DocumentFeature {
 }
 
 impl DocumentFeature {
-    /// For a feature of one field.
+    /// Names a feature that a single field needs.
     pub fn at(feature: Feature, field: impl Into<String>) -> Self {
         Self { feature, field: Some(field.into()) }
     }
@@ -120,7 +120,7 @@ impl Command {
 }
 
 impl RegistryChange {
-    /// The features that a node needs to read it.
+    /// The features that a node needs to read this change.
     pub fn features(&self) -> Vec<Feature> {
         let of_fields = match self {
             Self::Register { schema, .. } | Self::Import { schema, .. } => used(&[
@@ -137,7 +137,7 @@ impl RegistryChange {
 }
 
 impl ProcessorSpec {
-    /// The features that a node needs to read it.
+    /// The features that a node needs to read this definition.
     pub fn features(&self) -> Vec<DocumentFeature> {
         let kind = self.operator.as_ref().map(|operator| &operator.kind);
         let stateful = self.stateful();

@@ -118,9 +118,9 @@ pub struct ModuleImage {
     pub owner: Principal,
     /// The version that its name alone means.
     pub active: u32,
-    /// Never empty, and in the order of their numbers. Only the chunks of a version change.
+    /// The versions in the order of their numbers, at least one. Only the chunks of a version change.
     pub versions: Vec<Arc<ModuleVersionImage>>,
-    /// None until a version is deleted: the versions then have the numbers from 1 on.
+    /// The numbers of the versions. `None` until a version is deleted, which means that they count from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub numbers: Option<VersionNumbers>,
     /// The trial of the last activation, also after its end.
@@ -138,11 +138,11 @@ pub struct ModuleImage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ModuleVersionImage {
-    /// The digest of its bytes.
+    /// The digest of the version's bytes.
     pub digest: ModuleDigest,
-    /// The number of its bytes.
+    /// The size of the version.
     pub size_bytes: u64,
-    /// What it can be.
+    /// The worlds that the version implements.
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
     pub config_schema: Option<Value>,
@@ -151,7 +151,7 @@ pub struct ModuleVersionImage {
     /// the file of a single node has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chunks: Vec<Offset>,
-    /// Only of a script: the version of [the module of interpreters](ModuleImage::interpreter_name) that runs it.
+    /// For a script, the version of [the module of interpreters](ModuleImage::interpreter_name) that runs it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interpreter: Option<ModuleDigest>,
 }
@@ -162,14 +162,14 @@ pub struct ModuleVersionImage {
 pub struct ProcessorImage {
     /// The user who stored it first; it reads and writes with this user's permissions.
     pub owner: Principal,
-    /// Counts its documents from 1.
+    /// The version of the processor's definition, counted from 1.
     pub version: u64,
-    /// Whether a user or a restore has paused it.
+    /// Whether a user or a restore has paused the processor.
     pub paused: bool,
     /// Whether a restore has paused it, and no command has paused or resumed it since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused_by_restore: bool,
-    /// What it does.
+    /// The processor's definition.
     pub spec: Arc<ProcessorSpec>,
 }
 
@@ -278,7 +278,7 @@ impl TopicImage {
         TopicRules { replication_factor, min_insync_replicas, is_page_cache }
     }
 
-    /// Whether its `cleanup.policy` compacts it.
+    /// Whether the topic's `cleanup.policy` includes compaction.
     pub fn is_compacted(&self) -> bool {
         CleanupPolicy::of(&self.config).compact
     }

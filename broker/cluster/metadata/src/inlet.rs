@@ -22,7 +22,7 @@ pub struct InletImage {
     pub document: String,
     /// The module that decodes its requests, with its config.
     pub decoder: Option<(ModuleRef, String)>,
-    /// What its sender must have.
+    /// The credentials that a sender must have.
     pub login: InletLogin,
 }
 

@@ -16,7 +16,7 @@ const MIGRATIONS_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Migrations {
-    /// In the order of their offsets.
+    /// The committed migrations, in the order of their offsets.
     pub committed: Vec<Migration>,
     /// The migration whose copy may commit at any moment.
     pub announced: Option<Migration>,
@@ -86,7 +86,7 @@ impl Migrations {
 }
 
 impl Image {
-    /// None if the topic is no table of a mirror, or has had no migration.
+    /// Returns a table's migrations, or `None` if the topic is not a mirrored table or has had no migration.
     pub fn migrations_of(&self, table: &TopicName) -> Option<&Arc<Migrations>> {
         self.mirrors.values().find_map(|mirror| mirror.migrations.get(table))
     }

@@ -24,11 +24,12 @@ const FIXED_SETTINGS: [&str; 6] =
 #[serde(deny_unknown_fields)]
 pub struct MirrorImage {
     pub spec: Arc<MirrorSpec>,
-    /// Whether a user has paused it.
+    /// Whether a user has paused the mirror.
     pub paused: bool,
     /// Counts the copies that users have requested. The commit record has the number that is done.
     pub copies: u64,
-    /// Its [internal topic](TopicName::of_mirror), with one partition. A later mirror of this name has another one.
+    /// The mirror's [internal topic](TopicName::of_mirror), with one partition. A later mirror of this name has
+    /// another.
     pub topic: TopicId,
     /// Each name is that of a topic and of its declaration.
     pub tables: BTreeMap<TopicName, MirrorTableState>,
@@ -36,12 +37,12 @@ pub struct MirrorImage {
     pub losses: u64,
     /// What had happened to its topics before the last copy of all tables began.
     pub copied_after: MirrorHistory,
-    /// For each table that has an announced or a committed migration.
+    /// The migrations of each table that has an announced or a committed one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub migrations: BTreeMap<TopicName, Arc<Migrations>>,
 }
 
-/// What a user sets of a mirror.
+/// The settings of a mirror that a user chooses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorSpec {
@@ -53,11 +54,11 @@ pub struct MirrorSpec {
     pub password: MirrorPassword,
 }
 
-/// What a mirror logs in with.
+/// The password with which a mirror authenticates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum MirrorPassword {
-    /// The URL had none.
+    /// The URL had no password.
     Unused,
     Secret(Secret),
     /// A backup has left it out. The mirror waits.
@@ -68,9 +69,9 @@ pub enum MirrorPassword {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorTableState {
-    /// It is in the publication.
+    /// The table is in the publication.
     Published,
-    /// It has left the publication. A user may drop it, and then it is no table of the mirror.
+    /// The table has left the publication. A user may drop it, which removes it from the mirror.
     Departed,
 }
 
@@ -78,7 +79,7 @@ pub enum MirrorTableState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorHistory {
-    /// A restore and a recovery change it.
+    /// The cluster's id, which a restore or a recovery changes.
     cluster: ClusterId,
     /// The newest unclean election of each partition that had one.
     elections: Vec<(TopicId, u32, LeaderEpoch)>,
@@ -91,7 +92,7 @@ pub enum MirrorDoubt {
     /// The cluster has another identity.
     #[error("the broker was restored")]
     Restore,
-    /// Of a table, of the internal topic, or of the coordinators of transactions.
+    /// An election affected a table, the internal topic, or the transaction coordinators.
     #[error("an unclean election may have lost records")]
     Election,
     /// A compaction has replaced damaged records by a gap.
@@ -105,7 +106,7 @@ pub enum MirrorDoubt {
 pub enum MirrorChange {
     /// Creates the mirror, or replaces what users set. Its internal topic must exist.
     Put(Arc<MirrorSpec>),
-    /// Pauses it, or resumes it.
+    /// Pauses or resumes the mirror.
     Pause(bool),
     /// Requests a copy of all tables.
     RequestCopy,
@@ -113,7 +114,7 @@ pub enum MirrorChange {
     PutTable {
         /// The table and its topic.
         name: TopicName,
-        /// As JSON text, checked by the proposer; none keeps the present one.
+        /// The declaration as JSON, checked by the proposer. `None` keeps the current one.
         declaration: Option<Arc<String>>,
     },
     /// Notes a step of a migration. It has no effect on a topic that is no table of the mirror.

@@ -14,9 +14,9 @@ use crate::{Image, OperatorSpec, ProcessorSpec, Restored};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Misfit {
-    /// Its state is lost, and so are the first records of its sources.
+    /// The processor's state is lost, and so are the first records of its sources.
     ForgetsRecords,
-    /// Its state is lost, and it adds all its rows to this sink again.
+    /// The processor's state is lost, and it adds all its rows to this sink again.
     RepeatsAllRows(TopicName),
     /// This topic may have rows that it wrote after its position.
     RepeatsRows(TopicName),

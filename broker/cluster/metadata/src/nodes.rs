@@ -21,13 +21,13 @@ const RECOVERY_PRODUCER_IDS: i64 = 1_000_000_000;
 #[serde(deny_unknown_fields)]
 pub struct Registration {
     pub node: NodeId,
-    /// From 1 on. The node has stored it before.
+    /// The new incarnation, counted from 1. The node has already stored it.
     pub incarnation: Incarnation,
     /// Generated once for this incarnation.
     pub id: RegistrationId,
-    /// Its addresses, rack and version.
+    /// The node's addresses, rack and version.
     pub details: NodeDetails,
-    /// Whether it has all that it wrote since its last registration, synced or not.
+    /// Whether the node has all that it wrote since its last registration, synced or not.
     pub kept: bool,
 }
 

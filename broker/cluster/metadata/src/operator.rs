@@ -12,13 +12,13 @@ use crate::ProcessorStep;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OperatorSpec {
-    /// Where the group key is; none: it is the key of the record.
+    /// The location of the group key. `None` means the record's key.
     pub group_by: Option<KeyPointers>,
-    /// None: a running aggregate.
+    /// The window. `None` means a running aggregate.
     pub window: Option<WindowSpec>,
     #[serde(rename = "aggregate")]
     pub kind: OperatorKind,
-    /// When it writes rows. `Final` needs a window.
+    /// When the operator writes rows. `Final` needs a window.
     pub emit: EmitSpec,
     /// After this time without records, stream time follows the clock. Needs a window, a join or a stateful module.
     pub idle_ms: Option<u64>,
@@ -30,7 +30,7 @@ pub struct OperatorSpec {
     pub state_bytes_max: Option<u64>,
     /// The topic for late records. Needs a window or a join.
     pub late: Option<TopicName>,
-    /// The key of its rows.
+    /// The key of the operator's rows.
     pub sink_key: SinkKey,
 }
 
@@ -42,7 +42,7 @@ pub enum KeyPointers {
     One(String),
     /// The key is a JSON array of the values. Without pointers, all records have the key `[]`.
     Several(Vec<String>),
-    /// The same, but they point into the record's key instead of its value.
+    /// Pointers into the record's key instead of its value.
     OfKey(Box<KeyPointers>),
 }
 
@@ -97,12 +97,12 @@ pub enum OperatorKind {
     Sum(String),
     Min(String),
     Max(String),
-    /// The mean.
+    /// The arithmetic mean.
     Avg(String),
     /// A module of the world `aggregator`.
     Module {
         module: ModuleRef,
-        /// Its config as JSON text.
+        /// The module's config as JSON.
         config: String,
     },
     /// The aggregates of a query.
@@ -134,7 +134,7 @@ pub enum OperatorKind {
 #[serde(deny_unknown_fields)]
 pub struct StatefulSpec {
     pub module: ModuleRef,
-    /// Its config as JSON text.
+    /// The module's config as JSON.
     pub config: String,
     /// The topic with its rules. The config then has the member `rules`, without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -173,10 +173,10 @@ pub enum Clock {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EmitSpec {
-    /// For each record and window.
+    /// Writes a row for each record and window.
     #[default]
     Changes,
-    /// Once, when the window closes.
+    /// Writes a row once, when the window closes.
     Final,
 }
 
@@ -200,14 +200,14 @@ impl KeyPointers {
         }
     }
 
-    /// Whether they point into the record's key.
+    /// Whether the pointers refer to the record's key.
     pub fn is_of_key(&self) -> bool {
         matches!(self, Self::OfKey(_))
     }
 }
 
 impl WindowShape {
-    /// The name of its field in a document.
+    /// The name of the shape's field in a definition.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tumbling { .. } => "tumbling",
@@ -234,7 +234,7 @@ impl OperatorSpec {
 }
 
 impl OperatorKind {
-    /// The name of its field in a document.
+    /// The name of the operator's field in a definition.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Count => "count",
@@ -282,7 +282,7 @@ impl OperatorKind {
         }
     }
 
-    /// Its module of the world `aggregator` or `stateful`, with its config.
+    /// Returns the operator's module of the world `aggregator` or `stateful`, with its config.
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
             Self::Module { module, config }

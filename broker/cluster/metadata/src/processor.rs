@@ -13,21 +13,21 @@ use crate::sql::SqlSpec;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorSpec {
-    /// At least one.
+    /// The sources, at least one.
     pub sources: Vec<SourceSpec>,
-    /// A JSON pointer to the time of a record; none: the record's own timestamp.
+    /// A JSON pointer to the time of a record. `None` means the record's own timestamp.
     pub timestamp: Option<String>,
-    /// The unit of the numbers there; none: milliseconds, with a warning for numbers that look like another unit.
+    /// The unit of that time. `None` means milliseconds, with a warning for numbers that look like another unit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_unit: Option<TimeUnit>,
-    /// In the order in which records pass them. They come before an aggregate or a table, and after a join.
+    /// The steps, in the order in which records pass them. They come before an aggregate or a table, and after a join.
     pub steps: Vec<ProcessorStep>,
-    /// None: the records of the last step go to the sink.
+    /// The operator. Without one, the records of the last step go to the sink.
     #[serde(rename = "aggregation", default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorSpec>,
     /// The topic to which it writes.
     pub sink: TopicName,
-    /// None: an unchanged key or value keeps its stored bytes, and a changed one is JSON.
+    /// The output format. Without one, an unchanged key or value keeps its stored bytes, and a changed one is JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sink_format: Option<SinkFormat>,
     /// What happens to records that fail.
@@ -47,9 +47,9 @@ pub struct ProcessorSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SinkFormat {
-    /// As decoded text.
+    /// Records are written as decoded JSON.
     Json,
-    /// With the schema of their input record.
+    /// Records are written with the schema of their input record.
     Source,
 }
 
@@ -58,15 +58,15 @@ pub enum SinkFormat {
 #[serde(deny_unknown_fields)]
 pub struct SourceSpec {
     pub topic: TopicName,
-    /// Where it begins in partitions without a committed position.
+    /// Where the processor begins in partitions without a committed position.
     pub start: StartPosition,
-    /// The name by which a stateful module knows it; none: its topic.
+    /// The name by which a stateful module knows the source. `None` means the topic's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// None: that of the document.
+    /// The group key of this source. `None` means the processor's own setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_by: Option<SourceKey>,
-    /// None: that of the document.
+    /// The record time of this source. `None` means the processor's own setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timestamp: Option<SourceTime>,
 }
@@ -75,9 +75,9 @@ pub struct SourceSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceKey {
-    /// It is the key of the record.
+    /// The group key is the record's key.
     Key,
-    /// At these pointers.
+    /// The group key is at these JSON pointers.
     Json(KeyPointers),
 }
 
@@ -85,12 +85,12 @@ pub enum SourceKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceTime {
-    /// It is the timestamp of the record.
+    /// The time is the record's timestamp.
     Record,
-    /// In the value.
+    /// The time is in the record's value.
     Json {
         pointer: String,
-        /// As [`ProcessorSpec::time_unit`].
+        /// The unit of the time, as in [`ProcessorSpec::time_unit`].
         unit: Option<TimeUnit>,
     },
 }
@@ -100,14 +100,14 @@ pub enum SourceTime {
 #[serde(rename_all = "snake_case")]
 pub enum StartPosition {
     Offset(Offset),
-    /// At the log start.
+    /// The log start offset.
     #[default]
     Earliest,
-    /// At the end for the requested isolation.
+    /// The end of the log for the requested isolation level.
     Latest,
-    /// At the first record of this time or later; if none exists, at the end.
+    /// The first record at or after this time, or the end if there is none.
     Time(Timestamp),
-    /// At the first of the last N records; if there are fewer, at the log start.
+    /// The first of the last N records, or the log start if there are fewer.
     Tail(u64),
 }
 
@@ -119,12 +119,12 @@ pub enum ProcessorStep {
     Filter {
         /// A JSON pointer to the part of the value that is tested.
         pointer: String,
-        /// All must hold.
+        /// The tests that a record must all pass.
         tests: Vec<JsonTest>,
     },
     /// Built in: makes a new JSON object from the value.
     Map {
-        /// JSON pointers to the fields that stay, each at its place; none: all stay.
+        /// JSON pointers to the fields that are kept, each at its place. `None` keeps all fields.
         pick: Option<Vec<String>>,
         /// JSON pointers to the fields that are set after that, in order.
         set: Vec<(String, FieldSource)>,
@@ -133,14 +133,14 @@ pub enum ProcessorStep {
     Rekey(KeyPointers),
     Transform {
         module: ModuleRef,
-        /// Its config as JSON text.
+        /// The module's config as JSON.
         config: String,
     },
     /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields
     /// there.
     TransformWithRules {
         module: ModuleRef,
-        /// Its config as JSON text. It has the member `rules`, without any.
+        /// The module's config as JSON. It has an empty field `rules`.
         config: String,
         /// The topic with its rules.
         rules_topic: TopicName,
@@ -148,15 +148,15 @@ pub enum ProcessorStep {
     /// A module with outputs, or with its own limit of records. Older nodes would ignore these fields in the other
     /// variants.
     TransformWithOutputs {
-        /// Which.
+        /// The module to run.
         module: ModuleRef,
-        /// Its config as JSON text.
+        /// The module's config as JSON.
         config: String,
-        /// As in `TransformWithRules`.
+        /// The topic of the rules, as in `TransformWithRules`.
         rules_topic: Option<TopicName>,
         /// The topics besides the sink, each after its name.
         outputs: Vec<(String, TopicName)>,
-        /// Most records that it may emit for one record.
+        /// The maximum number of records that the module may emit for one record.
         records_max: u64,
     },
     /// Filters rows and computes columns with SQL. It has the step's object as JSON text.
@@ -164,7 +164,7 @@ pub enum ProcessorStep {
     /// Adds the result of a module to each row, as a column.
     Call {
         module: ModuleRef,
-        /// Its config as JSON text.
+        /// The module's config as JSON.
         config: String,
         /// The step's object as JSON text.
         text: String,
@@ -185,7 +185,7 @@ pub enum FieldSource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OnError {
-    /// How often it is tried, at least once.
+    /// The number of attempts for a record, at least one.
     pub attempts: u32,
     /// What follows the last attempt.
     pub then: Then,
@@ -195,9 +195,9 @@ pub struct OnError {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Then {
-    /// It is stored in this topic; none: in the `TOPIC.dead-letter` of its source.
+    /// The record is stored in this topic. `None` means the `TOPIC.dead-letter` of its source.
     DeadLetter(Option<TopicName>),
-    /// It is skipped and counted.
+    /// The record is skipped and counted.
     Skip,
     /// The processor stops and reports the reason.
     Pause,
@@ -232,7 +232,7 @@ impl ProcessorSpec {
         self.sources.iter().find(|source| source.topic == *topic)
     }
 
-    /// Where the records of a source have their group key; none: it is their key.
+    /// The location of the group key in a source's records. `None` means the record's key.
     pub fn group_by_of(&self, topic: &TopicName) -> Option<&KeyPointers> {
         match self.source(topic).and_then(|source| source.group_by.as_ref()) {
             None => self.operator.as_ref()?.group_by.as_ref(),
@@ -241,7 +241,7 @@ impl ProcessorSpec {
         }
     }
 
-    /// The JSON pointer to the time of a source's records, with its unit; none: it is their timestamp.
+    /// The JSON pointer to the time of a source's records, with its unit. `None` means the record's timestamp.
     pub fn time_of(&self, topic: &TopicName) -> Option<(&str, Option<TimeUnit>)> {
         match self.source(topic).and_then(|source| source.timestamp.as_ref()) {
             None => Some((self.timestamp.as_deref()?, self.time_unit)),
@@ -304,7 +304,7 @@ impl ProcessorSpec {
         }
     }
 
-    /// Whether it has an aggregate, a join, a table or a stateful module.
+    /// Whether the processor has an aggregate, a join, a table or a stateful module.
     pub fn has_state(&self) -> bool {
         self.operator.is_some()
     }
@@ -323,7 +323,7 @@ impl ProcessorSpec {
         }
     }
 
-    /// Its sinks, and the topics for its late records and its dead letters.
+    /// Returns the processor's sinks, and the topics for its late records and its dead letters.
     pub fn outputs(&self) -> BTreeSet<TopicName> {
         let letters = self.sources.iter().filter_map(|source| self.dead_letter_topic(&source.topic));
         letters.chain(self.sinks().chain(self.late_topic()).cloned()).collect_tree()
@@ -345,7 +345,7 @@ impl ProcessorSpec {
         self.all_steps().filter_map(ProcessorStep::module)
     }
 
-    /// Its steps, also those of its inputs, of the sides of its join, and after its operator.
+    /// Returns all steps, including those of the inputs, of the sides of a join, and after the operator.
     pub fn all_steps(&self) -> impl Iterator<Item = &ProcessorStep> {
         let of_inputs = self.sql.inputs.iter().flat_map(|input| &input.steps);
         let after = self.sql.after.iter().flat_map(|after| &after.steps);
@@ -354,7 +354,7 @@ impl ProcessorSpec {
 }
 
 impl ProcessorStep {
-    /// Its module with its config, unless it is built in.
+    /// Returns the step's module with its config, unless the step is built in.
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
             Self::Transform { module, config }

@@ -16,17 +16,17 @@ use crate::{Applied, Image, PartitionImage};
 pub struct Rebalance {
     /// Counts the rebalances from 1.
     pub number: u64,
-    /// Whether it runs.
+    /// Whether the rebalance is running or has ended.
     pub state: RebalanceState,
     /// Whether the controller has begun it, and no operator.
     pub is_automatic: bool,
-    /// The most that one node copies for it.
+    /// The limit of what one node copies for the rebalance.
     pub bytes_per_second: u64,
     /// The nodes for which it was planned, and that could take their moves.
     pub nodes: Vec<NodeId>,
     /// The plan; empty after the end.
     pub moves: Arc<Vec<Move>>,
-    /// So many of the moves have begun or were skipped.
+    /// The number of moves that have begun or were skipped.
     pub begun: usize,
 }
 
@@ -34,27 +34,27 @@ pub struct Rebalance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RebalanceState {
-    /// It has moves that run or wait.
+    /// Some moves are running or waiting.
     Running,
     /// All moves are done or were skipped.
     Done(RebalanceProgress),
-    /// An operator has ended it.
+    /// An operator has cancelled the rebalance.
     Cancelled(RebalanceProgress),
 }
 
-/// How far a rebalance is.
+/// The progress of a rebalance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RebalanceProgress {
     /// The moves of the plan.
     pub moves: u64,
-    /// Those whose partition has its new replicas.
+    /// The number of moves whose partition has its new replicas.
     pub moves_done: u64,
-    /// Those whose partition or nodes have changed in another way.
+    /// The number of moves whose partition or nodes have changed in another way.
     pub moves_skipped: u64,
     /// The bytes of all moves that were not skipped.
     pub bytes: u64,
-    /// Those of them that are copied.
+    /// The part of `bytes` that has been copied.
     pub bytes_copied: u64,
 }
 
@@ -64,9 +64,9 @@ pub struct RebalanceProgress {
 pub struct Move {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// Its replicas before.
+    /// The partition's replicas before the move.
     pub from: Vec<NodeId>,
-    /// Its replicas afterwards.
+    /// The partition's replicas after the move.
     pub to: Vec<NodeId>,
     /// What the new replicas must copy together.
     pub bytes: u64,
@@ -78,11 +78,11 @@ pub struct Move {
 pub enum RebalanceChange {
     /// Stores a plan, unless a rebalance runs.
     Begin {
-        /// That of the last rebalance, plus 1. So a late command does not undo a cancellation.
+        /// The number of the last rebalance plus 1, so that a late command does not undo a cancellation.
         number: u64,
-        /// Whether the controller proposes it.
+        /// Whether the controller proposes the rebalance.
         is_automatic: bool,
-        /// The most that one node copies for it.
+        /// The limit of what one node copies for the rebalance.
         bytes_per_second: u64,
         /// The nodes for which it was planned.
         nodes: Vec<NodeId>,

@@ -15,7 +15,7 @@ pub type PartitionSizes<'a> = &'a dyn Fn(TopicId, PartitionIndex) -> u64;
 /// What a rebalance would do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebalancePlan {
-    /// Empty if the cluster is balanced.
+    /// The moves. There are none if the cluster is balanced.
     pub moves: Vec<Move>,
     /// The nodes that accept work, each with its load before and afterwards.
     pub nodes: Vec<(NodeId, [NodeLoad; 2])>,
@@ -25,7 +25,7 @@ pub struct RebalancePlan {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeLoad {
     pub replicas: u64,
-    /// Those that are preferred leaders.
+    /// The number of replicas that are preferred leaders.
     pub leaders: u64,
     pub bytes: u64,
 }
@@ -116,17 +116,19 @@ impl Image {
     }
 }
 
-/// Small moves first, and the nodes that get a copy in turns: a move that waits for its node holds up all later ones.
+/// Puts small moves first, and alternates the receiving nodes: a move that waits for its node holds up all later ones.
 fn in_order(mut moves: Vec<Move>) -> Vec<Move> {
     ordered::sort_by_key(&mut moves, |planned| planned.bytes);
-    let mut turns = BTreeMap::<NodeId, usize>::new();
+    let mut moves_by_node = BTreeMap::<NodeId, usize>::new();
     let mut rounds = vec![Vec::new()];
     for planned in moves {
         // The first round has the moves that copy nothing.
-        let turn =
-            planned.added().next().map_or(0, |node| *turns.entry(node).and_modify(|turn| *turn += 1).or_insert(1));
-        rounds.resize_with(rounds.len().max(turn + 1), Vec::new);
-        rounds[turn].push(planned);
+        let round = planned
+            .added()
+            .next()
+            .map_or(0, |node| *moves_by_node.entry(node).and_modify(|count| *count += 1).or_insert(1));
+        rounds.resize_with(rounds.len().max(round + 1), Vec::new);
+        rounds[round].push(planned);
     }
     rounds.into_iter().flatten().take(limits::REBALANCE_MOVES_MAX).collect()
 }

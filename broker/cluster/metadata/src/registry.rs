@@ -28,10 +28,10 @@ pub struct RegistryImage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SchemaImage {
-    /// Its language.
+    /// The schema's language.
     pub kind: SchemaType,
     pub text: Arc<str>,
-    /// The versions that it uses directly.
+    /// The versions that the schema references directly.
     pub references: Vec<SchemaReference>,
     /// The digest of its language, its normal form and its references.
     pub digest: ModuleDigest,
@@ -40,8 +40,8 @@ pub struct SchemaImage {
     /// its other rules if one cannot be checked, and do message indexes count no type that the text hides.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revised: bool,
-    /// Whether it is a JSON Schema that was stored from feature level 16 on. Only then are `unevaluatedProperties` and
-    /// `unevaluatedItems` rules.
+    /// Whether this is a JSON Schema that was stored from feature level 16 on. Only then are `unevaluatedProperties`
+    /// and `unevaluatedItems` rules.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_unevaluated: bool,
 }
@@ -49,9 +49,9 @@ pub struct SchemaImage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SubjectImage {
-    /// Its versions by number.
+    /// The subject's versions by number.
     pub versions: BTreeMap<u32, VersionImage>,
-    /// Its own settings.
+    /// The subject's own settings.
     pub settings: RegistrySettings,
 }
 
@@ -60,7 +60,7 @@ pub struct SubjectImage {
 #[serde(deny_unknown_fields)]
 pub struct VersionImage {
     pub id: SchemaId,
-    /// Whether it is deleted softly. Its records still decode.
+    /// Whether the version is soft-deleted. Its records still decode.
     pub is_deleted: bool,
 }
 
@@ -68,11 +68,11 @@ pub struct VersionImage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RegistrySettings {
-    /// Which versions a new schema must fit.
+    /// The versions with which a new schema must be compatible.
     pub compatibility: Option<Compatibility>,
     /// How JSON Schemas are compared.
     pub policy: Option<CompatibilityPolicy>,
-    /// Which changes are accepted.
+    /// The kinds of change that are accepted.
     pub mode: Option<RegistryMode>,
     /// Whether a registration ignores the order of fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,7 +83,7 @@ pub struct RegistrySettings {
 }
 
 impl RegistryImage {
-    /// Whether it has never had a schema or a setting.
+    /// Whether the registry has never had a schema or a setting.
     pub fn is_unused(&self) -> bool {
         self.last_id == SchemaId(0) && self.subjects.is_empty() && self.settings == RegistrySettings::default()
     }
@@ -93,7 +93,7 @@ impl RegistryImage {
         subject.map_or(self.settings, |name| self.subjects.get(name).map(|row| row.settings).unwrap_or_default())
     }
 
-    /// The same, completed with those of the registry.
+    /// Returns a subject's settings, completed with those of the registry.
     pub fn settings_of(&self, subject: Option<&Subject>) -> RegistrySettings {
         self.own_settings(subject).or(self.settings)
     }
@@ -146,7 +146,7 @@ impl RegistryImage {
 }
 
 impl RegistrySettings {
-    /// These settings, completed with others.
+    /// Fills the unset settings from `others`.
     #[must_use]
     pub fn or(self, others: Self) -> Self {
         Self {

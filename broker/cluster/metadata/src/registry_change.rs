@@ -27,7 +27,7 @@ pub enum RegistryChange {
     /// Makes a schema the next version of a subject, unless a version that is not deleted has it.
     Register {
         subject: Subject,
-        /// It gets the id of a schema with the same digest, or else a new id.
+        /// The schema. It gets the id of a schema with the same digest, or else a new id.
         schema: Arc<SchemaImage>,
     },
     /// Stores a version of another registry, unless the subject has it.
@@ -35,15 +35,15 @@ pub enum RegistryChange {
         subject: Subject,
         schema: Arc<SchemaImage>,
         id: SchemaId,
-        /// None means the next one.
+        /// The version's number. `None` means the next one.
         version: Option<u32>,
     },
     /// Deletes a version, or a subject with its settings.
     Delete {
         subject: Subject,
-        /// None means all.
+        /// The version to delete. `None` means all versions.
         version: Option<u32>,
-        /// Whether it removes what is deleted softly.
+        /// Whether the command removes what was soft-deleted.
         is_permanent: bool,
     },
     /// Replaces all settings except the mode. None means the default.
@@ -58,7 +58,7 @@ pub enum RegistryChange {
     },
     SetMode {
         subject: Option<Subject>,
-        /// None means the default.
+        /// The new mode. `None` means the default.
         mode: Option<RegistryMode>,
     },
 }
@@ -130,7 +130,7 @@ impl RegistryChange {
 }
 
 impl SchemaImage {
-    /// What it counts towards the limits of the registry and of a subject.
+    /// The bytes that the schema counts towards the limits of the registry and of a subject.
     pub fn size_bytes(&self) -> usize {
         let references = self
             .references
@@ -347,7 +347,7 @@ impl RegistryImage {
         bytes + ids.iter().map(|id| ENTRY_BYTES + self.schemas[id].size_bytes()).sum::<usize>()
     }
 
-    /// The same for all subjects.
+    /// The bytes that all subjects count towards the limit of the registry.
     pub fn size_bytes(&self) -> usize {
         let schemas = self.schemas.values().map(|schema| ENTRY_BYTES + schema.size_bytes());
         schemas.chain(self.subjects.iter().map(|(name, row)| row_bytes(name, row))).sum()

@@ -12,7 +12,7 @@ use crate::{Applied, Command, Image, PartitionImage, Refusal, Stage, TopicImage}
 /// How the new partitions of a command get their replicas.
 #[derive(Clone, Copy)]
 pub(crate) struct NewReplicas<'a> {
-    /// Those that are chosen already, from the first partition that is not active.
+    /// The replicas that are already chosen, starting at the first partition that is not active.
     pub(crate) assignments: &'a [Vec<NodeId>],
     /// Whether the others are spread by topic.
     pub(crate) is_spread: bool,

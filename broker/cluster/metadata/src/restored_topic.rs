@@ -14,9 +14,9 @@ use crate::{Applied, Image, Misfit, PartitionImage, Refusal, Stage, TierRow, Top
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestoredTopicSpec {
-    /// Its name; no topic may have it.
+    /// The topic's name, which must be unused.
     pub name: TopicName,
-    /// Its identity, which [`StoreChange::ReserveTopic`](crate::StoreChange::ReserveTopic) has reserved.
+    /// The topic's id, which [`StoreChange::ReserveTopic`](crate::StoreChange::ReserveTopic) has reserved.
     pub id: TopicId,
     /// The topic in the backup, for the audit topic.
     pub source: TopicName,
@@ -27,7 +27,7 @@ pub struct RestoredTopicSpec {
     /// Whether the default of `wire.format` is `confluent`, as in the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_confluent: bool,
-    /// By number; the active ones come first.
+    /// The partitions by number. The active ones come first.
     pub partitions: Vec<RestoredPartition>,
     /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown
     /// logs aside.
@@ -41,13 +41,13 @@ pub struct RestoredTopicSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestoredPartition {
-    /// As in the backup.
+    /// The partition's stage in the backup.
     pub stage: Stage,
     /// Higher than the epochs of its records.
     pub leader_epoch: LeaderEpoch,
     /// Where a new log begins.
     pub start_at: Offset,
-    /// Its objects, whose names have the version 0. The version of this row is ignored.
+    /// The partition's objects, whose names have the version 0. The version of this row is ignored.
     pub tier: TierRow,
 }
 
@@ -101,8 +101,8 @@ impl Image {
     }
 }
 
-/// Only the node with the log leads and is in sync. If it is no replica, a reassignment moves the partition away from
-/// it.
+/// Makes the node with the log the leader and the only in-sync replica. If that node is not among the replicas, a
+/// reassignment moves the partition away from it.
 fn begin_at(row: &mut PartitionImage, holder: NodeId) {
     if !row.replicas.contains(&holder) {
         // One replica counts as new, so the row has the minimum of in-sync replicas that it keeps afterwards.

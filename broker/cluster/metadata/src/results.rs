@@ -19,7 +19,7 @@ pub struct ResultImage {
     pub flaws: BTreeSet<Flaw>,
     /// The sources of its deleted queries. A new query that reads one of them repeats their rows.
     pub ended_sources: BTreeSet<TopicId>,
-    /// Its queries that were planned with an earlier definition of a view, a declaration or a function.
+    /// The result's queries that were planned with an earlier definition of a view, a declaration or a function.
     pub outdated: BTreeSet<ProcessorName>,
     /// The number of its rebuilds.
     pub rebuilds: u64,
@@ -83,13 +83,13 @@ pub enum Flaw {
     /// A query was replaced, and its earlier rows have stayed.
     #[serde(rename = "mixed_texts")]
     MixedDefinitions,
-    /// These earlier rows lack a column. It names only one, so that the flaw stays small.
+    /// Earlier rows lack this column. Only one column is named, so that the flaw stays small.
     MissingColumn(String),
-    /// It was computed without some records of its sources.
+    /// The result was computed without some records of its sources.
     LacksRecords,
     /// A source has both a record and the copy that a redrive has stored.
     CountedTwice,
-    /// Its topic was deleted and created again while its query existed.
+    /// The result's topic was deleted and created again while its query existed.
     NewTopic,
     /// A stream has looked up rows in a mirrored table, and the mirror or a query between them has ended.
     MirrorLookUps,
@@ -104,7 +104,7 @@ pub enum Flaw {
 pub enum ResultUpdate {
     /// The result has this flaw from now on.
     Add(Flaw),
-    /// It no longer has it.
+    /// The result no longer has this flaw.
     Remove(Flaw),
     /// A user wants to keep the rows of earlier definitions.
     AcceptMixed,
@@ -130,13 +130,13 @@ pub enum ResultUpdate {
     RowsFrom(Vec<(PartitionIndex, Offset)>),
     /// A rebuild has replaced all rows.
     Rebuilt {
-        /// Whether it has lost rows.
+        /// Whether the result has lost rows.
         lacks_records: bool,
     },
 }
 
 impl ResultUpdate {
-    /// What a node must know to read it.
+    /// The feature that a node needs to read this update.
     pub fn feature(&self) -> Feature {
         match self {
             Self::Began(_) | Self::Add(Flaw::NewTopic) | Self::Remove(Flaw::NewTopic) => Feature::SourceStarts,
@@ -209,7 +209,7 @@ impl Flaw {
         }
     }
 
-    /// What it means for a result, as the words after its name.
+    /// Describes the flaw's effect on a result, as the words after the result's name.
     pub fn effect(&self) -> &'static str {
         match self {
             Self::DoubledRows => "has doubled rows",

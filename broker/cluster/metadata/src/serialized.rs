@@ -19,13 +19,13 @@ const FORMAT: u32 = format_of_level(FEATURE_LEVEL);
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SerializedError {
-    /// A newer version of the broker wrote them.
+    /// A newer version of the broker wrote the data.
     #[error("format {format} is newer than {FORMAT}, the newest that this version reads; upgrade the broker")]
     NewerFormat {
-        /// Their format number.
+        /// The format number of the data.
         format: u32,
     },
-    /// They are damaged, or of an unknown kind.
+    /// The data is damaged, or of an unknown kind.
     #[error("it cannot be read: {0}")]
     Invalid(String),
 }

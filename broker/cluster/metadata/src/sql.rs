@@ -34,7 +34,7 @@ pub struct SqlSpec {
     /// A JSON pointer to the first part of the texts that needs the schema registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_field: Option<String>,
-    /// Only a materialized view has it. The statement of `query` then makes the rows, and the document has no steps.
+    /// Set only for a materialized view. The statement of `query` then makes the rows, and the definition has no steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view: Option<ViewSpec>,
 }
@@ -43,7 +43,7 @@ pub struct SqlSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ViewSpec {
-    /// As in its declaration; none if the rows have undeclared fields.
+    /// The columns as in the view's declaration, or `None` if the rows have undeclared fields.
     pub columns: Option<String>,
     /// The names of the key columns; none if the key is the hash of the row. A single row needs no column.
     pub key: Option<Vec<String>>,
@@ -57,9 +57,9 @@ pub struct ViewSpec {
 pub struct InputSpec {
     /// A JSON pointer to the part of the document that has it among its `inputs`: empty, `/join/left` or `/join/right`.
     pub reader: String,
-    /// Its place among these.
+    /// The input's index in these `inputs`.
     pub index: usize,
-    /// The source.
+    /// The source topic.
     pub topic: TopicName,
     /// How its records become rows, as JSON text.
     pub row: String,
@@ -73,7 +73,7 @@ pub struct InputSpec {
 pub struct AfterSpec {
     /// Whether the steps and the sink take the results as a table.
     pub is_table: bool,
-    /// In order.
+    /// The steps, in the order in which they run.
     pub steps: Vec<ProcessorStep>,
 }
 
@@ -88,7 +88,7 @@ impl InputSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QuerySpec {
-    /// Its processors, each after those whose rows it reads. Never empty; the last one has the name of the query.
+    /// The query's processors, each after those whose rows it reads. Never empty; the last has the name of the query.
     pub stages: Vec<ProcessorName>,
     /// The topics that its stages read, without those between them.
     pub topics: Vec<TopicName>,
@@ -120,7 +120,7 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
-    /// None unless it is a materialized view.
+    /// Returns the materialized view, if the processor is one.
     pub fn view(&self) -> Option<&ViewSpec> {
         self.sql.view.as_ref()
     }

@@ -23,7 +23,7 @@ use crate::{Applied, Command, Image, OperatorSpec, ProcessorSpec, Refusal, Topic
 pub struct StateImage {
     /// Counts from 1. Each generation begins without windows.
     pub generation: u64,
-    /// Its tasks and topics.
+    /// The state's tasks and topics.
     pub layout: StateLayout,
     /// Whether the processor was paused since the generation began. Then every document may follow.
     pub is_empty: bool,

@@ -52,7 +52,7 @@ pub enum StoreChange {
     /// Begins a backup, unless the store is taken over.
     AddBackup {
         store: StoreId,
-        /// With a higher number than all own backups.
+        /// The backup's id, with a higher number than all backups of this cluster.
         id: BackupId,
     },
     /// Reports that a backup is stored.
@@ -77,7 +77,7 @@ pub enum StoreChange {
     /// Reports the result of a check or a sweep.
     ChangeHealth {
         store: StoreId,
-        /// The result.
+        /// The result of the check or sweep.
         change: HealthChange,
     },
     /// Keeps the objects of a topic that does not exist yet, for as long as the newest backup is kept.
@@ -116,7 +116,7 @@ impl StoreImage {
         (self.id, self.generation) == (store, generation)
     }
 
-    /// None if the change does not fit.
+    /// Applies a change. Returns `None` if it does not fit the current state.
     fn changed(mut self, change: &StoreChange) -> Option<Self> {
         match *change {
             StoreChange::AddBackup { store, id }

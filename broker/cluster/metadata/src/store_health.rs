@@ -7,7 +7,7 @@ use std::ops::Range;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// Most bad objects that the metadata name.
+/// The maximum number of bad objects that the metadata name.
 pub const BAD_OBJECTS_MAX: usize = 200;
 
 /// What checks and sweeps have found.
@@ -37,7 +37,7 @@ pub struct WholeCheck {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BadObject {
-    /// Its name, after the URL of the store: it begins with the store's id.
+    /// The object's path after the URL of the object store. It begins with the store's id.
     pub path: String,
     pub kind: ObjectKind,
     /// The topic of records, a manifest or a table.
@@ -70,7 +70,7 @@ pub enum ObjectKind {
 pub enum HealthChange {
     /// A check has ended. What another check has found meanwhile stays.
     Checked {
-        /// None if it had only some topics.
+        /// The summary of a check of all topics. `None` if the check covered only some.
         whole: Option<WholeCheck>,
         /// The paths of the known bad objects that it has judged again.
         judged: Vec<String>,
@@ -89,7 +89,7 @@ impl StoreHealth {
         self.bad.len() as u64 + self.last_check.map_or(0, |check| check.unlisted)
     }
 
-    /// Whether it names an object as bad.
+    /// Whether an object is known to be bad.
     pub fn is_bad(&self, key: &str) -> bool {
         self.bad.iter().any(|bad| bad.key() == key)
     }
@@ -123,7 +123,7 @@ impl HealthChange {
 }
 
 impl BadObject {
-    /// Its name within its store.
+    /// Returns the object's name within its store.
     pub fn key(&self) -> &str {
         self.path.split_once('/').map_or(&self.path, |(_, key)| key)
     }

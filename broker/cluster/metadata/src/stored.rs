@@ -19,7 +19,7 @@ use crate::{Applied, Image, Stage, TopicImage};
 pub struct StoredTopic {
     /// Whether the tier is on.
     pub has_tier: bool,
-    /// By partition, for all partitions that existed while the tier was on.
+    /// The tier rows by partition, for all partitions that existed while tiered storage was on.
     pub tiers: Vec<Arc<TierRow>>,
     /// Whether the table is on.
     pub has_table: bool,
@@ -77,7 +77,7 @@ pub enum TierChange {
         last_epoch: Option<LeaderEpoch>,
         /// The bytes of the batches in the objects.
         bytes: u64,
-        /// The file that lists them.
+        /// The manifest that lists the objects.
         manifest: Option<Arc<str>>,
     },
     /// Raises the log start, which needs no store. If it reaches the end, the row has no objects, and ends there.
@@ -93,7 +93,7 @@ pub enum TierChange {
 pub struct TableRow {
     /// Rises with each change of the row or its topic.
     pub version: u64,
-    /// None until the first commit.
+    /// The table's last commit, or `None` before the first.
     pub commit: Option<TableCommit>,
 }
 
@@ -135,7 +135,7 @@ impl TableRow {
 }
 
 impl TierRow {
-    /// None if the change does not fit.
+    /// Applies a change. Returns `None` if it does not fit the row.
     fn changed(&self, change: &TierChange, is_compacted: bool) -> Option<Self> {
         let version = self.version + 1;
         match *change {
@@ -242,7 +242,7 @@ impl Image {
         }
     }
 
-    /// After this, no upload or commit that has begun can be published.
+    /// Fences the writers, so that no upload or commit that has begun can be published.
     pub(crate) fn fence_writers(&mut self) {
         self.stored.values_mut().for_each(|stored| Arc::make_mut(stored).renew(&|_| true, true));
     }

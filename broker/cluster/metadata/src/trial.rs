@@ -19,7 +19,7 @@ pub struct TrialImage {
     pub version: u32,
     /// The version that repeats its failed calls.
     pub previous: u32,
-    /// When it ends or ended.
+    /// The time at which the trial ends or ended.
     pub ends_at: Timestamp,
     /// Why the previous version is active again, if it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,14 +44,14 @@ pub enum Rollback {
 }
 
 impl TrialImage {
-    /// Whether it has not ended at this time.
+    /// Whether the trial is still running at `now`.
     pub fn is_running(&self, now: Timestamp) -> bool {
         self.rollback.is_none() && now < self.ends_at
     }
 }
 
 impl ModuleImage {
-    /// Its trial, if that has not ended at this time.
+    /// Returns the module's trial, if it is still running at `now`.
     pub fn running_trial(&self, now: Timestamp) -> Option<&TrialImage> {
         self.trial.as_ref().filter(|trial| trial.is_running(now))
     }

@@ -18,13 +18,13 @@ pub struct WebhookImage {
     pub owner: Principal,
     /// The topic of its queue.
     pub topic: TopicName,
-    /// Where it posts the records. Many services have a token in their URLs.
+    /// The URL to which the records are posted. Many services have a token in their URLs.
     pub url: Secret,
-    /// Most requests at the same time.
+    /// The maximum number of concurrent requests.
     pub concurrency: u32,
     /// How long a request may take, in milliseconds.
     pub timeout_ms: u64,
-    /// In the order in which records pass them.
+    /// The steps, in the order in which records pass them.
     pub steps: Vec<ProcessorStep>,
     /// The steps as the user wrote them, JSON text.
     pub steps_text: String,
@@ -32,11 +32,11 @@ pub struct WebhookImage {
     pub body: WebhookBody,
     /// Further headers of each request, by their names in lower case.
     pub headers: BTreeMap<String, Secret>,
-    /// It signs each request.
+    /// The secret that signs each request.
     pub secret: Secret,
     /// The secret before the last change, and the time until which it signs too.
     pub old_secret: Option<(Secret, Timestamp)>,
-    /// Where it stores the responses, from feature level 15 on.
+    /// Where the webhook stores the responses, from feature level 15 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replies: Option<WebhookReplies>,
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use levada_model::TopicId;
 use parking_lot::Mutex;
 
-/// A topic is returned in so many rounds after its use, so that several tasks can take turns.
+/// The number of rounds in which a topic is returned after its use, so that several tasks can alternate.
 const ROUNDS_KEPT: u64 = 4;
 
 /// The topics that were used in the last rounds.

@@ -28,7 +28,7 @@ const FORMAT: u32 = 1;
 
 /// The clock is doubted if it differs by more than this from the expected time.
 const DIFFERENCE_MS_MAX: i64 = 24 * 60 * 60 * 1_000;
-/// It is trusted again when the difference has stayed the same for this much uptime.
+/// The clock is trusted again when the difference has stayed the same for this much uptime.
 const DOUBT_MS: u64 = 12 * 60 * 60 * 1_000;
 /// The time is saved after this much uptime.
 const SAVE_MS: u64 = 10 * 60 * 1_000;

@@ -32,7 +32,7 @@ pub struct AppendCounters {
 /// What the partitions of a directory have done since the start.
 #[derive(Debug, Default)]
 pub struct PartitionCounters {
-    /// Which topics they were just used for.
+    /// The topics whose partitions were used recently.
     pub active_topics: ActiveTopics,
     pub appended_records: Counter,
     /// Bytes of batches appended.
@@ -47,7 +47,7 @@ pub struct PartitionCounters {
     pub duplicates: Counter,
     /// Bytes of batches read, from memory and from files.
     pub read_bytes: Counter,
-    /// Those of them that were read without a copy, for `sendfile`.
+    /// The part of `read_bytes` that was read without a copy, for `sendfile`.
     pub mapped_bytes: Counter,
     /// Reads from the tail cache.
     pub tail_cache_hits: Counter,
@@ -74,6 +74,6 @@ pub struct PartitionCounters {
     pub unclean_elections: Counter,
     /// Followers that joined the in-sync set of a leader here.
     pub isr_expands: Counter,
-    /// Followers that left it.
+    /// The number of followers that left the in-sync set.
     pub isr_shrinks: Counter,
 }

@@ -30,10 +30,11 @@ use crate::open_files::OpenFiles;
 use crate::partition::TailCacheBudget;
 use crate::partition::local_retention;
 
-/// Most reads of log files at once. Each has a thread, and hundreds of them would leave no CPU time for other requests.
+/// The limit of concurrent reads of log files. Each has a thread, and hundreds would leave no CPU time for other
+/// requests.
 const FILE_READS_AT_ONCE_MAX: usize = 16;
 
-/// Most unsynced bytes of one log, which a start after a crash must read. Writers are slowed from half of it on.
+/// The limit of one log's unsynced bytes, which a start after a crash must read. Writers are slowed from half of it on.
 const UNSYNCED_BYTES_MAX: u64 = 512 << 20;
 
 /// The settings of a log directory.
@@ -45,10 +46,10 @@ pub struct DirectoryOptions {
     pub clock: Arc<dyn Clock>,
     /// How long a partition remembers a producer after its last append.
     pub producer_expiration: Duration,
-    /// Most memory that compaction uses for the keys of one log. If they need more, it makes several passes.
+    /// The limit of compaction's memory for the keys of one log. If they need more, it makes several passes.
     pub compaction_memory_bytes: usize,
-    /// Most files that the logs keep open. Running threads may exceed it for a moment. The least recently used logs are
-    /// closed first.
+    /// The maximum number of files that the logs keep open. Running threads may exceed it for a moment. The least
+    /// recently used logs are closed first.
     pub log_files_max: usize,
     /// The largest file that the process may write, if that is limited: no segment grows beyond it.
     pub file_bytes_max: Option<u64>,
@@ -273,8 +274,8 @@ impl LogDirectory {
         self.clock.range()
     }
 
-    /// As [`time_range`](Self::time_range), for work that deletes stored data by age. While the machine's clock is far
-    /// from the majority, the range begins in 1970, so that no data has an age.
+    /// Like [`time_range`](Self::time_range), for work that deletes stored data by age. While the machine's clock is
+    /// skewed from the majority, the range begins in 1970, so that no data has an age.
     pub fn deletion_range(&self) -> TimeRange {
         let range = self.time_range();
         if self.node_clock.is_far() { TimeRange { earliest: Timestamp(0), ..range } } else { range }
@@ -403,7 +404,7 @@ impl LogDirectory {
         self.fence_as(failure, failure.is_out_of_space())
     }
 
-    /// As [`fence`](Self::fence), for any reason. `is_full` is whether the only reason is a full disk.
+    /// Like [`fence`](Self::fence), for any reason. `is_full` is whether the only reason is a full disk.
     pub fn fence_as(&self, reason: &impl Display, is_full: bool) -> Arc<str> {
         let mut fence = self.fence.lock();
         match &*fence {

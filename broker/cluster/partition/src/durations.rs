@@ -19,7 +19,7 @@ pub struct Durations {
 /// The syncs of a disk since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncStats {
-    /// How long those took that have returned.
+    /// The durations of the syncs that have returned.
     pub durations: Durations,
     /// The age of the oldest one that has not returned; zero if there is none.
     pub oldest_pending: Duration,
@@ -90,10 +90,10 @@ mod tests {
         let timer = SyncTimer::default();
         let second = Duration::from_secs(1);
         let first = timer.begin();
-        let twin = timer.begin();
+        let simultaneous = timer.begin();
         advance(second).await;
         let last = timer.begin();
-        drop(twin);
+        drop(simultaneous);
         advance(5 * second).await;
         assert_eq!(timer.stats().oldest_pending, 6 * second);
         drop(first);

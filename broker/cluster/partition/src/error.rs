@@ -46,7 +46,7 @@ pub enum PartitionError {
     /// The partition was chosen before the topic got other partitions or another partitioner; nothing was stored.
     #[error("the partitions or the partitioner of the topic have changed; send the request again")]
     PlacementChanged,
-    /// Its directory has another partition's log; nothing was stored.
+    /// The partition's directory has another partition's log; nothing was stored.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
 }

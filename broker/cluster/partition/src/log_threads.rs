@@ -1,4 +1,4 @@
-//! The log threads: they write and sync for all partitions of a directory. The topics take turns.
+//! The log threads: they write and sync for all partitions of a directory. Topics are served round robin.
 //!
 //! A sync waits for the device and not for a core, so there are more threads than cores
 //! (`broker/docs/internals/design/log.md#one-writer-for-each-partition`).
@@ -27,12 +27,12 @@ use crate::{LogDirectory, Partition};
 use fair_queue::FairQueue;
 
 const LOG_THREADS: usize = 16;
-/// Most threads with jobs that no append waits for. These can take seconds, and the other threads stay free for
-/// appends.
+/// The maximum number of threads with jobs that no append waits for. These can take seconds, and the other threads stay
+/// free for appends.
 const BACKGROUND_THREADS_MAX: usize = LOG_THREADS / 2;
-/// Most jobs of a round. It limits how long the first one waits, and how far the journal exceeds its size.
+/// The limit of jobs in a round. It bounds how long the first one waits, and how far the journal exceeds its size.
 const ROUND_JOBS_MAX: usize = 128;
-/// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
+/// The limit of concurrent rounds that have one job and sync its segment. Two clients thus do not wait for each other.
 const LONE_ROUNDS_MAX: usize = 2;
 /// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next).
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
@@ -48,9 +48,9 @@ pub(crate) enum Job {
     Append,
     /// Lets the disk begin to write unsynced bytes.
     WriteBack(WriteBack),
-    /// Settles its rolls, and moves its recovery point.
+    /// Settles the partition's rolls, and moves its recovery point.
     Settle,
-    /// Stores what its leader has sent.
+    /// Stores what the partition's leader has sent.
     StoreReply(Box<ReceivedReply>),
 }
 
@@ -75,7 +75,7 @@ struct State {
     /// Jobs that no append waits for.
     background: FairQueue<TopicId, (Arc<Partition>, Job)>,
     background_threads: usize,
-    /// If all jobs of the next round wait for a further append: the start and the end of that wait.
+    /// The start and the end of the wait, if all jobs of the next round wait for a further append.
     round_wait: Option<Range<Instant>>,
     lone_rounds: usize,
     /// Whether a round runs that syncs the journal.
@@ -87,7 +87,7 @@ struct State {
 }
 
 /// What a log thread does next.
-enum Turn {
+enum NextRun {
     Alone(Arc<Partition>, Job),
     Round { jobs: Vec<(Arc<Partition>, Job)>, is_shared: bool },
 }
@@ -96,7 +96,7 @@ enum Turn {
 pub struct LogThreads {
     directory: Arc<LogDirectory>,
     threads: Vec<JoinHandle<()>>,
-    /// None in a simulation, where no call can wait.
+    /// The checks for hanging calls. A simulation has none, because no call can wait there.
     _hang_checks: Option<HangChecks>,
 }
 
@@ -150,18 +150,18 @@ impl State {
             .min()
     }
 
-    fn take_turn(&mut self) -> Option<Turn> {
+    fn take_next_run(&mut self) -> Option<NextRun> {
         if !self.is_round_due() {
             let is_background = self.is_background_due();
             self.background_threads += usize::from(is_background);
             let queue = if is_background { &mut self.background } else { &mut self.ready };
-            return queue.pop().map(|(partition, job)| Turn::Alone(partition, job));
+            return queue.pop().map(|(partition, job)| NextRun::Alone(partition, job));
         }
         let jobs: Vec<_> = std::iter::from_fn(|| self.small.pop()).take(ROUND_JOBS_MAX).collect();
         let is_shared = jobs.len() > 1 || jobs[0].0.is_dirty();
         self.has_shared_round = is_shared;
         self.lone_rounds += usize::from(!is_shared);
-        Some(Turn::Round { jobs, is_shared })
+        Some(NextRun::Round { jobs, is_shared })
     }
 }
 
@@ -196,7 +196,7 @@ impl RunQueue {
         }
     }
 
-    /// Begins the wait of the next round again, if it waits, for so many further appends.
+    /// Restarts the wait of the next round, if it waits, for this number of further appends.
     pub(crate) fn extend_round_wait(&self, appends: u32) {
         if let Some(wait) = &mut self.state.lock().round_wait {
             wait.end =
@@ -204,7 +204,7 @@ impl RunQueue {
         }
     }
 
-    /// As [`schedule`](Self::schedule), but wakes no thread. Returns whether one is needed.
+    /// Like [`schedule`](Self::schedule), but wakes no thread. Returns whether one is needed.
     pub(crate) fn push(&self, partition: Arc<Partition>, job: Job) -> bool {
         let linger = match job {
             Job::Append => self.linger.max(partition.take_pause()),
@@ -238,8 +238,8 @@ impl RunQueue {
 
     /// Runs the next job when its linger has passed. Returns false when the thread must end.
     fn run_next(&self) -> bool {
-        let Some(turn) = self.next() else { return false };
-        self.run(turn);
+        let Some(next_run) = self.next() else { return false };
+        self.run(next_run);
         true
     }
 
@@ -250,16 +250,16 @@ impl RunQueue {
         if state.ready.is_empty() && state.small.is_empty() && state.background.is_empty() {
             state.end_linger(|_| true);
         }
-        let Some(turn) = state.take_turn() else { return false };
+        let Some(next_run) = state.take_next_run() else { return false };
         drop(state);
-        self.run(turn);
+        self.run(next_run);
         true
     }
 
-    fn run(&self, turn: Turn) {
-        match turn {
-            Turn::Alone(partition, job) => self.run_alone(partition, job),
-            Turn::Round { jobs, is_shared } => self.run_round(jobs, is_shared),
+    fn run(&self, next_run: NextRun) {
+        match next_run {
+            NextRun::Alone(partition, job) => self.run_alone(partition, job),
+            NextRun::Round { jobs, is_shared } => self.run_round(jobs, is_shared),
         }
     }
 
@@ -301,13 +301,13 @@ impl RunQueue {
         }
     }
 
-    fn next(&self) -> Option<Turn> {
+    fn next(&self) -> Option<NextRun> {
         let mut state = self.state.lock();
         loop {
             let skips_linger = state.skips_linger;
             while state.end_linger(|at| skips_linger || at <= Instant::now()) {}
             state.round_wait.take_if(|wait| skips_linger || wait.end <= Instant::now());
-            if let Some(next) = state.take_turn() {
+            if let Some(next) = state.take_next_run() {
                 // This thread was woken for the job. Another one must wait for the next job meanwhile.
                 if state.needs_thread() {
                     self.scheduled.notify_one();

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use levada_model::{Clock, Tick, Timestamp};
 
-/// Clocks that differ by more than this are far from each other.
+/// Clocks that differ by more than this count as skewed.
 pub const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 /// A far clock must come this much nearer than the limit, so that one at the limit does not make the time jump again
 /// and again.

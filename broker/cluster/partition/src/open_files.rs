@@ -28,11 +28,11 @@ pub(crate) struct OpenFiles {
 #[derive(Debug, Default)]
 pub(crate) struct LogUse(AtomicU8);
 
-/// Not in the queue: no file is open.
+/// The log is not in the queue, and has no open file.
 const CLOSED: u8 = 0;
-/// In the queue, and not used since it was added.
+/// The log is in the queue, and was not used since it was added.
 const LISTED: u8 = 1;
-/// In the queue, and used since it was added.
+/// The log is in the queue, and was used since it was added.
 const USED: u8 = 2;
 
 impl OpenFiles {

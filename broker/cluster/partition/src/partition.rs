@@ -69,7 +69,7 @@ pub struct Partition {
     start_at: Offset,
     path: PathBuf,
     directory: Arc<LogDirectory>,
-    /// None if it is closed, or if its directory has another partition's log.
+    /// The log. `None` if the partition is closed, or if its directory has another partition's log.
     log: Mutex<Option<PartitionLog>>,
     misplaced: Option<MisplacedLog>,
     reader: LogReader,
@@ -108,7 +108,7 @@ pub struct PartitionSpec<'a> {
     /// The number within the topic.
     pub index: PartitionIndex,
     pub config: &'a TopicConfig,
-    /// Its row in the metadata.
+    /// The partition's row in the metadata.
     pub assignment: Assignment<'a>,
     /// The readers that wait for it. They may have begun to wait before this node had a replica.
     pub waiters: Arc<WaitingReaders>,
@@ -195,17 +195,17 @@ impl Partition {
         self.last_stable_offset() == self.log_end() && self.reader.last_append() < Some(time)
     }
 
-    /// As [`LogReader::forgotten_ids`].
+    /// See [`LogReader::forgotten_ids`].
     pub fn forgotten_ids(&self, now: Timestamp) -> Option<EvictionCause> {
         self.reader.forgotten_ids(now)
     }
 
-    /// What it has stored since the start.
+    /// The counters of what the partition has stored since the start.
     pub fn appended(&self) -> &AppendCounters {
         &self.appended
     }
 
-    /// Also notifies the readers of the whole topic from now on.
+    /// Makes the partition also notify the readers of the whole topic.
     pub fn join_topic(&self, readers: &Arc<WaitingReaders>) {
         // A partition never changes its topic.
         self.topic_readers.get_or_init(|| readers.clone());

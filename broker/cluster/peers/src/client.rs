@@ -32,7 +32,7 @@ pub struct PeerRequest<C> {
     /// The caller. None only in calls that are allowed before joining.
     pub sender: Option<NodeId>,
     pub call: C,
-    /// The raw bytes beside it.
+    /// The raw bytes beside the request.
     pub parts: Vec<Bytes>,
 }
 
@@ -85,7 +85,7 @@ impl PeerClient {
         Ok(read_response(self.send_to_node(node, C::NAME, request, deadline).await?)?.0)
     }
 
-    /// As [`call`](Self::call), with raw bytes beside the request and beside the response.
+    /// Like [`call`](Self::call), with raw bytes beside the request and beside the response.
     pub async fn call_with_parts<C: PeerCall>(
         &self,
         node: NodeId,
@@ -121,7 +121,7 @@ impl PeerClient {
         Ok(PeerMessage::new(&response.await, Vec::new()))
     }
 
-    /// As [`serve`](Self::serve), for a handler that needs the sender or raw bytes.
+    /// Like [`serve`](Self::serve), for a handler that needs the sender or raw bytes.
     pub async fn serve_with_parts<C: PeerCall, F: Future<Output = (C::Response, Vec<Bytes>)>>(
         &self,
         message: PeerMessage,

@@ -41,7 +41,7 @@ pub trait Peers: Send + Sync {
     /// returns its response. It needs no time-out: the caller drops the future at its deadline.
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture;
 
-    /// Its TLS, if it has one.
+    /// Returns the transport's TLS, if it has any.
     fn tls(&self) -> Option<Arc<dyn PeerTls>> {
         None
     }
@@ -62,7 +62,7 @@ pub trait PeerTls: Send + Sync {
     fn offer_keys(&self, keys: &Arc<NodeKeys>);
 }
 
-/// A call on its way.
+/// A call in flight.
 pub type PeerFuture = Pin<Box<dyn Future<Output = Result<PeerMessage, PeerError>> + Send>>;
 
 /// Why a call to another node has no response.

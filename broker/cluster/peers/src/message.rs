@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::PeerRejection;
 
 const NUMBER_BYTES: usize = size_of::<u32>();
-/// Most pieces of a frame. An empty piece takes 4 bytes in the frame and 32 in memory.
+/// The maximum number of pieces in a frame. An empty piece takes 4 bytes in the frame and 32 in memory.
 const PIECES_MAX: usize = 1 << 20;
 
 /// A request or a response between nodes.

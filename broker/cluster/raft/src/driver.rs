@@ -23,7 +23,7 @@ use crate::types::{Membership, Raft, is_majority};
 
 /// A leader steps down when it has had no links to a majority for this number of election timeouts.
 const STEP_DOWN_TIMEOUTS: u32 = 3;
-/// In place of a timer that is off.
+/// The duration that stands in for a disabled timer.
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 type Metrics = RaftMetrics<u32, EmptyNode>;

@@ -51,7 +51,7 @@ pub trait Host: Send + Sync {
     fn fail(&self, reason: String);
 }
 
-/// A request on its way.
+/// A request in flight.
 pub type SendFuture = Pin<Box<dyn Future<Output = Result<Bytes, SendError>> + Send>>;
 
 /// A request got no response.
@@ -79,7 +79,7 @@ pub struct Stored {
     pub head: Option<Vec<u8>>,
     /// The log, in order.
     pub entries: Vec<Vec<u8>>,
-    /// Which entries the state includes. None before the first write.
+    /// The record of which entries the state includes. `None` before the first write.
     pub applied: Option<Vec<u8>>,
     pub state: Arc<dyn State>,
 }

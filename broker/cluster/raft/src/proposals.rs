@@ -15,7 +15,7 @@ use crate::types::{Proposal, ProposalId};
 
 /// A call waits for this number of election timeouts, counted from the loss of the leader if there is none.
 const WAIT_TIMEOUTS: u32 = 10;
-/// It always waits long enough for an election.
+/// The minimum wait of a call in election timeouts, which is long enough for an election.
 const WAIT_TIMEOUTS_MIN: u32 = 3;
 
 /// The calls of one node.

@@ -38,9 +38,9 @@ pub struct Quorum {
 /// The nodes that get the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
-    /// All of them.
+    /// All members, voting or not.
     pub nodes: BTreeSet<NodeId>,
-    /// Those that vote; during a change, the old and the new ones.
+    /// The voting members. During a change, these are both the old and the new ones.
     pub voters: BTreeSet<NodeId>,
     /// Whether a change of the voters is not complete.
     pub is_changing: bool,

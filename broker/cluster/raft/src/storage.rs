@@ -17,7 +17,7 @@ use crate::types::{Entry, LogId, Machine, Types, Vote};
 
 /// A request gets no further entries when its commands have this size.
 const REQUEST_BYTES: usize = 1 << 20;
-/// Most bytes of commands that are applied on the calling thread.
+/// The maximum size of commands that are applied on the calling thread.
 const IN_PLACE_BYTES_MAX: usize = 64 << 10;
 
 type StorageError = openraft::StorageError<u32>;

@@ -36,7 +36,7 @@ pub(crate) struct Proposal {
     pub(crate) command: Arc<str>,
 }
 
-/// Without the command, which may have secrets: `openraft` logs its entries.
+/// Omits the command, which may have secrets, because `openraft` logs its entries.
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proposal").field("node", &self.node).field("id", &self.id).finish_non_exhaustive()
@@ -47,7 +47,7 @@ impl fmt::Debug for Proposal {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) id: ProposalId,
-    /// None if it was made for another revision.
+    /// The proposal's result, or `None` if it was made for another revision.
     pub(crate) answer: Option<Arc<str>>,
 }
 

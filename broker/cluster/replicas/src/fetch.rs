@@ -31,7 +31,7 @@ pub(crate) type FetchReplies = Vec<(PartitionKey, FetchReply)>;
 
 impl PeerCall for FetchCall {
     const NAME: &'static str = "fetch";
-    /// None if the leader does not know the fetch that this one continues.
+    /// The response is `None` if the leader does not know the fetch that this one continues.
     type Response = Option<FetchReplies>;
 }
 

@@ -161,7 +161,7 @@ impl Throttle {
         self.bytes_per_second.into_iter().chain(replicas.rebalance_limit()).filter(|rate| *rate > 0).min()
     }
 
-    /// As [`store`], then waits until the bytes are within the limit.
+    /// Calls [`store`], then waits until the bytes are within the limit.
     async fn store(
         &self,
         replicas: &Replicas,

@@ -59,7 +59,7 @@ pub struct ReplicationStats {
     pub resignations: u64,
     /// Followers that joined the in-sync set of a leader here.
     pub isr_expands: u64,
-    /// Followers that left it.
+    /// The number of followers that left the in-sync set.
     pub isr_shrinks: u64,
     /// Unclean elections that a replica of this node has won.
     pub unclean_elections: u64,

@@ -20,13 +20,13 @@ use crate::nodes::Nodes;
 /// A partition as a rebalance sees it.
 #[derive(Clone, Debug)]
 pub struct PartitionLoad {
-    /// The number of its topic in the caller's list.
+    /// The index of the partition's topic in the caller's list.
     pub topic: usize,
-    /// Its nodes; the first is the preferred leader.
+    /// The partition's replicas. The first is the preferred leader.
     pub replicas: Vec<NodeId>,
     /// The size of one replica.
     pub bytes: u64,
-    /// It counts, but must stay as it is.
+    /// Whether the partition counts as load but must not move.
     pub is_fixed: bool,
 }
 
@@ -35,8 +35,8 @@ struct Search {
     /// For each node, the first node of its rack.
     racks: Vec<usize>,
     takes_copies: Vec<bool>,
-    /// The smallest first, as in all lists of them.
-    parts: Vec<Part>,
+    /// The partitions, smallest first, as in all lists of them.
+    parts: Vec<PlannedPartition>,
     /// The partitions of each topic.
     topics: Vec<Vec<usize>>,
     /// The partitions of each node.
@@ -48,9 +48,9 @@ struct Search {
     checks: Checks,
 }
 
-struct Part {
-    /// Its place in the caller's list.
-    place: usize,
+struct PlannedPartition {
+    /// The partition's index in the caller's list.
+    input_index: usize,
     topic: usize,
     bytes: i64,
     is_fixed: bool,
@@ -81,7 +81,7 @@ pub fn balance(nodes: &Nodes, full: &[NodeId], partitions: &[PartitionLoad]) -> 
     let mut best: Vec<_> = partitions.iter().map(|partition| partition.replicas.clone()).collect();
     for part in parts {
         if part.to[0] != part.from[0] || part.to.iter().any(|node| !part.from.contains(node)) {
-            best[part.place] = part.to.iter().map(|node| ids[*node]).collect();
+            best[part.input_index] = part.to.iter().map(|node| ids[*node]).collect();
         }
     }
     best
@@ -89,8 +89,11 @@ pub fn balance(nodes: &Nodes, full: &[NodeId], partitions: &[PartitionLoad]) -> 
 
 impl Search {
     fn new(nodes: &Nodes, ids: &[NodeId], full: &[NodeId], partitions: &[PartitionLoad]) -> Self {
-        let mut parts: Vec<_> =
-            partitions.iter().enumerate().filter_map(|(at, partition)| Part::new(at, partition, ids)).collect();
+        let mut parts: Vec<_> = partitions
+            .iter()
+            .enumerate()
+            .filter_map(|(at, partition)| PlannedPartition::new(at, partition, ids))
+            .collect();
         ordered::sort_by_key(&mut parts, |part| part.bytes);
         let topic_count = parts.iter().map(|part| part.topic + 1).max().unwrap_or(0);
         let racks = ids.iter().enumerate().map(|(node, id)| {
@@ -143,7 +146,7 @@ impl Search {
     }
 
     fn rack_step(&self, part: usize) -> Option<Step> {
-        let Part { topic, to, .. } = &self.parts[part];
+        let PlannedPartition { topic, to, .. } = &self.parts[part];
         let source =
             to.iter().copied().max_by_key(|node| (self.mates(part, *node, *node), self.load(*topic, *node)))?;
         let mates = Some(self.mates(part, source, source)).filter(|mates| *mates > 0)?;
@@ -152,7 +155,8 @@ impl Search {
         (self.mates(part, target, source) < mates).then_some(Step { source, target, part, back: None })
     }
 
-    /// It takes the smallest partition. If a node then lacks bytes, a later step exchanges that one.
+    /// Finds a step that evens out a topic, with the smallest partition. If a node then lacks bytes, a later step
+    /// exchanges that partition.
     fn topic_step(&self, topic: usize) -> Option<Step> {
         let counts = &self.counts[topic];
         if counts.iter().max()? - counts.iter().min()? < 2 {
@@ -165,7 +169,7 @@ impl Search {
         })
     }
 
-    /// It takes the largest partition whose copy is worth its bytes.
+    /// Finds a step that evens out the bytes, with the largest partition that is worth copying.
     fn bytes_step(&self) -> Option<Step> {
         self.find_step(&|node| (0, self.bytes[node], self.held[node].len()), &|source, target| {
             if self.gain(source, target, 1) <= 0 {
@@ -216,7 +220,7 @@ impl Search {
     }
 
     fn can_move(&self, part: usize, source: usize, target: usize) -> bool {
-        let Part { is_fixed, to, .. } = &self.parts[part];
+        let PlannedPartition { is_fixed, to, .. } = &self.parts[part];
         let is_possible = !is_fixed && self.takes_copies[target] && to.contains(&source) && !to.contains(&target);
         is_possible && self.mates(part, target, source) <= self.mates(part, source, source)
     }
@@ -272,12 +276,19 @@ impl Search {
     }
 }
 
-impl Part {
-    /// None if a replica is on a node that takes no part.
-    fn new(place: usize, partition: &PartitionLoad, ids: &[NodeId]) -> Option<Self> {
+impl PlannedPartition {
+    /// Returns `None` if a replica is on a node that does not take part.
+    fn new(input_index: usize, partition: &PartitionLoad, ids: &[NodeId]) -> Option<Self> {
         let PartitionLoad { topic, ref replicas, bytes, is_fixed } = *partition;
         let from: Vec<_> = replicas.iter().map(|id| ids.binary_search(id).ok()).collect::<Option<_>>()?;
-        (!from.is_empty()).then(|| Self { place, topic, bytes: bytes.cast_signed(), is_fixed, to: from.clone(), from })
+        (!from.is_empty()).then(|| Self {
+            input_index,
+            topic,
+            bytes: bytes.cast_signed(),
+            is_fixed,
+            to: from.clone(),
+            from,
+        })
     }
 
     /// How many more bytes must be copied after this move. A replica that returns to its node saves its copy.

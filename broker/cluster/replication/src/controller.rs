@@ -20,7 +20,7 @@ use crate::transitions::{ReplicaChange, RowChange};
 pub struct Controller {
     timing: ClusterTiming,
     dead_since: BTreeMap<NodeId, (Incarnation, Tick)>,
-    /// Since when the first replica of a partition is in sync without being its leader.
+    /// The time since which each partition's first replica has been in sync without being its leader.
     preferred_since: BTreeMap<(TopicId, PartitionIndex), Tick>,
     next_preferred_at: Tick,
 }
@@ -28,9 +28,9 @@ pub struct Controller {
 /// A topic as the controller needs it.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicRows<'a> {
-    /// Its identity.
+    /// The topic's id.
     pub id: TopicId,
-    /// Its settings.
+    /// The topic's settings.
     pub rules: TopicRules,
     /// All its partitions, by number.
     pub partitions: &'a [Arc<PartitionImage>],

@@ -35,11 +35,12 @@ pub struct FollowerLog {
 /// What a follower does with a log that has diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// It removes the batches from this offset on. After an unclean election this can lower its high watermark.
+    /// The follower removes the batches from this offset on. After an unclean election this can lower its high
+    /// watermark.
     To(Offset),
-    /// It drops the whole log and copies from the leader's log start.
+    /// The follower drops its whole log and copies from the leader's log start.
     All,
-    /// It would lose committed records, so it cuts nothing and resigns.
+    /// The follower would lose committed records, so it truncates nothing and resigns.
     Resign,
 }
 

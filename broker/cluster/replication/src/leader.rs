@@ -21,7 +21,7 @@ use comparison::{ComparedLog, Comparison};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
     node: NodeId,
-    /// None if it has ended.
+    /// The node's incarnation, or `None` if it has ended.
     incarnation: Option<Incarnation>,
     epoch: LeaderEpoch,
     version: u64,
@@ -30,7 +30,7 @@ pub struct Leader {
     election_end: Offset,
     high_watermark: Offset,
     followers: Vec<Progress>,
-    /// It can be applied at any time until the row has a higher version. So no response and no time-out ends it.
+    /// The open proposal. It can be applied until the row has a higher version, so no response or timeout ends it.
     pending: Option<IsrProposal>,
     comparison: Option<Comparison>,
     start_at: Offset,
@@ -50,7 +50,7 @@ pub struct Fetch {
     pub epoch: LeaderEpoch,
     /// The end of the follower's log, all of which is as safe as the topic promises.
     pub from: Offset,
-    /// The epoch of its last batch; none if its log is empty.
+    /// The epoch of the follower's last batch, or `None` if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
     pub high_watermark: Offset,
 }
@@ -76,7 +76,7 @@ pub struct LeaderLog {
 /// How the leader answers a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FetchVerdict {
-    /// With the batches from `from` to the log's end. The progress is noted, so the high watermark may move.
+    /// Sends the batches from `from` to the log's end. The progress is noted, so the high watermark may move.
     Batches,
     /// The follower must cut its log.
     Diverged(Divergence),

@@ -18,7 +18,7 @@ pub struct Links {
     node: NodeId,
     /// A link breaks when all pings over this time fail.
     settle_ms: u64,
-    /// By caller and receiver. A link that works has no entry.
+    /// The faults by caller and receiver. A link that works has no entry.
     faults: BTreeMap<(NodeId, NodeId), LinkFault>,
     /// The last [`LinkReport::majority`] of each node that this one can call.
     majorities: BTreeMap<NodeId, Vec<NodeId>>,

@@ -19,15 +19,15 @@ pub struct Nodes(pub BTreeMap<NodeId, NodeImage>);
 pub struct NodeImage {
     /// The identity of its data directory.
     pub directory: DirectoryId,
-    /// Its newest registration; 0 before the first.
+    /// The node's newest registration, or 0 before the first.
     pub incarnation: Incarnation,
-    /// Its last registrations, oldest first. They distinguish a late request from an old copy of the directory.
+    /// The node's last registrations, oldest first. They distinguish a late request from a stale copy of the directory.
     pub registrations: Vec<(Incarnation, RegistrationId)>,
     /// False when the incarnation has ended.
     pub is_live: bool,
     /// What an operator has decided.
     pub membership: Membership,
-    /// What it has reported about itself.
+    /// What the node has reported about itself.
     pub details: NodeDetails,
     /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty without [`Feature::NamedListeners`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -52,11 +52,11 @@ pub struct NodeDetails {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Membership {
-    /// It gets replicas and leaderships.
+    /// The node gets replicas and leaderships.
     Active,
-    /// Its leaderships, replicas and vote move to other nodes.
+    /// The node's leaderships, replicas and vote move to other nodes.
     Draining,
-    /// It can never register again.
+    /// The node can never register again.
     Removed,
 }
 

@@ -29,7 +29,7 @@ pub struct Placement<'a> {
 struct Load {
     replicas: usize,
     leaders: usize,
-    /// Those of the present topic. They count first, so that each topic is spread even if the cluster is uneven.
+    /// The replicas of the current topic. They count first, so that each topic is spread even in an uneven cluster.
     topic_replicas: usize,
     topic_leaders: usize,
 }

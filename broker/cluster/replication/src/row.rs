@@ -10,7 +10,7 @@ use crate::nodes::{FIRST_NODE, Nodes};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionImage {
-    /// Whether it accepts writes, or has a log at all.
+    /// Whether the partition accepts writes, or has a log at all.
     pub stage: Stage,
     pub leader_epoch: LeaderEpoch,
     /// Where a new log of this partition begins: after all offsets of an earlier, dropped one.
@@ -36,7 +36,7 @@ pub struct PartitionImage {
     /// Replicas that are not in sync, but have all that is committed (KIP-966).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub eligible: Vec<NodeId>,
-    /// While both lists are empty: the replica that left them last.
+    /// The replica that left `isr` and `eligible` last, while both are empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<NodeId>,
     /// The epoch that the last unclean election began.
@@ -57,7 +57,7 @@ pub struct PartitionImage {
 #[serde(deny_unknown_fields)]
 pub struct EpochStart {
     pub epoch: LeaderEpoch,
-    /// The end of its log at its election.
+    /// The end of the leader's log at its election.
     pub offset: Offset,
 }
 
@@ -65,11 +65,11 @@ pub struct EpochStart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
-    /// Accepts writes.
+    /// The partition accepts writes.
     Active,
     /// Can only be read, until retention has emptied it.
     Retiring,
-    /// Its log was deleted.
+    /// The partition's log was deleted.
     Dropped,
 }
 

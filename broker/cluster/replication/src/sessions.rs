@@ -24,20 +24,21 @@ pub struct Sessions {
 /// Why a node is dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeathCause {
-    /// It has sent no heartbeat for a whole session.
+    /// The node has sent no heartbeat for a whole session.
     Silent,
     /// No process listens at its address.
     Refused,
-    /// It cannot write to its disk.
+    /// The node cannot write to its disk.
     Fenced,
-    /// It is the end of a broken link that the controller [excludes](crate::Links::excluded).
+    /// The node is the end of a broken link that the controller [excludes](crate::Links::excluded).
     BrokenLink,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Session {
     silent_ms: u64,
-    /// It began before the election and has sent nothing since. The node may have died with the last controller.
+    /// Whether the session began before the election and is silent since. The node may have died with the last
+    /// controller.
     is_inherited: bool,
     refusals: u32,
     is_fenced: bool,

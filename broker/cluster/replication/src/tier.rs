@@ -16,7 +16,7 @@ pub struct TierFacts {
     pub leader_epoch: LeaderEpoch,
     /// Whether only a command raises the log start. Never for a compacted topic, whose objects are only a backup.
     pub is_tiered: bool,
-    /// None unless it is tiered and the row was changed once.
+    /// The range in object storage. `None` unless the partition is tiered and its row has changed at least once.
     pub stored: Option<StoredRange>,
     /// Whether another cluster uses the store, and may delete its objects.
     pub is_taken_over: bool,
@@ -27,7 +27,7 @@ pub struct TierFacts {
 pub struct StoredRange {
     /// The log start.
     pub start: Offset,
-    /// The offset after the last one.
+    /// The offset after the last stored one.
     pub end: Offset,
     /// The epoch of the batch before `end`, if that is certain.
     pub last_epoch: Option<LeaderEpoch>,

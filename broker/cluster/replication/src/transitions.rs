@@ -52,9 +52,9 @@ pub enum ReplicaChange {
 /// What a node has when its incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
-    /// All that it wrote, as far as is known.
+    /// The node has all that it wrote, as far as is known.
     Intact,
-    /// Only what it synced.
+    /// The node has only what it synced.
     UnsyncedLost,
     /// An old copy of its directory.
     OldCopy,

@@ -57,7 +57,7 @@ impl<Id: Copy + Ord> VoterLog<'_, Id> {
         }
     }
 
-    /// The last of so many unapplied entries that changes the members or begins a term; else the last applied one.
+    /// The last of `count` unapplied entries that changes the members or begins a term, or else the last applied one.
     fn base(&self, count: usize) -> Option<Id> {
         let base = self.unapplied[..count].iter().rfind(|(_, kind)| match kind {
             EntryKind::Command => false,

@@ -11,17 +11,17 @@ use flate2::write::DeflateEncoder;
 use levada_model::varint;
 
 const MAGIC: &[u8] = b"Obj\x01";
-/// It ends the header and each block. Readers search it only to split a file with several blocks.
+/// The marker that ends the header and each block. Readers search it only to split a file with several blocks.
 const SYNC_MARKER: &[u8; 16] = b"levada-avro-sync";
 /// The entry of the header with the number of the [`Layout`].
 const LAYOUT: &str = "levada.layout";
 /// Far above any manifest or list.
 const BLOCK_BYTES_MAX: u64 = 256 << 20;
 
-/// Which fields the records of a file have. A release reads only the layouts that it knows.
+/// The set of fields that the records of a file have. A release reads only the layouts that it knows.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Layout {
-    /// All releases read it.
+    /// The layout that all releases read.
     WithoutColumnSizes,
     /// A manifest also has `column_sizes`, which the specification makes optional and pyiceberg's `inspect.entries()`
     /// needs.
@@ -103,7 +103,7 @@ impl<'a> Decoder<'a> {
         str::from_utf8(self.bytes()?).ok()
     }
 
-    /// Passes so many longs.
+    /// Skips this number of longs.
     pub(crate) fn skip(&mut self, longs: usize) -> Option<&mut Self> {
         (0..longs).all(|_| self.long().is_some()).then_some(self)
     }

@@ -25,7 +25,7 @@ pub(crate) enum Cell<'a> {
 /// All types have the same form, so that only the calls of the library are generic.
 #[derive(Default)]
 pub(crate) struct Column {
-    /// For each row 1, or 0 for null: Parquet's definition levels.
+    /// Parquet's definition level of each row: 1 for a value, and 0 for null.
     levels: Vec<i16>,
     /// For each row that is not null: its number, the bits of its double, or its end in `bytes`.
     numbers: Vec<i64>,
@@ -47,7 +47,7 @@ impl Column {
         self.levels.push(1);
     }
 
-    /// Adds nulls until the column has so many rows.
+    /// Adds nulls until the column has `rows` rows.
     pub(crate) fn fill_up(&mut self, rows: usize) {
         self.levels.resize(rows, 0);
     }

@@ -12,7 +12,7 @@ use levada_model::{Counting, ExactTime, IntegerError, Number, TimeDoubt, TimeRea
 use crate::column::{Cell, Column};
 use crate::schema::{Field, FieldType};
 
-/// A double keeps every number with so many digits.
+/// The number of decimal digits that a double always preserves.
 const DOUBLE_DIGITS: usize = f64::DIGITS as usize;
 
 /// Gives `visit` each member of a record's value, up to the first error.
@@ -59,7 +59,7 @@ pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column:
     converted.map(|(_, is_exact)| is_exact)
 }
 
-/// It is exact if the shortest text of the double has the same digits.
+/// Parses a double, and returns whether it is exact: whether its shortest form has the same digits.
 pub(crate) fn double(text: &str) -> Result<(f64, bool), String> {
     let value = Number::parse(text).ok_or("expected a number")?.to_double();
     if !value.is_finite() {

@@ -59,7 +59,7 @@ impl FileBuilder {
         Self { columns: field_ids.iter().map(|_| Column::default()).collect(), field_ids, file }
     }
 
-    /// Call it after adding rows.
+    /// Ends the row group if it is full. Call this after adding rows.
     pub(crate) fn end_full_row_group(&mut self) -> Result<()> {
         if self.open_bytes() < ROW_GROUP_BYTES {
             return Ok(());

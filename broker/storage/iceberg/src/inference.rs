@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::conversion::{double, scan_object, time};
 
-/// At least the bytes that a property has in a schema beside its name, and those of a schema without properties.
+/// An upper bound for the bytes of a property in a schema beside its name, and of a schema without properties.
 const PROPERTY_BYTES: usize = 42;
 const LEFT_OUT_MAX: usize = 20;
 /// Usual words in the names of amounts.
@@ -22,7 +22,7 @@ const NO_IDS: [&str; 14] = [
 pub struct Inference {
     /// The columns that the topic's table has now.
     present: TableSchema,
-    /// By the name in lower case.
+    /// The fields seen so far, by their names in lower case.
     members: BTreeMap<String, Seen>,
     schema_bytes: usize,
     objects: usize,
@@ -35,24 +35,24 @@ struct Seen {
     name: String,
     /// The narrowest type for them; none while all were null.
     kind: Option<ColumnType>,
-    /// Whether a double would lose a digit of one.
+    /// Whether a double would lose a digit of one of the numbers.
     has_long_number: bool,
 }
 
 #[derive(Debug)]
 pub struct Inferred {
-    /// Each object fits it.
+    /// A schema that each object fits.
     pub schema: TableSchema,
     /// The values that were JSON objects.
     pub objects: usize,
-    /// The other values.
+    /// The number of values that are not objects.
     pub others: usize,
     /// Why members have no column, for the first 20 of them.
     pub left_out: Vec<String>,
 }
 
 impl Inference {
-    /// For a table that has these columns. Each keeps its type if that takes the values.
+    /// Begins with the columns that a table has. Each keeps its type if that type accepts the values.
     pub fn new(present: TableSchema) -> Self {
         Self { present, ..Self::default() }
     }
@@ -118,7 +118,7 @@ impl Seen {
     }
 }
 
-/// None for null.
+/// Returns the column type for a JSON value, or `None` for null.
 fn type_of(member: &str) -> Option<ColumnType> {
     Some(match (member, json::string(member)) {
         ("null", _) => return None,

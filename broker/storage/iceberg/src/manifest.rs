@@ -19,7 +19,7 @@ const ZERO: i64 = 0;
 #[derive(Clone, Copy)]
 pub(crate) struct FileStats {
     pub(crate) rows: u64,
-    /// Those with a `record_error`.
+    /// The number of rows with a `record_error`.
     pub(crate) bad_rows: u64,
     /// Partition, offset and timestamp in microseconds.
     pub(crate) lower: [i64; 3],
@@ -54,7 +54,7 @@ pub(crate) struct Entry {
 pub(crate) struct Manifest {
     pub(crate) path: String,
     pub(crate) bytes: u64,
-    /// The snapshot that wrote it.
+    /// The snapshot that wrote the manifest.
     pub(crate) snapshot: SnapshotRef,
     pub(crate) entries: Vec<Entry>,
 }

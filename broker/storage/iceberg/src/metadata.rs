@@ -11,7 +11,7 @@ use crate::TableError;
 use crate::paths::FileKind;
 use crate::schema::{RECORD_COLUMNS, Schema};
 
-/// Most snapshots that a table keeps.
+/// The maximum number of snapshots that a table keeps.
 pub const SNAPSHOTS_MAX: usize = 100;
 /// The property of a table that never loses a column.
 pub(crate) const KEEPS_COLUMNS: &str = "levada.keeps-columns";
@@ -25,9 +25,9 @@ pub(crate) struct Metadata {
     pub(crate) last_updated_ms: i64,
     pub(crate) last_column_id: i32,
     pub(crate) properties: BTreeMap<String, String>,
-    /// The last is the current one.
+    /// The schemas. The last is the current one.
     pub(crate) schemas: Vec<Schema>,
-    /// The last is the current one.
+    /// The snapshots. The last is the current one.
     pub(crate) snapshots: Vec<Snapshot>,
 }
 
@@ -83,7 +83,7 @@ impl Metadata {
         });
     }
 
-    /// There is no `metadata-log`, because the sweep keeps no earlier metadata file for it.
+    /// Serializes the metadata. There is no `metadata-log`, because the sweep keeps no earlier metadata file for it.
     pub(crate) fn write(&self) -> Vec<u8> {
         let log = self
             .snapshots

@@ -100,7 +100,7 @@ impl Schema {
 }
 
 impl Field {
-    /// It takes the next id.
+    /// Makes the field of a column, with the next field id.
     fn new(column: &TableColumn, last_id: &mut i32) -> Self {
         *last_id += 1;
         let doc = (column.kind == ColumnType::Json).then(|| JSON_DOC.into());

@@ -20,8 +20,8 @@ use crate::{DataWriter, Files, Layout, TableError};
 
 /// A file below this size is small. Ten of them make at most a full file.
 const SMALL_FILE_BYTES: u64 = 6 << 20;
-/// So many small files of one size class become one. The classes are powers of ten, so each row is copied only a few
-/// times.
+/// The number of small files of one size class that are merged into one. The classes are powers of ten, so each row is
+/// copied only a few times.
 const MERGED_FILES: usize = 10;
 /// The large files in a manifest of their own.
 const MANIFEST_FILES: usize = 500;
@@ -30,7 +30,7 @@ const MANIFEST_FILES: usize = 500;
 #[derive(Clone)]
 pub struct Table {
     metadata: Arc<Metadata>,
-    /// Of the current snapshot.
+    /// The manifests of the current snapshot.
     manifests: Vec<Arc<Manifest>>,
     /// False for a new table, a new schema, or a new location.
     is_committed: bool,
@@ -51,17 +51,17 @@ pub struct Change {
     pub offsets: Vec<(PartitionIndex, Offset)>,
     /// Files whose records are all older than this are removed.
     pub expired_before: Option<Timestamp>,
-    /// Those of [`Table::files_to_merge`]. If one is absent, there is no merge.
+    /// The files of [`Table::files_to_merge`]. If one is absent, there is no merge.
     pub small_files: Files,
     /// The paths of data files that are missing or damaged. They leave the table, and so do all earlier snapshots.
     pub lost_files: Option<Vec<String>>,
-    /// That of the new manifests.
+    /// The layout of the new manifests.
     pub layout: Layout,
 }
 
 /// The files of a commit. It takes effect when all are stored and `metadata_path` is published.
 pub struct Commit {
-    /// The table after that.
+    /// The table after the commit.
     pub table: Table,
     /// Paths and contents. The metadata are last.
     pub files: Vec<(String, Bytes)>,
@@ -180,7 +180,7 @@ impl Table {
         small_files(&self.manifests).iter().map(|file| file.path.clone()).collect()
     }
 
-    /// Their sizes together.
+    /// Returns the total size of the files to merge.
     pub fn merge_bytes(&self) -> u64 {
         Totals::of(&mut small_files(&self.manifests).iter()).bytes
     }
@@ -233,7 +233,7 @@ impl Table {
         Totals::of(&mut live_files(&self.manifests)).stats.rows
     }
 
-    /// Those of them with a `record_error`.
+    /// Returns the number of rows of the current snapshot that have a `record_error`.
     pub fn bad_rows(&self) -> u64 {
         Totals::of(&mut live_files(&self.manifests)).stats.bad_rows
     }
@@ -423,7 +423,8 @@ fn small_files(manifests: &[Arc<Manifest>]) -> Vec<Entry> {
     Vec::new()
 }
 
-/// As random as the stem. A counter would repeat after a restore. It has 53 bits, which every reader of JSON keeps.
+/// Derives a snapshot id that is as random as the stem, because a counter would repeat after a restore. It has 53 bits,
+/// which every JSON reader keeps.
 fn snapshot_id(stem: &str) -> i64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(stem.as_bytes());

@@ -18,7 +18,7 @@ use crate::manifest::FileStats;
 use crate::schema::{Field, RECORD_COLUMNS, Schema};
 
 const RECENT_NAMES: usize = 64;
-/// Most members that one `record_error` names.
+/// The maximum number of fields that one `record_error` names.
 const ERRORS_MAX: usize = 5;
 
 /// Where a record is in its topic.
@@ -197,12 +197,13 @@ impl Names {
     }
 }
 
-/// Letter by letter, as SQL compares names.
+/// Converts to lower case letter by letter, as SQL compares names.
 fn lowercase(name: &str) -> String {
     if name.is_ascii() { name.to_ascii_lowercase() } else { name.chars().flat_map(char::to_lowercase).collect() }
 }
 
-/// As in the HTTP API: `[["name", "text"], ["name", null], ["name", {"base64": "/w=="}]]`. Null without headers.
+/// Writes headers as in the HTTP API: `[["name", "text"], ["name", null], ["name", {"base64": "/w=="}]]`. The cell is
+/// null if there are none.
 fn write_headers<'a>(headers: &[Header], out: &'a mut Vec<u8>) -> Cell<'a> {
     if headers.is_empty() {
         return Cell::Null;

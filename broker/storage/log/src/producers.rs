@@ -38,10 +38,10 @@ const LOG_BYTES_MIN: usize = 16 << 10;
 
 /// An idempotency key with this digest is the id of an inlet's delivery, and lasts at least for `INLET_ID_MS`.
 pub const LASTING_KEY: (ProducerEpoch, Sequence) = (ProducerEpoch(i16::MAX), Sequence(0));
-/// So many producers of nodes count in no limit of a log. The others are removed before anything of a client.
+/// The number of nodes' producers that count in no limit of a log. The others are removed before anything of a client.
 const NODE_PRODUCERS_KEPT: usize = 64;
 
-/// What a batch is to the memory.
+/// The result of comparing a batch with what is remembered of its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     New,
@@ -68,7 +68,7 @@ pub(crate) struct Producer {
     pub(crate) open_since: Option<Offset>,
     /// The last end of one of its transactions.
     pub(crate) marker: Option<RememberedMarker>,
-    /// Its last record, while its present epoch has none.
+    /// The producer's last record, while its current epoch has none.
     pub(crate) earlier: Option<LastRecord>,
 }
 
@@ -129,11 +129,11 @@ pub(crate) enum Evicted {
 pub(crate) struct Producers {
     /// Ordered, so that the same state is always the same snapshot.
     producers: BTreeMap<ProducerId, Producer>,
-    /// Those without an open transaction by their last append, oldest first.
+    /// The producers without an open transaction, by their last append, oldest first.
     producer_order: BTreeSet<(Timestamp, ProducerId)>,
-    /// The same for those of nodes, which are only here.
+    /// The same order for the producers of nodes, which are listed only here.
     node_order: BTreeSet<(Timestamp, ProducerId)>,
-    /// Those with an open transaction by its first offset.
+    /// The producers with an open transaction, by its first offset.
     open: BTreeSet<(Offset, ProducerId)>,
     keys: HashMap<ProducerId, KeyedAppend>,
     /// Keys in order of their appends; one whose offset is no longer its key's is a leftover.
@@ -286,7 +286,7 @@ impl Producers {
         last_id
     }
 
-    /// Its memory, at most.
+    /// Returns an upper bound for the memory in use.
     pub(crate) fn used_bytes(&self) -> usize {
         self.counted_producers() * PRODUCER_BYTES + self.key_order.len() * KEY_BYTES
     }
@@ -491,7 +491,7 @@ impl Producer {
         self.batches.back().map_or(Sequence(0), |batch| batch.last_sequence.advance(1))
     }
 
-    /// Whether it may be forgotten. While its transaction is open readers wait for its end.
+    /// Whether the producer may be forgotten. While its transaction is open, readers wait for its end.
     fn is_expired(&self, judging: Judging) -> bool {
         self.open_since.is_none() && is_expired(self.last_append, judging.now, judging.expiration_ms)
     }

@@ -82,7 +82,7 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
 /// The size of a file system, and what is left of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Without the part that is reserved for the system's administrator. A quota is not counted.
+    /// The free space, without the part that is reserved for the system's administrator. A quota is not counted.
     pub free_bytes: u64,
     /// 0 if the file system reports no size.
     pub total_bytes: u64,
@@ -124,7 +124,7 @@ pub fn replace_file(storage: &dyn Storage, path: &Path, unfinished: &Path, bytes
     replace_file_with(storage, path, unfinished, |file| file.write_at(&[IoSlice::new(bytes)], 0))
 }
 
-/// As [`replace_file`], with the bytes that `write` puts into an empty file.
+/// Like [`replace_file`], with the bytes that `write` puts into an empty file.
 pub(crate) fn replace_file_with(
     storage: &dyn Storage,
     path: &Path,

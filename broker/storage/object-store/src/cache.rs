@@ -28,7 +28,7 @@ const FAILURE_TIME: Duration = Duration::from_secs(1);
 const READER_TIME: Duration = Duration::from_secs(10);
 /// The most prefetched values that wait for their readers.
 const AHEAD_MAX: usize = 1024;
-/// About the memory of a slot without its value.
+/// The approximate memory of a slot without its value.
 const SLOT_BYTES: usize = 512;
 /// The unit in which GETs take memory from the semaphore, whose counts have 32 bits.
 const UNIT_BYTES: usize = 4096;
@@ -38,12 +38,12 @@ const UNIT_BYTES: usize = 4096;
 pub(crate) struct Key {
     /// The random part of the file's name.
     pub(crate) file: u128,
-    pub(crate) part: Part,
+    pub(crate) part: FileSection,
 }
 
 /// Each part has one type of value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Part {
+pub(crate) enum FileSection {
     Manifest,
     Footer,
     Block(usize),
@@ -57,7 +57,7 @@ type Outcome = WatchedValue<Option<Result<Value, StoreError>>>;
 /// A value that can be loaded.
 pub(crate) struct Wanted<'a> {
     pub(crate) key: Key,
-    /// About its size.
+    /// The value's approximate size.
     pub(crate) bytes: usize,
     /// Called only if the value is neither there nor on its way.
     pub(crate) get: &'a (dyn Fn() -> Get + Sync),
@@ -77,7 +77,7 @@ struct State {
     /// The finished slots by their last use.
     by_use: BTreeMap<u64, Key>,
     uses: u64,
-    /// Of the finished slots and the running GETs.
+    /// The bytes of the finished slots and the running GETs.
     bytes: usize,
     /// GETs that run or wait.
     loading: usize,
@@ -97,11 +97,11 @@ struct Load {
     key: Key,
     outcome: Arc<Outcome>,
     since: Instant,
-    /// What it has added to the cache's bytes while it runs.
+    /// The bytes that the load has added to the cache's total while it runs.
     reserved_bytes: usize,
 }
 
-enum Found {
+enum Lookup {
     Finished(Result<Value, StoreError>),
     Loading(Arc<Outcome>),
 }
@@ -119,8 +119,8 @@ impl Cache {
     /// Returns a value, at the first poll if it is cached.
     pub(crate) async fn load(self: &Arc<Self>, wanted: Wanted<'_>) -> Result<Value, StoreError> {
         match self.find_or_start(&wanted) {
-            Found::Finished(result) => result,
-            Found::Loading(outcome) => outcome.wait_for(Option::clone).await,
+            Lookup::Finished(result) => result,
+            Lookup::Loading(outcome) => outcome.wait_for(Option::clone).await,
         }
     }
 
@@ -153,8 +153,8 @@ impl Cache {
     /// The value, if it is cached.
     pub(crate) fn peek(&self, key: Key) -> Option<Value> {
         match self.state.lock().find(key)? {
-            Found::Finished(result) => result.ok(),
-            Found::Loading(_) => None,
+            Lookup::Finished(result) => result.ok(),
+            Lookup::Loading(_) => None,
         }
     }
 
@@ -168,7 +168,7 @@ impl Cache {
         self.state.lock().remove_finished(key);
     }
 
-    fn find_or_start(self: &Arc<Self>, wanted: &Wanted<'_>) -> Found {
+    fn find_or_start(self: &Arc<Self>, wanted: &Wanted<'_>) -> Lookup {
         let mut state = self.state.lock();
         if let Some(found) = state.find(wanted.key) {
             return found;
@@ -182,7 +182,7 @@ impl Cache {
         let since = Instant::now();
         let load = Load { cache, key, outcome: outcome.clone(), since, reserved_bytes: 0 };
         spawn_task(&Handle::current(), load.run(wanted.bytes.min(self.bytes_max), (wanted.get)()));
-        Found::Loading(outcome)
+        Lookup::Loading(outcome)
     }
 }
 
@@ -237,9 +237,9 @@ impl Drop for Load {
 
 impl State {
     /// Finds a slot, and notes its use.
-    fn find(&mut self, key: Key) -> Option<Found> {
+    fn find(&mut self, key: Key) -> Option<Lookup> {
         match self.slots.get_mut(&key)? {
-            Slot::Loading(outcome) => Some(Found::Loading(outcome.clone())),
+            Slot::Loading(outcome) => Some(Lookup::Loading(outcome.clone())),
             Slot::Finished { result: Err(_), at, .. } if at.elapsed() >= FAILURE_TIME => {
                 self.remove_finished(key);
                 None
@@ -249,7 +249,7 @@ impl State {
                 self.uses += 1;
                 *last_use = self.uses;
                 self.by_use.insert(self.uses, key);
-                Some(Found::Finished(result.clone()))
+                Some(Lookup::Finished(result.clone()))
             }
         }
     }

@@ -19,9 +19,9 @@ pub const STORE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration
 /// A PUT gets this time, and a second for each [`PUT_BYTES_PER_SECOND`].
 const PUT_TIME: Duration = Duration::from_mins(5);
 const PUT_BYTES_PER_SECOND: usize = 64 << 10;
-/// After time-outs, a PUT gets at most so many times as long.
+/// The largest factor by which a PUT's time limit grows after timeouts.
 const PUT_FACTOR_MAX: u32 = 32;
-/// Most objects in the [`Sightings`] of a node.
+/// The maximum number of objects in the [`Sightings`] of a node.
 const SIGHTINGS_MAX: usize = 1_000;
 
 /// What a node has learned about objects in passing, by their keys. A read may have used an old manifest, so only a
@@ -31,7 +31,7 @@ pub type Sightings = WatchedValue<BTreeMap<String, Sighting>>;
 /// What a node has learned about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sighting {
-    /// It was missing or damaged.
+    /// The object was missing or damaged.
     Bad,
     /// The node has written it again.
     Repaired,
@@ -63,7 +63,7 @@ struct State {
     stats: StoreStats,
     /// The failure of the last call, by [`Direction`]. They are apart because a full store still answers reads.
     failures: [Option<StoreError>; 2],
-    /// None unless a PUT has run out of time.
+    /// The state of a slow link. `None` unless a PUT has timed out.
     slow_link: Option<SlowLink>,
 }
 
@@ -132,7 +132,7 @@ impl Client {
         });
     }
 
-    /// None if the object is not there, which does not show that the store is available.
+    /// Gets an object. Returns `None` if it is not there, which does not show that the object store is available.
     pub(crate) async fn get(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
         let bytes = match self.backend.get(path, range).await {
             Err(failure) if failure.is_not_found => return Ok(None),

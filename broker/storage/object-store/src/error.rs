@@ -9,7 +9,7 @@ pub enum StoreError {
     /// effect.
     #[error("the object store is unavailable at {url}: {cause}")]
     Unavailable {
-        /// What was called.
+        /// The URL that was called.
         url: String,
         cause: String,
     },
@@ -23,7 +23,7 @@ pub enum StoreError {
     #[error("the object {url} is damaged: {cause}; run `levada store verify --repair`, or restore it from a copy")]
     Damaged {
         url: String,
-        /// What is wrong with it.
+        /// What is wrong with the object.
         cause: String,
     },
 }

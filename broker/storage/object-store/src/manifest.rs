@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::names::{BATCHES, FileName, MANIFEST};
 use crate::trailer;
 
-/// A page gets so many objects, when a manifest has twice as many. So an upload writes a bounded number of entries.
+/// The number of objects that a page gets when a manifest has twice as many. This bounds the entries that an upload
+/// writes.
 pub(crate) const PAGE_ENTRIES: usize = 512;
 /// More than any object or page has, and small enough for sums.
 const BYTES_MAX: u64 = 1 << 48;
@@ -118,7 +119,7 @@ impl Manifest {
         all
     }
 
-    /// About the memory that it uses.
+    /// Returns the approximate memory that the manifest uses.
     pub(crate) fn memory_bytes(&self) -> usize {
         (self.pages.capacity() + self.objects.capacity()) * size_of::<Entry>()
             + self.entries().map(|entry| entry.name.len()).sum::<usize>()

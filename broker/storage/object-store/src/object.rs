@@ -77,7 +77,7 @@ pub(crate) struct Block {
     base: Offset,
     position: u64,
     pub(crate) largest_timestamp: Timestamp,
-    /// It also covers the base offsets and leader epochs, which the CRC of a batch leaves out.
+    /// The block's CRC. It also covers the base offsets and leader epochs, which the CRC of a batch leaves out.
     crc: u32,
 }
 
@@ -115,7 +115,7 @@ impl ObjectBuilder {
         self.bytes as usize
     }
 
-    /// Whether it has no batch.
+    /// Whether the object has no batch.
     pub fn is_empty(&self) -> bool {
         self.end.is_none()
     }
@@ -174,7 +174,7 @@ impl Footer {
         Ok(footer)
     }
 
-    /// The entry of its object; none if it has no epoch.
+    /// Returns the entry of the footer's object, or `None` if it has no epoch.
     pub(crate) fn entry(&self, name: String, footer_bytes: u64, appends: [Timestamp; 2]) -> Option<Entry> {
         Some(Entry {
             name,

@@ -27,7 +27,8 @@ pub struct StoreOptions {
     pub url: StoreUrl,
     /// The address of an S3 server. None is `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, and without these AWS.
     pub endpoint: Option<String>,
-    /// None is `AWS_REGION` or `AWS_DEFAULT_REGION`. Without these, a server at an endpoint gets `us-east-1`.
+    /// The region, by default `AWS_REGION` or `AWS_DEFAULT_REGION`. Without these, a server at an endpoint gets
+    /// `us-east-1`.
     pub region: Option<String>,
     /// The source of the keys for S3.
     pub credentials: Credentials,
@@ -43,18 +44,18 @@ pub enum Credentials {
     Env,
     /// A web identity, or the role of the container or instance. Only this source asks a metadata service.
     Platform,
-    /// These keys.
+    /// Explicit access keys.
     Keys(AccessKeys),
 }
 
 /// Keys for S3. `Debug` does not show them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessKeys {
-    /// As `AWS_ACCESS_KEY_ID`.
+    /// The equivalent of `AWS_ACCESS_KEY_ID`.
     pub id: String,
-    /// As `AWS_SECRET_ACCESS_KEY`.
+    /// The equivalent of `AWS_SECRET_ACCESS_KEY`.
     pub secret: String,
-    /// As `AWS_SESSION_TOKEN`.
+    /// The equivalent of `AWS_SESSION_TOKEN`.
     pub token: Option<String>,
 }
 
@@ -191,7 +192,7 @@ pub(crate) fn variable(environment: Environment<'_>, name: &str) -> Option<Strin
     environment(name).map(|value| trim(&value).to_owned()).filter(|value| !value.is_empty())
 }
 
-/// With half of a pair, the library would take the role of the instance without a word.
+/// Rejects half of a pair of variables, with which the library would silently take the role of the instance.
 fn check_platform(environment: Environment<'_>) -> Result<(), OptionsError> {
     for [first, second] in PLATFORM_PAIRS {
         let (set, unset) = match [first, second].map(|name| variable(environment, name).is_some()) {

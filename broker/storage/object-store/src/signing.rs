@@ -9,8 +9,8 @@ use aws_lc_rs::{digest, hmac};
 use object_store::client::{CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm};
 use object_store::{Error, Result};
 
-/// The hash offers its core after so many bytes, which take about a tenth of a millisecond.
-const TURN_BYTES: usize = 128 << 10;
+/// The hash offers its core to other threads after this many bytes, which take about a tenth of a millisecond.
+const SLICE_BYTES: usize = 128 << 10;
 
 /// SHA-256, which is all that S3 uses.
 #[derive(Debug)]
@@ -37,9 +37,9 @@ impl CryptoProvider for Hashes {
 
 impl DigestContext for Digest {
     fn update(&mut self, data: &[u8]) {
-        for turn in data.chunks(TURN_BYTES) {
-            self.0.update(turn);
-            if turn.len() == TURN_BYTES {
+        for slice in data.chunks(SLICE_BYTES) {
+            self.0.update(slice);
+            if slice.len() == SLICE_BYTES {
                 thread::yield_now();
             }
         }
@@ -72,10 +72,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_in_turns_is_that_of_all_bytes() {
-        let bytes: Vec<u8> = (0..3 * TURN_BYTES).map(|index| (index % 251) as u8).collect();
+    fn a_hash_in_slices_is_that_of_all_bytes() {
+        let bytes: Vec<u8> = (0..3 * SLICE_BYTES).map(|index| (index % 251) as u8).collect();
         let mut context = Hashes.digest(DigestAlgorithm::Sha256).expect("it is supported");
-        bytes.chunks(2 * TURN_BYTES + 7).for_each(|piece| context.update(piece));
+        bytes.chunks(2 * SLICE_BYTES + 7).for_each(|piece| context.update(piece));
         assert_eq!(context.finish().expect("it cannot fail"), digest::digest(&digest::SHA256, &bytes).as_ref());
     }
 }

@@ -32,9 +32,9 @@ pub enum Call {
 /// What happens to all calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// So many of 100 calls fail without an effect.
+    /// The percentage of calls that fail without an effect.
     pub fail_percent: u32,
-    /// So many of 100 calls have their effect, and then fail.
+    /// The percentage of calls that have their effect, and then fail.
     pub lose_percent: u32,
     /// The time before the effect of a call.
     pub latency: Duration,

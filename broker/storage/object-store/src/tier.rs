@@ -16,7 +16,7 @@ use levada_log::{Batch, ReadChunk};
 use levada_model::{Offset, PartitionIndex, Principal, TopicId};
 use levada_threads::{CpuWork, boxed, run_for};
 
-use crate::cache::{Get, Key, Part, Value, Wanted};
+use crate::cache::{FileSection, Get, Key, Value, Wanted};
 use crate::error::StoreError;
 use crate::manifest::{Entry, Manifest, ending_above};
 use crate::names::{self, FileName, MANIFEST};
@@ -27,7 +27,7 @@ pub use reading::ColdBatches;
 pub use repairing::ManifestFacts;
 pub use writing::Published;
 
-/// About the size of a manifest, before it is loaded.
+/// The assumed size of a manifest before it is loaded.
 const MANIFEST_BYTES: usize = 128 << 10;
 
 /// The objects of one partition. A `manifest` is the name of a file, as the partition's row has it. Every call fails
@@ -42,7 +42,7 @@ pub struct Tier {
 pub struct Contents {
     /// The size of the manifest's file.
     pub bytes: u64,
-    /// Its pages, each with its error if it is missing or damaged.
+    /// The manifest's pages, each with its error if it is missing or damaged.
     pub pages: Vec<(Entry, Option<StoreError>)>,
     /// The objects of the manifest and of its readable pages, oldest first.
     pub objects: Vec<Entry>,
@@ -55,7 +55,7 @@ struct Object {
     footer: Arc<Footer>,
 }
 
-/// Selects entries.
+/// A predicate that selects entries.
 type Filter<'a> = &'a (dyn Fn(&Entry) -> bool + Sync);
 
 impl Store {
@@ -144,7 +144,7 @@ impl Tier {
         chunk.map_err(|cause| self.damaged(&object.name, &cause))
     }
 
-    /// As [`find_object`](Self::find_object), but it skips the pages for which `is_in_page` is false.
+    /// Like [`find_object`](Self::find_object), but skips the pages for which `is_in_page` is false.
     #[boxed]
     async fn find_in_pages(
         &self,
@@ -187,7 +187,7 @@ impl Tier {
     }
 
     async fn load_object(&self, entry: Entry) -> Result<Object, StoreError> {
-        let key = cache_key(&entry, Part::Footer);
+        let key = cache_key(&entry, FileSection::Footer);
         let bytes = entry.footer_bytes as usize;
         let footer = self.store.cache().load(Wanted { key, bytes, get: &|| self.footer_get(&entry) }).await?;
         Ok(Object { entry, footer: downcast(footer) })
@@ -265,7 +265,7 @@ impl Tier {
 
     fn manifest_key(&self, name: &str) -> Result<Key, StoreError> {
         let parsed = FileName::parse(name).filter(|parsed| parsed.extension == MANIFEST);
-        let key = parsed.map(|parsed| Key { file: parsed.random, part: Part::Manifest });
+        let key = parsed.map(|parsed| Key { file: parsed.random, part: FileSection::Manifest });
         key.ok_or_else(|| self.damaged(name, "this is not the name of a manifest"))
     }
 
@@ -286,7 +286,7 @@ impl Contents {
 
 impl Object {
     fn block_key(&self, block: usize) -> Key {
-        cache_key(&self.entry, Part::Block(block))
+        cache_key(&self.entry, FileSection::Block(block))
     }
 
     fn block_bytes(&self, block: usize) -> usize {
@@ -299,7 +299,7 @@ fn find(objects: &[Entry], from: Offset, is_found: &mut (dyn FnMut(&Entry) -> bo
     ending_above(objects, from).iter().find(|object| is_found(object)).cloned()
 }
 
-fn cache_key(entry: &Entry, part: Part) -> Key {
+fn cache_key(entry: &Entry, part: FileSection) -> Key {
     Key { file: FileName::parse(&entry.name).expect("the names of a manifest are checked").random, part }
 }
 

@@ -28,9 +28,9 @@ pub(super) struct Join {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum JoinError {
-    /// It should try again.
+    /// The joining node should try again.
     Later(String),
-    /// It must stop.
+    /// The joining node must stop.
     Rejected(String),
 }
 
@@ -59,7 +59,7 @@ impl PeerCall for Identify {
 
 impl PeerCall for ReachBack {
     const NAME: &'static str = "quorum-reach-back";
-    /// None if the sender has called itself.
+    /// The response is `None` if the sender has called itself.
     type Response = Option<Result<(), String>>;
 }
 

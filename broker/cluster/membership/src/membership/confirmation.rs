@@ -26,16 +26,16 @@ struct Situation {
     node: NodeId,
     is_ready: bool,
     is_secured: bool,
-    place: Place,
+    shape: ClusterShape,
 }
 
-enum Place {
-    /// Its cluster has never had another node. It may serve if it is listed first, or if another node has asked to join
-    /// it.
+enum ClusterShape {
+    /// The cluster has never had another node. This node may serve if it is listed first, or if another node has asked
+    /// to join it.
     Single { may_serve: bool },
     /// The other nodes were removed, for example by a recovery.
     Last,
-    /// It has other members. These are the addresses of all nodes that have ever joined, and of the voters.
+    /// The cluster has other members. The addresses are those of all nodes that have ever joined, and of the voters.
     Among { has_controller: bool, addresses: BTreeSet<String>, voters: Vec<String> },
 }
 
@@ -122,7 +122,7 @@ impl Membership {
         for controller in controllers.difference(&addresses) {
             self.greet(controller).await;
         }
-        if let Place::Single { may_serve } = &mut situation.place {
+        if let ClusterShape::Single { may_serve } = &mut situation.shape {
             let options = &self.metadata.host.options;
             let first = options.join.first().and_then(|first| replies.get(first.as_str()));
             let is_first = matches!(first, None | Some(Reply::Itself));
@@ -137,24 +137,24 @@ impl Membership {
 
     fn situation(&self) -> Situation {
         let image = self.metadata.image();
-        let place = if !self.is_only_member() {
+        let shape = if !self.is_only_member() {
             let voters = self.metadata.voters().into_iter().filter_map(|voter| image.nodes.get(voter));
-            Place::Among {
+            ClusterShape::Among {
                 has_controller: self.metadata.controller().is_some(),
                 addresses: image.nodes.0.values().map(|node| node.details.address.clone()).collect(),
                 voters: voters.map(|node| node.details.address.clone()).collect(),
             }
         } else if image.was_always_alone() {
-            Place::Single { may_serve: false }
+            ClusterShape::Single { may_serve: false }
         } else {
-            Place::Last
+            ClusterShape::Last
         };
         Situation {
             cluster: self.own_cluster(),
             node: self.metadata.node(),
             is_ready: self.node.is_ready(),
             is_secured: image.trust.nodes.is_required,
-            place,
+            shape,
         }
     }
 
@@ -195,12 +195,14 @@ impl Situation {
                 Reply::Itself | Reply::Silent(_) => (),
             }
         }
-        match (&self.place, objections.into_iter().next()) {
-            (Place::Among { has_controller, .. }, _) if *has_controller || members_in(replies).next().is_some() => {
+        match (&self.shape, objections.into_iter().next()) {
+            (ClusterShape::Among { has_controller, .. }, _)
+                if *has_controller || members_in(replies).next().is_some() =>
+            {
                 Verdict::Continue
             }
             (_, Some(objection)) => Verdict::Wait(objection),
-            (Place::Single { may_serve: false }, None) => Verdict::Wait(describe_silence(replies)),
+            (ClusterShape::Single { may_serve: false }, None) => Verdict::Wait(describe_silence(replies)),
             (_, None) => Verdict::Continue,
         }
     }
@@ -219,12 +221,12 @@ impl Situation {
             other.id, self.cluster
         ));
         let is_larger = !other.is_single && other.lineage != Lineage::Earlier;
-        match &self.place {
-            Place::Single { .. } if other.is_working && (is_larger || !self.is_ready) => Verdict::Stop(failure),
-            Place::Single { .. } if is_larger => wait,
-            Place::Last if other.is_working && !other.is_single && !self.is_ready => Verdict::Stop(failure),
-            Place::Single { .. } | Place::Last => Verdict::Continue,
-            Place::Among { has_controller, addresses, voters } => {
+        match &self.shape {
+            ClusterShape::Single { .. } if other.is_working && (is_larger || !self.is_ready) => Verdict::Stop(failure),
+            ClusterShape::Single { .. } if is_larger => wait,
+            ClusterShape::Last if other.is_working && !other.is_single && !self.is_ready => Verdict::Stop(failure),
+            ClusterShape::Single { .. } | ClusterShape::Last => Verdict::Continue,
+            ClusterShape::Among { has_controller, addresses, voters } => {
                 let has_quorum = *has_controller || members_in(replies).any(|has_controller| has_controller);
                 // A machine of this cluster that was started once without `--join`.
                 let is_stray = other.is_single && addresses.contains(address);
@@ -239,7 +241,7 @@ impl Situation {
     /// Without TLS, an empty node with a wrong secret rejects a call as a cluster would. It must not make a growing
     /// node unready.
     fn ignores_rejections(&self) -> bool {
-        self.is_ready && !self.is_secured && matches!(self.place, Place::Single { .. })
+        self.is_ready && !self.is_secured && matches!(self.shape, ClusterShape::Single { .. })
     }
 }
 

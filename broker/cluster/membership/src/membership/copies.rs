@@ -216,7 +216,7 @@ impl Membership {
         self.has_copy_checks().then_some(address)
     }
 
-    /// Without a controller no incarnation ends, so the image then says nothing.
+    /// Whether the node is known to be live. Without a controller no incarnation ends, so the image proves nothing.
     fn is_known_as_live(&self, node: NodeId) -> bool {
         self.metadata.controller().is_some() && self.metadata.image().nodes.is_live(node)
     }

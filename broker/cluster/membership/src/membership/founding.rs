@@ -30,16 +30,16 @@ pub(super) struct ReadFoundingState {
 pub(super) enum FoundingState {
     /// The node cannot say yet, for this reason.
     Unknown(String),
-    /// It has no cluster.
+    /// The node has no cluster.
     Empty {
         list: Vec<String>,
         node: FirstNode,
         /// The directory that it has last found empty at the first address.
         founder: Option<DirectoryId>,
     },
-    /// Its cluster was founded with the caller as this node. The parts are a snapshot of the metadata.
+    /// The node's cluster was founded with the caller under this id. The raw parts are a snapshot of the metadata.
     FoundedWith(NodeId),
-    /// It has a cluster, which the caller can join.
+    /// The node has a cluster, which the caller can join.
     Member { is_founding: bool },
 }
 

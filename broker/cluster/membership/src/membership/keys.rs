@@ -47,7 +47,7 @@ struct Redeem {
 /// Asks the cluster to accept the key of a sender that has the join secret.
 #[derive(Serialize, Deserialize)]
 struct Enroll {
-    /// That of the sender's directory.
+    /// The cluster of the sender's data directory.
     cluster: Option<ClusterId>,
     directory: DirectoryId,
     key: Fingerprint,
@@ -207,7 +207,8 @@ impl Membership {
         Ok(())
     }
 
-    /// For a member of a secured cluster, which may have lost its key, or have stopped before it got the metadata.
+    /// Restores the key of a member of a secured cluster, which may have lost it, or stopped before it got the
+    /// metadata.
     async fn restore_key(&self, tls: &dyn PeerTls) -> Result<(), String> {
         let options = &self.metadata.host.options;
         let (_, key) = self.own_key().await?;

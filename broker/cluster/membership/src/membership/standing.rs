@@ -29,7 +29,7 @@ pub(super) struct ReadStanding {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Standing {
-    /// Both belong to one cluster.
+    /// Both nodes belong to the same cluster.
     Member { has_controller: bool },
     /// The caller has left the metadata and the quorum. The successor is the member that has its address.
     Removed { successor: Option<NodeId> },
@@ -43,7 +43,7 @@ pub(super) struct OtherCluster {
     pub(super) id: ClusterId,
     /// Whether that node is ready and has a controller.
     pub(super) is_working: bool,
-    /// Whether it has never had a second node, as after one start without `--join`.
+    /// Whether the cluster has never had a second node, as after one start without `--join`.
     pub(super) is_single: bool,
     pub(super) lineage: Lineage,
 }
@@ -52,9 +52,9 @@ pub(super) struct OtherCluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Lineage {
-    /// It was recovered or restored from the caller's cluster.
+    /// The other cluster was recovered or restored from the caller's cluster.
     Later,
-    /// The caller's cluster was restored from it.
+    /// The caller's cluster was restored from the other cluster.
     Earlier,
     Unrelated,
 }
@@ -62,9 +62,9 @@ pub(super) enum Lineage {
 /// The result of asking one address.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
-    /// From a node that has proved a known key or the join secret, or from any node if this cluster has no TLS.
+    /// The reply of a node that has proved a known key or the join secret, or of any node if this cluster has no TLS.
     Proved(Standing),
-    /// From anyone else. It never stops this node.
+    /// The reply of anyone else. It never stops this node.
     Unproved(Standing),
     /// The other end accepts no call of this node, for this reason.
     Forbidden(String),
@@ -78,7 +78,7 @@ impl PeerCall for ReadStanding {
     const NAME: &'static str = STANDING_CALL;
     const BEFORE_JOINING: bool = true;
     const BETWEEN_CLUSTERS: bool = true;
-    /// None if the node has no cluster.
+    /// The response is `None` if the node has no cluster.
     type Response = Option<Standing>;
 }
 
@@ -158,7 +158,7 @@ impl Membership {
         }
     }
 
-    /// For a node that cannot answer [`ReadStanding`]: it has an older version, or only one of the two has TLS.
+    /// Judges a node that cannot answer [`ReadStanding`]: it has an older version, or only one of the two has TLS.
     async fn judge_by_greeting(&self, address: &str, rejection: PeerError) -> Reply {
         let has_join_secret = self.metadata.host.options.has_join_secret;
         match rejection {

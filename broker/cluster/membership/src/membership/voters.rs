@@ -100,7 +100,7 @@ async fn change_members(
 }
 
 impl Candidates<'_> {
-    /// At most `count` voters. None if they would have no majority now.
+    /// Selects at most `count` voters. Returns `None` if they would have no majority now.
     fn select(&self, count: usize) -> Option<BTreeSet<NodeId>> {
         let mut left: Vec<_> =
             self.nodes.members().filter_map(|(node, _)| self.preference(node).map(|_| node)).collect();

@@ -17,7 +17,7 @@ use super::tables::{Table, later_rows_of};
 const SUBJECTS: Table = TableDefinition::new("subjects");
 const CREDENTIALS: Table = TableDefinition::new("credentials");
 const LAST_LOGINS: Table = TableDefinition::new("last_logins");
-/// It has one row for each of the keys below.
+/// The table with one row for each of the keys below.
 const ACCESS: Table = TableDefinition::new("access");
 const SETTINGS_KEY: &[u8] = b"settings";
 pub(super) const TRUST_KEY: &[u8] = b"trust";

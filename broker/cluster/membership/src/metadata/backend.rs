@@ -10,7 +10,7 @@ use redb::StorageBackend;
 /// redb makes its file a multiple of this size.
 const PAGE_BYTES: u64 = 4096;
 
-/// A file as redb wants it.
+/// A file as a storage backend of redb.
 pub struct FileBackend(pub Arc<dyn File>);
 
 impl fmt::Debug for FileBackend {

@@ -19,7 +19,7 @@ use super::{Metadata, ReplicatedMetadata};
 pub(crate) struct FirstNode {
     pub(crate) directory: DirectoryId,
     pub(crate) details: NodeDetails,
-    /// None if the cluster begins without TLS between its nodes.
+    /// The node's key, or `None` if the cluster begins without TLS between its nodes.
     key: Option<Fingerprint>,
 }
 

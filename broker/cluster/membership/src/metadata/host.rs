@@ -29,7 +29,7 @@ pub type OnWriteError = Box<dyn Fn(&WriteError) + Send + Sync>;
 pub(crate) struct QuorumHost {
     pub(crate) options: ClusterOptions,
     pub(crate) peers: Arc<PeerClient>,
-    /// Each write stores it.
+    /// The directory's identity, which each write stores.
     pub(crate) identity: Mutex<Identity>,
     /// The first reason why the node cannot continue.
     pub(crate) failure: WatchedValue<Option<NodeFailure>>,

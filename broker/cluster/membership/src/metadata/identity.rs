@@ -16,7 +16,7 @@ pub(crate) type IncarnationId = (Incarnation, RegistrationId);
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
     pub(crate) directory: DirectoryId,
-    /// None until it has founded or joined a cluster.
+    /// The ids of the cluster and the node. `None` until the directory has founded or joined a cluster.
     pub(crate) member: Option<(ClusterId, NodeId)>,
     /// Set until all nodes that found a cluster together have registered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -120,7 +120,7 @@ impl History {
         self.last().expect("each start begins an incarnation")
     }
 
-    /// As [`newest`](Self::newest), for a history that another node has sent.
+    /// Like [`newest`](Self::newest), for a history that another node has sent.
     pub(crate) fn last(&self) -> Option<IncarnationId> {
         self.0.last().copied()
     }

@@ -13,7 +13,7 @@ use crate::error::OpenError;
 /// A cluster that was founded again from one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredCluster {
-    /// Its new id.
+    /// The cluster's new id.
     pub id: ClusterId,
     /// What the node may lack.
     pub losses: RecoveryLosses,
@@ -22,10 +22,10 @@ pub struct RecoveredCluster {
 /// The partitions for which a node was neither in sync nor eligible. Changes that never reached the node cannot count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryLosses {
-    /// By committed metadata.
+    /// The partitions for which the committed metadata say so.
     pub incomplete: Vec<(TopicName, PartitionIndex)>,
-    /// Only by the last entries of its log, which it does not know as committed. A controller that has lost its quorum
-    /// still writes such entries.
+    /// The partitions for which only the last entries of the node's log say so, which it does not know as committed. A
+    /// controller that has lost its quorum still writes such entries.
     pub uncertain: Vec<(TopicName, PartitionIndex)>,
 }
 

@@ -9,7 +9,7 @@ use redb::{ReadTransaction, TableDefinition, WriteTransaction};
 use super::rows::{decode_plain, encode_plain};
 use super::tables::{Table, later_rows_of, load_by_name, persist_by_name};
 
-/// It has one row: the last id, and the settings.
+/// The table with a single row: the last schema id, and the settings.
 const REGISTRY: Table = TableDefinition::new("registry");
 const REGISTRY_KEY: &[u8] = b"registry";
 /// The id in decimal digits → the schema.

@@ -280,7 +280,7 @@ impl Metadata for ReplicatedMetadata {
         Box::pin(async move {
             // Without a quorum all calls fail here together, and not one after the other.
             self.quorum.catch_up().await.map_err(|error| explain(&self.host, &self.quorum, error))?;
-            let _turn = self.conditions.lock().await;
+            let _guard = self.conditions.lock().await;
             loop {
                 let revision = self.quorum.revision();
                 if !condition(&self.image()) {

@@ -86,7 +86,7 @@ pub(crate) struct ClusterRow {
     pub(crate) cluster_id: ClusterId,
     /// The first producer id that belongs to no block yet.
     pub(crate) next_producer_id: ProducerId,
-    /// Empty in format 1.
+    /// The nodes of the cluster. Format 1 has none.
     #[serde(default)]
     pub(crate) nodes: Arc<Nodes>,
 }
@@ -101,7 +101,7 @@ struct TopicRow {
     follows_confluent: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_page_writes: bool,
-    /// In format 1 alone.
+    /// The partitions, which only format 1 stores in this row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<PartitionImage>,
 }

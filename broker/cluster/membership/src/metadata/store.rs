@@ -38,9 +38,9 @@ const HEAD_KEY: &[u8] = b"head";
 const APPLIED_KEY: &[u8] = b"applied";
 
 pub(super) struct Store {
-    /// None after the close.
+    /// The open file, or `None` after the store is closed.
     file: Option<Arc<dyn File>>,
-    /// With the image whose rows need no writing. None after a failed write.
+    /// The database, and the image whose rows need no writing. `None` after a failed write.
     database: Option<(Database, Arc<Image>)>,
     /// The identity that was stored last.
     identity: Option<Identity>,
@@ -49,7 +49,7 @@ pub(super) struct Store {
 
 /// What the file has. A new file, and one from before there were clusters, has only the image.
 pub(super) struct Contents {
-    /// Its cluster id is nil until the node has founded a cluster or received a snapshot.
+    /// The stored image. Its cluster id is nil until the node has founded a cluster or received a snapshot.
     pub(super) image: Arc<Image>,
     pub(super) identity: Option<Identity>,
     has_journal: bool,

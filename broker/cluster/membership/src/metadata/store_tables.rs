@@ -9,7 +9,7 @@ use redb::{ReadTransaction, TableDefinition, WriteTransaction};
 use super::rows::{decode_partition_key, decode_plain, decode_topic_id, encode_plain, partition_key};
 use super::tables::{Table, later_rows_of};
 
-/// It has one row.
+/// The table with the single row of the object store.
 const STORE: Table = TableDefinition::new("store");
 const STORE_KEY: &[u8] = b"store";
 /// Topic id → its rows, without those of its tiers.

@@ -66,7 +66,7 @@ impl<'a> Draw<'a> {
         all[self.below::<usize>(all.len() as u64)].clone()
     }
 
-    /// Usually one of those that exist.
+    /// Draws a value, usually one that exists.
     pub(super) fn existing<T: Clone>(&mut self, all: impl Iterator<Item = T>, other: T) -> T {
         let all: Vec<_> = all.collect();
         if all.is_empty() || self.one_in(8) { other } else { self.pick(&all) }

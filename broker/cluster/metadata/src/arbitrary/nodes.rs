@@ -88,7 +88,7 @@ impl Draw<'_> {
         })
     }
 
-    /// At most one move for each partition, as in a real plan.
+    /// Draws at most one move for each partition, as in a real plan.
     fn moves(&mut self) -> Vec<Move> {
         let topic = self.topic();
         let moves = (0..self.below(4)).map(|index: u32| Move {

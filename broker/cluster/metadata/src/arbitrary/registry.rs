@@ -41,7 +41,7 @@ impl Draw<'_> {
         Subject::new(self.pick(&["a-value", "b/é"])).expect("it is a valid name")
     }
 
-    /// Its digest has its text and its reference, as a real one has.
+    /// Draws a schema whose digest depends on its text and its reference, as a real digest does.
     fn schema(&mut self) -> Arc<SchemaImage> {
         let text = self.text();
         let mut digest = [text.as_bytes()[0]; 32];

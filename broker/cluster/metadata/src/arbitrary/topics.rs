@@ -22,7 +22,7 @@ impl<'a> Draw<'a> {
         TopicName::new(self.pick(&["a", "b", "c", "__modules"])).expect("within the rule")
     }
 
-    /// Never the topic of a processor's state: only the commands about its processor change that.
+    /// Draws a topic, but never that of a processor's state, which only the commands about its processor change.
     pub(super) fn topic(&mut self) -> NamedTopic<'a> {
         let topics = &self.image.topics;
         let other = self.topic_name();

@@ -1,4 +1,4 @@
-//! A queue in which keys take turns (round robin). The items of one key keep their order.
+//! A queue that serves its keys round robin. The items of one key keep their order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,37 +6,37 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) struct FairQueue<K, T> {
     /// No list is empty.
     items: BTreeMap<K, VecDeque<T>>,
-    /// The keys with items, in the order of their turns.
-    turns: VecDeque<K>,
+    /// The keys with items, in the order in which they are served.
+    rotation: VecDeque<K>,
 }
 
 impl<K, T> Default for FairQueue<K, T> {
     fn default() -> Self {
-        Self { items: BTreeMap::new(), turns: VecDeque::new() }
+        Self { items: BTreeMap::new(), rotation: VecDeque::new() }
     }
 }
 
 impl<K: Copy + Ord, T> FairQueue<K, T> {
     pub(super) fn is_empty(&self) -> bool {
-        self.turns.is_empty()
+        self.rotation.is_empty()
     }
 
     pub(super) fn push(&mut self, key: K, item: T) {
         let items = self.items.entry(key).or_default();
         if items.is_empty() {
-            self.turns.push_back(key);
+            self.rotation.push_back(key);
         }
         items.push_back(item);
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
-        let key = self.turns.pop_front()?;
+        let key = self.rotation.pop_front()?;
         let items = self.items.get_mut(&key).expect("a key with a turn has items");
         let item = items.pop_front();
         if items.is_empty() {
             self.items.remove(&key);
         } else {
-            self.turns.push_back(key);
+            self.rotation.push_back(key);
         }
         item
     }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_take_turns_and_the_items_of_each_keep_their_order() {
+    fn keys_alternate_and_the_items_of_each_keep_their_order() {
         let mut queue = FairQueue::default();
         for item in ["a1", "a2", "a3", "a4", "b1", "c1", "b2"] {
             queue.push(&item[..1], item);

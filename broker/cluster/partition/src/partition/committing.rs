@@ -28,7 +28,7 @@ pub(crate) struct Committing {
 
 /// The results of an append that is stored and not committed.
 struct WaitingResults {
-    /// They are sent when the high watermark has reached this offset.
+    /// The results are sent when the high watermark has reached this offset.
     end: Offset,
     results: AppendResults,
     reply: oneshot::Sender<AppendResults>,

@@ -39,7 +39,7 @@ pub(crate) struct Compaction {
 #[derive(Debug, Default)]
 struct Passes {
     running: bool,
-    /// How many have begun.
+    /// The number of passes that have begun.
     count: u64,
     /// The uploads that keep passes from beginning.
     pauses: usize,
@@ -48,13 +48,13 @@ struct Passes {
     failure: Option<PassFailure>,
 }
 
-/// While this exists, only a pass that an operator has requested begins.
+/// A guard that lets only the compaction passes begin that an operator has requested.
 pub struct CompactionPause {
     partition: Arc<Partition>,
     passes: u64,
 }
 
-/// While this exists, no pass changes a log for records that were not stable when it began.
+/// A guard that keeps passes from changing a log for records that were not stable when the guard was made.
 pub struct CompactionLimit {
     _end: Arc<Offset>,
 }
@@ -333,7 +333,7 @@ impl Drop for CompactionPause {
 #[derive(Clone, Copy)]
 enum OnDamage {
     Fail,
-    /// Their offsets stay marked as a gap.
+    /// Drops the damaged records. Their offsets stay marked as a gap.
     DropRecords,
 }
 

@@ -17,16 +17,16 @@ const READ_BYTES: usize = 1 << 20;
 /// The start of a key with a schema: a zero, and the id of the schema.
 const FRAME_BYTES: usize = 5;
 
-/// Which records at or after its expected offset make an append fail.
+/// The records at or after an append's expected offset that make the append fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Conflicts {
-    /// Each record.
+    /// Every record conflicts.
     #[default]
     All,
-    /// Those with a key of its first batch, also in a transaction that is open or aborted.
+    /// Records conflict if they have a key of the append's first batch, also in an open or aborted transaction.
     SameKeys,
-    /// The same, whichever version of a schema the frame of a key names.
+    /// Like `SameKeys`, whichever version of a schema the frame of a key names.
     SameFramedKeys,
 }
 

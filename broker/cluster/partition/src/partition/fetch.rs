@@ -29,10 +29,10 @@ pub struct FetchPosition {
     pub epoch: LeaderEpoch,
     /// The end of its log. All before is as safe as the topic promises.
     pub from: Offset,
-    /// The epoch of its last batch; none if its log is empty.
+    /// The epoch of the follower's last batch, or `None` if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
     pub high_watermark: Offset,
-    /// Its local start.
+    /// The follower's local start offset.
     pub log_start: Offset,
     /// How many replies in a row had a wrong checksum.
     pub bad_replies: u8,

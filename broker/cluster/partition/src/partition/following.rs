@@ -38,7 +38,7 @@ pub(crate) struct ReceivedReply {
 
 /// A reply between its write and its sync.
 pub(super) struct WrittenReply {
-    /// None if nothing is left to do.
+    /// The outcome of the write. `Ok(None)` means that nothing is left to do.
     copied: Result<Option<Copied>, CopyError>,
     done: oneshot::Sender<bool>,
 }

@@ -14,7 +14,7 @@ use levada_threads::run_blocking;
 use super::role::{Replica, Role};
 use crate::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, Partition};
 
-/// After so many replies with a wrong checksum the leader distrusts its memory. Reads of its files check each batch.
+/// After this many replies with a wrong checksum, the leader distrusts its memory. Reads of its files check each batch.
 const BAD_REPLIES_MAX: u8 = 3;
 
 impl Partition {

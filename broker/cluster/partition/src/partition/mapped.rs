@@ -17,7 +17,7 @@ use crate::Partition;
 /// Whole batches that are still in their file. Each has a record for each of its offsets.
 #[derive(Clone, Debug)]
 pub struct MappedBatches {
-    /// Only for a socket without TLS. Code that reads these bytes may have to wait for the disk.
+    /// The batches, only for a socket without TLS. Code that reads these bytes may have to wait for the disk.
     pub bytes: Bytes,
     /// The offset after the last batch.
     pub next_offset: Offset,

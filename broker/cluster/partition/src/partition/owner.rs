@@ -81,7 +81,7 @@ impl Partition {
         self.directory.run_queue().end_round_wait(self);
     }
 
-    /// Lets these appends wait a moment longer, because so many more are coming.
+    /// Lets the waiting appends wait a moment longer, because `appends` more are coming.
     pub fn extend_round_wait(&self, appends: u32) {
         self.directory.run_queue().extend_round_wait(appends);
     }
@@ -150,7 +150,7 @@ impl Partition {
         queue.has_transaction() || self.is_slowed(log, size_bytes) || self.may_sync_to_write(log, size_bytes, offsets)
     }
 
-    /// Whether already the write of so many bytes and offsets may need a sync.
+    /// Whether the write of this many bytes and offsets may itself need a sync.
     pub(super) fn may_sync_to_write(&self, log: &PartitionLog, size_bytes: usize, offsets: u64) -> bool {
         (!log.is_open() && self.directory.open_files().is_full())
             || log.may_sync(size_bytes as u64, offsets, self.leader_epoch())
@@ -262,7 +262,7 @@ impl Partition {
         })
     }
 
-    /// As [`PartitionLog::ready`], within the directory's limit of open files.
+    /// Calls [`PartitionLog::ready`] within the directory's limit of open files.
     pub(super) fn open_log_files(
         self: &Arc<Self>,
         log: &mut PartitionLog,
@@ -435,7 +435,7 @@ pub(super) struct WrittenGroup {
 }
 
 struct Written {
-    /// Empty if the topic does not promise a sync.
+    /// The written batches. Empty if the topic does not promise an fsync.
     batches: Vec<Batch>,
     records: u64,
     bytes: u64,
@@ -458,7 +458,7 @@ pub(super) struct Staged {
     pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether it has or repeats a batch of a transaction.
     pub(super) has_transaction: bool,
-    /// After the first offset of the last duplicate.
+    /// The offset after the first offset of the last duplicate.
     duplicates_end: Offset,
 }
 

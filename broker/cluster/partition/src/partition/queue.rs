@@ -14,13 +14,13 @@ use crate::{FenceError, PartitionError};
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
 pub struct NewAppend {
-    /// Empty only to wait for earlier appends.
+    /// The batches. An append without any only waits for earlier appends.
     pub batches: Vec<BatchBuf>,
     /// How to judge the sequences of those that have a producer id.
     pub check: SequenceCheck,
     /// Store the first only if this is the next offset, or no record from there on is one of the `conflicts`.
     pub expected_offset: Option<Offset>,
-    /// Without an `expected_offset`, it has no effect.
+    /// The records that make the append fail. It has no effect without an `expected_offset`.
     pub conflicts: Conflicts,
     /// Whether one of the records has no key, so that a compacted log cannot store it.
     pub keyless: bool,
@@ -28,7 +28,7 @@ pub struct NewAppend {
     pub acks: Acks,
     /// Store only while this replica leads in this epoch.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whether it waits a moment for an append to another partition, so that both share a sync.
+    /// Whether the append waits a moment for an append to another partition, so that both share a sync.
     pub waits_for_next: bool,
 }
 
@@ -40,7 +40,7 @@ pub enum Acks {
     All,
     /// When the leader has them as durably as the topic requires.
     Leader,
-    /// At once.
+    /// Immediately.
     None,
 }
 
@@ -59,17 +59,17 @@ impl NewAppend {
         }
     }
 
-    /// Whether it ends transactions.
+    /// Whether the append ends transactions.
     pub fn is_end(&self) -> bool {
         self.check == SequenceCheck::Marker
     }
 
-    /// Whether it has records or the end of a transaction.
+    /// Whether the append has records of a transaction, or its end.
     pub(crate) fn is_transactional(&self) -> bool {
         self.batches.iter().any(|batch| batch.header().is_transactional())
     }
 
-    /// Whether it has no new records, so that a retiring partition accepts it.
+    /// Whether the append has no new records, so that a retiring partition accepts it.
     pub fn is_without_records(&self) -> bool {
         self.is_end() || self.batches.is_empty()
     }
@@ -78,13 +78,13 @@ impl NewAppend {
 /// Where a batch is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppendResult {
-    /// Its first record's offset.
+    /// The offset of the batch's first record.
     pub base_offset: Offset,
     /// The broker's time of the append; of a duplicate, the largest timestamp of the first one's records.
     pub appended_at: Timestamp,
     /// Whether the broker's time is its records' time.
     pub append_time: bool,
-    /// Whether an earlier append had stored it.
+    /// Whether an earlier append had stored the batch.
     pub duplicate: bool,
 }
 
@@ -127,7 +127,7 @@ impl From<AppendResult> for PendingAppend {
 pub(crate) struct Pending {
     pub(crate) append: NewAppend,
     pub(crate) size_bytes: usize,
-    /// How many offsets it needs.
+    /// The number of offsets that the append needs.
     pub(crate) offsets: u64,
     pub(crate) accepted_at: Instant,
     pub(crate) reply: oneshot::Sender<AppendResults>,
@@ -168,11 +168,11 @@ pub(crate) struct Queue {
 pub enum StopReason {
     /// The engine is closing.
     Closing,
-    /// Its topic was deleted.
+    /// The partition's topic was deleted.
     Deleted,
-    /// It is retiring: it accepts only the ends of transactions, and the batches of Kafka producers.
+    /// The partition is retiring: it accepts only the ends of transactions, and the batches of Kafka producers.
     Retiring,
-    /// It is retired and empty, and will be deleted.
+    /// The partition is retired and empty, and will be deleted.
     Dropping,
     /// This node gives up its replica.
     Moved,
@@ -220,7 +220,7 @@ impl Queue {
         (self.size_bytes, self.offsets)
     }
 
-    /// Whether it has appends, and all of them wait for another one.
+    /// Whether the queue has appends, and all of them wait for another one.
     pub(crate) fn waits_for_next(&self) -> bool {
         !self.waiting.is_empty() && self.waiting.iter().all(|queued| queued.append.waits_for_next)
     }

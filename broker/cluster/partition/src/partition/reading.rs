@@ -47,8 +47,8 @@ impl Partition {
         Ok(chunk)
     }
 
-    /// As [`LogReader::read_cached_headers`](levada_log::LogReader::read_cached_headers). Empty if the tail cache has
-    /// the batches, because [`read`](Self::read) then costs less.
+    /// Calls [`LogReader::read_cached_headers`](levada_log::LogReader::read_cached_headers). Returns nothing if the
+    /// tail cache has the batches, because [`read`](Self::read) then costs less.
     pub fn read_headers(&self, from: Offset, max_bytes: usize, bound: Offset) -> Vec<BatchHeader> {
         if from < self.local_start() || self.tail.read(from, 0, bound).is_some() {
             return Vec::new();

@@ -79,13 +79,13 @@ impl Partition {
         Ok(self.log_start())
     }
 
-    /// As [`LogReader::append_meter`](levada_log::LogReader::append_meter).
+    /// See [`LogReader::append_meter`](levada_log::LogReader::append_meter).
     pub fn append_meter(&self) -> RateMeter {
         self.reader.append_meter()
     }
 
-    /// As [`LogReader::extents`](levada_log::LogReader::extents). It is no use of the log that keeps its files open.
-    /// Blocks.
+    /// Calls [`LogReader::extents`](levada_log::LogReader::extents). This does not count as a use of the log that keeps
+    /// its files open. Blocks.
     pub fn extents(&self, from: Offset, now: Timestamp) -> Result<(Vec<SegmentExtent>, Timestamp), ReadError> {
         let extents = self.reader.extents(from, now);
         self.close_files_at_limit();

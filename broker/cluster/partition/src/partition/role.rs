@@ -23,7 +23,7 @@ pub(super) const SETTLE_WAIT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
     pub node: NodeId,
-    /// Its newest registration.
+    /// The node's newest registration.
     pub incarnation: Incarnation,
     /// The name of the partition's topic.
     pub topic: &'a TopicName,
@@ -51,12 +51,12 @@ pub(super) struct Replica {
 
 #[derive(Default)]
 pub(super) enum Role {
-    /// It is no replica any more, or the leader is another incarnation of this node.
+    /// The node is no longer a replica, or the leader is another incarnation of this node.
     #[default]
     Idle,
     Leading(Leader),
     Following(Following),
-    /// Its copy is damaged. It has not led or fetched since this epoch.
+    /// The replica's copy is damaged. It has not led or fetched since this epoch.
     Resigning(LeaderEpoch),
 }
 
@@ -118,17 +118,18 @@ impl Partition {
         self.replica.lock().leader().map(Leader::epoch)
     }
 
-    /// As [`leads_in`](Self::leads_in), if the leader accepts appends. It does not while its log may be an old copy.
+    /// Like [`leads_in`](Self::leads_in), if the leader accepts appends. It does not while its log may be stale.
     pub fn appends_in(&self) -> Option<LeaderEpoch> {
         self.replica.lock().leader().filter(|leader| !leader.is_comparing()).map(Leader::epoch)
     }
 
-    /// Whether it leads, and still compares its log with those of its followers.
+    /// Whether this replica leads, and still compares its log with those of its followers.
     pub fn is_comparing(&self) -> bool {
         self.replica.lock().leader().is_some_and(Leader::is_comparing)
     }
 
-    /// As [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high watermark.
+    /// Like [`leads_in`](Self::leads_in), if the leader may also say that nothing is committed above its high
+    /// watermark.
     pub fn settled_in(&self) -> Option<LeaderEpoch> {
         let replica = self.replica.lock();
         let leader = replica.leader()?;
@@ -188,7 +189,7 @@ impl Partition {
         matches!(self.replica.lock().role, Role::Resigning(_))
     }
 
-    /// Whether it is damaged and another replica has all that is committed. Then readers must not accept a gap from
+    /// Whether this replica is damaged and another has all that is committed. Then readers must not accept a gap from
     /// this one.
     pub fn must_resign(&self) -> bool {
         self.is_damaged() && self.replica.lock().can_resign

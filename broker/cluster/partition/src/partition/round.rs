@@ -27,7 +27,7 @@ struct Member<'a> {
 
 /// What a member has written.
 enum Work {
-    /// None if no append waited, or all were rejected.
+    /// A group of appends, or `None` if no append waited or all were rejected.
     Group(Option<WrittenGroup>),
     Reply(Option<WrittenReply>),
 }

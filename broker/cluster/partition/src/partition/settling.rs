@@ -14,7 +14,7 @@ use super::owner::PanicGuard;
 use crate::Partition;
 use crate::log_threads::Job;
 
-/// After so many unsynced bytes of a `page-cache` topic the disk begins to write them.
+/// The number of unsynced bytes of a `page-cache` topic at which the disk begins to write them.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 /// The rate to which a writer is slowed half-way between the first pause and the limit of unsynced bytes.
 const SLOWED_BYTES_PER_SECOND: u32 = 256 << 20;
@@ -87,7 +87,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Notes how long the next write must wait after one of so many bytes.
+    /// Notes how long the next write must wait after a write of `written_bytes`.
     pub(super) fn slow_down(&self, log: &PartitionLog, written_bytes: u64) {
         let pause = pause(written_bytes, log.unsynced_bytes(), self.directory.unsynced_bytes_max());
         self.pause_ns.store(u64::try_from(pause.as_nanos()).expect("at most PAUSE_MAX"), Ordering::Relaxed);
@@ -98,7 +98,7 @@ impl Partition {
         Duration::from_nanos(self.pause_ns.swap(0, Ordering::Relaxed))
     }
 
-    /// Whether a write of so many bytes would be followed by a pause.
+    /// Whether a write of `size_bytes` would be followed by a pause.
     pub(super) fn is_slowed(&self, log: &PartitionLog, size_bytes: usize) -> bool {
         log.unsynced_bytes() + size_bytes as u64 > self.directory.unsynced_bytes_max() / 2
     }

@@ -21,11 +21,11 @@ const GROUP_OVERHEAD_BYTES: usize = 2 * (size_of::<Group>() + size_of::<(Weak<Ta
 
 /// What a partition keeps even without a recent read, besides its oldest group.
 const NEWEST_BYTES: u64 = 256 << 10;
-/// A period ends each time that a partition has appended so much, and at each maintenance.
-/// A read is recent in its own period and in the next one.
+/// A period ends each time that a partition has appended this many bytes, and at each maintenance. A read is recent in
+/// its own period and in the next one.
 const PERIOD_BYTES: u64 = 2 << 20;
 
-/// The order is pruned for the first time when it has so many entries.
+/// The number of entries at which the order is first pruned.
 const ORDER_MIN: usize = 1 << 10;
 
 /// The memory of all tail caches, and their groups by age.
@@ -39,7 +39,7 @@ pub(crate) struct TailCacheBudget {
 #[derive(Debug)]
 struct Order {
     groups: VecDeque<(Weak<TailCache>, u64)>,
-    /// With so many entries, those of dropped groups are removed.
+    /// The number of entries at which the entries of dropped groups are removed.
     prune_at: usize,
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct TailCache {
 #[derive(Debug, Default)]
 struct Kept {
     groups: VecDeque<Group>,
-    /// In the order of their markers. It has all that ended after the first batch.
+    /// All aborted transactions that ended after the first batch, in the order of their markers.
     aborted: VecDeque<AbortedTransaction>,
     /// The memory of all groups that were ever added.
     added_bytes: u64,
@@ -143,7 +143,7 @@ struct Group {
     /// The bytes that were added to its cache up to its end.
     id: u64,
     batches: Box<[Batch]>,
-    /// Its part of the budget, until it is dropped.
+    /// The group's share of the memory budget, held until the group is dropped.
     _memory: HeldBytes,
 }
 

@@ -19,7 +19,7 @@ pub(super) struct Tier {
     /// The start of the stored range, or the highest offset without one. Each read needs it.
     start: AtomicU64,
     facts: Mutex<TierFacts>,
-    /// None if the topic has no local retention.
+    /// The limits of local retention, if the topic has any.
     limits: Mutex<Option<RetentionLimits>>,
     pub(super) wanted_end: AtomicU64,
     pub(super) uploaded_end: AtomicU64,
@@ -30,7 +30,7 @@ pub(super) struct Tier {
 pub struct UploadRange {
     /// The log start, for the first change of the row.
     pub log_start: Offset,
-    /// If it is above the end of the stored range, the records between them are lost.
+    /// The local start offset. If it is above the end of the stored range, the records between them are lost.
     pub local_start: Offset,
     /// The last stable offset of what is synced. It may be below the end of the stored range.
     pub to: Offset,

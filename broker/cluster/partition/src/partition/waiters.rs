@@ -23,7 +23,7 @@ struct List {
 #[derive(Debug)]
 struct Waiting {
     isolation: Isolation,
-    /// It is notified when its mark is beyond this offset.
+    /// The reader is notified when its mark is beyond this offset.
     position: Offset,
     reader: Arc<Notify>,
 }

@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 
 use levada_model::ordered;
 
-use super::{Checks, Part};
+use super::{Checks, PlannedPartition};
 
 struct Leaders<'a> {
-    parts: &'a mut [Part],
+    parts: &'a mut [PlannedPartition],
     /// The number of leaderships, by topic and node.
     counts: Vec<Vec<usize>>,
     totals: Vec<usize>,
@@ -27,7 +27,7 @@ struct Link {
 }
 
 /// Reorders the replicas. `topics` has the partitions of each topic.
-pub(super) fn spread(parts: &mut [Part], topics: &[Vec<usize>], node_count: usize) {
+pub(super) fn spread(parts: &mut [PlannedPartition], topics: &[Vec<usize>], node_count: usize) {
     let mut counts = vec![vec![0; node_count]; topics.len()];
     let mut totals = vec![0; node_count];
     for part in &mut *parts {

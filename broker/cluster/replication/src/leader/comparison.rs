@@ -16,21 +16,21 @@ use crate::transitions::IsrProposal;
 /// down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum LogTrust {
-    /// It may lack committed records.
+    /// The log may lack committed records.
     #[default]
     Unchecked,
-    /// Its directory was missing at the start of the node.
+    /// The log's directory was missing when the node started.
     Missing,
-    /// As the leader it has learned that records up to this end are committed, and it did not have them all.
+    /// As the leader, the replica has learned that records up to this end are committed, and it did not have them all.
     Lacks(Offset),
-    /// It was in sync since it was opened, and has been in sync or eligible from then on.
+    /// The replica was in sync after its log was opened, and has been in sync or eligible from then on.
     Checked,
 }
 
 /// A comparison that has not ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Comparison {
-    /// None when it no longer waits for live followers that are silent.
+    /// The start of the wait for live followers that are silent. `None` when the leader no longer waits for them.
     waits_since: Option<Tick>,
     is_log_missing: bool,
     /// The end of the committed records that the leader lacks, if it knows of any. Then only a new epoch ends the
@@ -44,7 +44,7 @@ pub(super) enum ComparedLog {
     #[default]
     Unknown,
     NoSuccessor,
-    /// With its last epoch and its end. It gets no reply, so it stays as it is.
+    /// The follower's log is longer, with this last epoch and end. It gets no reply, so it stays as it is.
     Longer(Option<LeaderEpoch>, Offset),
 }
 
@@ -89,7 +89,7 @@ impl Comparison {
 }
 
 impl Leader {
-    /// Whether it compares its log with those of its followers. The caller must not append then.
+    /// Whether the leader compares its log with those of its followers. The caller must not append then.
     pub fn is_comparing(&self) -> bool {
         self.comparison.is_some()
     }

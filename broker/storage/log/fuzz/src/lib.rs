@@ -8,7 +8,7 @@ use levada_model::TimestampType;
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
-/// What a batch may unpack to here: little, so that many inputs are tried.
+/// The limit of a decompressed batch here. It is small, so that many inputs are tried.
 const UNPACKED_BYTES_MAX: usize = 1 << 20;
 
 /// Decodes `bytes` as they are, and as one batch whose length and CRC are right: no fuzzer guesses a CRC.

@@ -17,7 +17,7 @@ pub struct NewBatch {
     pub producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
     /// Part of a transaction; needs a producer.
     pub transactional: bool,
-    /// Holds a marker.
+    /// Whether the batch holds a marker.
     pub control: bool,
 }
 

@@ -9,7 +9,7 @@ use super::header::{
 };
 use super::{BatchError, BatchHeader, HEADER_BYTES, Window};
 
-/// A built batch keeps unused capacity up to this part (1/N) of its size, or so many bytes.
+/// A built batch keeps unused capacity up to this fraction (1/N) of its size, or a fixed number of bytes.
 const SPARE_PART: usize = 16;
 const SPARE_BYTES: usize = 32;
 
@@ -18,7 +18,7 @@ const SPARE_BYTES: usize = 32;
 pub struct Batch {
     header: BatchHeader,
     bytes: Bytes,
-    /// What its bytes are a part of, if it was read from a file.
+    /// The window that the batch's bytes are a part of, if it was read from a file.
     pub(super) window: Option<Window>,
 }
 

@@ -16,13 +16,13 @@ use bytes::{BufMut, BytesMut};
 use levada_model::Compression;
 use thiserror::Error;
 
-/// Why records could not be packed or unpacked.
+/// Why records could not be compressed or decompressed.
 #[derive(Debug, Error)]
 pub enum CompressionError {
     /// The stream is damaged.
     #[error("{codec} stream is damaged: {detail}")]
     Damaged { codec: &'static str, detail: String },
-    /// It unpacks to more than the limit, or needs a larger window.
+    /// The data decompresses to more than the limit, or needs a larger window.
     #[error("{codec} stream needs more than {limit_bytes} bytes to decompress")]
     TooLarge { codec: &'static str, limit_bytes: usize },
     /// A client has sent an LZ4 frame whose blocks refer to earlier ones.
@@ -30,12 +30,12 @@ pub enum CompressionError {
     LinkedBlocks,
 }
 
-/// Room that unpacked records get at least.
+/// The minimum capacity of a buffer for decompressed records.
 const ROOM_BYTES_MIN: usize = 1 << 10;
 /// The largest block of LZ4, and of snappy as producers write it.
 const BLOCK_BYTES_MAX: usize = 4 << 20;
 
-/// How records are packed, where they are.
+/// The codec of compressed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Codec {
     Gzip,
@@ -45,7 +45,7 @@ pub(super) enum Codec {
 }
 
 impl Codec {
-    /// None where records lie unpacked.
+    /// Returns the codec, or `None` for uncompressed records.
     pub(super) fn of(compression: Compression) -> Option<Self> {
         match compression {
             Compression::None => None,
@@ -71,12 +71,12 @@ impl Codec {
         result.map(Writer::into_inner).map_err(|error| self.damaged(&error))
     }
 
-    /// Rejects what this broker can unpack, but some of Kafka's consumers cannot. Stored batches are not checked again.
+    /// Rejects what this broker can decompress but some Kafka consumers cannot. Stored batches are not checked again.
     pub(super) fn check_portable(self, packed: &[u8]) -> Result<(), CompressionError> {
         if self == Self::Lz4 { lz4::check_portable(packed) } else { Ok(()) }
     }
 
-    /// Unpacks all, at most `limit_bytes`. No bytes may follow the stream.
+    /// Decompresses the whole stream, to at most `limit_bytes`. No bytes may follow the stream.
     pub(super) fn unpack(self, packed: &[u8], limit_bytes: usize) -> Result<Vec<u8>, CompressionError> {
         let mut unpacker = self.unpacker(packed, limit_bytes)?;
         let mut unpacked = Vec::with_capacity(packed.len().min(unpacker.left_bytes_max()));
@@ -86,8 +86,7 @@ impl Codec {
         Ok(unpacked)
     }
 
-    /// Unpacks `packed` in pieces, at most `limit_bytes`. `packed` is in memory: its `fill_buf` returns all that is
-    /// left.
+    /// Decompresses at most `limit_bytes` in pieces. `packed` is in memory: its `fill_buf` returns all that is left.
     pub(super) fn unpacker<'a>(
         self,
         mut packed: impl BufRead + Send + Sync + 'a,
@@ -130,7 +129,7 @@ impl Codec {
     }
 }
 
-/// A packed stream that is unpacked in pieces: it uses memory for the current piece and the codec's window.
+/// A stream that is decompressed in pieces. It uses memory for the current piece and the codec's window.
 pub(super) struct Unpacker<'a> {
     codec: Codec,
     reader: Box<dyn Read + Send + Sync + 'a>,
@@ -140,12 +139,12 @@ pub(super) struct Unpacker<'a> {
 }
 
 impl Unpacker<'_> {
-    /// Bytes that were unpacked so far.
+    /// The number of bytes that were decompressed so far.
     pub(super) fn unpacked_bytes(&self) -> usize {
         self.unpacked_bytes
     }
 
-    /// Most that the codec keeps of what has come out, to unpack what follows.
+    /// The maximum of its output that the codec keeps to decompress what follows.
     pub(super) fn window_bytes(&self) -> usize {
         self.unpacked_bytes.min(self.window_bytes_max)
     }

@@ -27,7 +27,7 @@ pub(super) const APPEND_TIME_BIT: i16 = 0x08;
 pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
 pub(super) const DELETE_HORIZON_BIT: i16 = 0x40;
-/// Only in Levada: Kafka uses no bit from here on, and clients never get such a batch.
+/// A bit that only Levada has. Kafka uses no bit from here on, and clients never get such a batch.
 pub(super) const LOST_BIT: i16 = 0x80;
 const KNOWN_BITS: i16 =
     COMPRESSION_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | DELETE_HORIZON_BIT | LOST_BIT;
@@ -41,7 +41,7 @@ pub struct BatchHeader {
     pub base_offset: Offset,
     /// Bytes of the whole batch, head included.
     pub size_bytes: usize,
-    /// Term of the leader that appended it.
+    /// The epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
     /// CRC-32C of everything from the attributes on, as stored.
     pub crc: u32,
@@ -69,7 +69,7 @@ pub enum BatchError {
     /// Fewer bytes than the header, or than it declares.
     #[error("cut off: {have} of {need} bytes")]
     CutOff { have: usize, need: usize },
-    /// Not a v2 batch.
+    /// The batch does not have format v2.
     #[error("magic is {0}, not 2")]
     Magic(i8),
     /// The declared length is impossible.
@@ -142,17 +142,17 @@ impl BatchHeader {
         compression_of(self.attributes).expect("checked when the header was parsed")
     }
 
-    /// Whose time the records carry.
+    /// Whether the records carry the producer's time or the broker's.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & APPEND_TIME_BIT == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
 
-    /// Whether it belongs to a transaction.
+    /// Whether the batch belongs to a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether it holds a marker instead of records.
+    /// Whether the batch holds a marker instead of records.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
@@ -167,7 +167,7 @@ impl BatchHeader {
         self.attributes & LOST_BIT != 0
     }
 
-    /// Whether it has records of a client. A marker is not a record.
+    /// Whether the batch has records of a client. A marker is not a record.
     pub fn has_records(&self) -> bool {
         self.record_count > 0 && !self.is_control()
     }

@@ -31,9 +31,9 @@ impl fmt::Display for CoordinatorEpoch {
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionEnd {
-    /// Its records count.
+    /// The transaction's records count.
     Commit,
-    /// Its records do not count.
+    /// The transaction's records do not count.
     Abort,
 }
 
@@ -41,7 +41,7 @@ pub enum TransactionEnd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Marker {
     pub end: TransactionEnd,
-    /// The coordinator that wrote it.
+    /// The epoch of the coordinator that wrote the marker.
     pub coordinator_epoch: CoordinatorEpoch,
 }
 
@@ -98,7 +98,7 @@ impl BatchBuf {
         builder.finish().expect("nothing is compressed")
     }
 
-    /// As [`Batch::control`].
+    /// See [`Batch::control`].
     pub fn control(&self) -> Option<Marker> {
         marker(self.header(), &self.bytes()[HEADER_BYTES..])
     }

@@ -11,7 +11,7 @@ use super::compression::{Codec, Unpacker};
 use super::cursor::Cursor;
 use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES};
 
-/// Least and most bytes that are unpacked at once, unless a record is larger.
+/// The minimum and the maximum of bytes that are decompressed at once, unless a record is larger.
 const PIECE_BYTES_MIN: usize = 1 << 10;
 const PIECE_BYTES_MAX: usize = 64 << 10;
 /// Longest length of a record, as a varint.
@@ -20,7 +20,7 @@ const LENGTH_BYTES_MAX: usize = 5;
 /// What is wrong with the records of a batch whose CRC is right.
 #[derive(Debug, Error)]
 pub enum RecordsError {
-    /// They could not be unpacked.
+    /// The records could not be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// A record is malformed, or their number or offsets differ from the header.
@@ -36,22 +36,22 @@ pub enum RecordsError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRef {
     pub offset: Offset,
-    /// Its time: its own, or the batch's where the broker's time counts.
+    /// The record's own timestamp, or the batch's if the broker's time counts.
     pub timestamp: Timestamp,
-    /// Whose time that is.
+    /// Whether the timestamp is the producer's or the broker's.
     pub timestamp_type: TimestampType,
-    /// Key, value and headers, sharing the batch's bytes (or the unpacked ones).
+    /// The key, value and headers, which share the batch's bytes (or the decompressed ones).
     pub record: Record,
 }
 
 /// One record of a batch that is being checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView {
-    /// Its index in the batch, from 0.
+    /// The record's index in the batch, from 0.
     pub index: u32,
-    /// Its time, as its producer wrote it.
+    /// The record's timestamp, as its producer wrote it.
     pub timestamp: Timestamp,
-    /// Whether it has a key; an empty one is one.
+    /// Whether the record has a key. An empty key counts.
     pub has_key: bool,
     /// Number of headers; they were checked.
     pub header_count: usize,
@@ -71,9 +71,9 @@ pub struct Records {
 /// Where the records of a batch come from.
 #[derive(Debug)]
 enum Source {
-    /// The batch is not packed.
+    /// The batch is not compressed.
     Plain(Bytes),
-    /// They are unpacked when they are read.
+    /// The records are decompressed as they are read.
     Packed(Unpacking<'static>),
 }
 
@@ -168,8 +168,8 @@ impl BatchBuf {
 }
 
 impl Records {
-    /// Moves to the first record at or after `offset`, or stops when about so many bytes were unpacked; returns whether
-    /// it is there. An error on the way is the next item.
+    /// Moves to the first record at or after `offset`, or stops when about `unpacked_bytes_max` were decompressed.
+    /// Returns whether it is there. An error on the way is the next item.
     pub fn seek(&mut self, offset: Offset, unpacked_bytes_max: usize) -> bool {
         let Self { walk, source, failed } = self;
         let until = source.unpacked_bytes().saturating_add(unpacked_bytes_max);
@@ -194,7 +194,7 @@ impl Records {
         false
     }
 
-    /// Memory that unpacking takes now, beside the packed batch.
+    /// The memory that decompression takes now, beside the compressed batch.
     pub fn unpacking_bytes(&self) -> usize {
         match &self.source {
             Source::Plain(_) => 0,
@@ -235,12 +235,12 @@ impl Iterator for Records {
     }
 }
 
-/// Records that are unpacked as a walk reaches them. Only the piece with the next record is in memory, and what was
+/// Records that are decompressed as a walk reaches them. Only the piece with the next record is in memory, and what was
 /// taken out of earlier pieces.
 #[derive(Debug)]
 pub(super) struct Unpacking<'a> {
     unpacker: Unpacker<'a>,
-    /// Unpacked bytes from the walk's position on.
+    /// The decompressed bytes from the walk's position on.
     piece: Bytes,
     has_more: bool,
     /// The size of the next piece.
@@ -248,7 +248,7 @@ pub(super) struct Unpacking<'a> {
 }
 
 impl<'a> Unpacking<'a> {
-    /// Of `packed`, which is in memory and has `packed_bytes`.
+    /// Begins to decompress `packed`, which is in memory and has `packed_bytes`.
     pub(super) fn new(
         codec: Codec,
         packed_bytes: usize,
@@ -260,7 +260,7 @@ impl<'a> Unpacking<'a> {
         Ok(Self { unpacker, piece: Bytes::new(), has_more: true, room_bytes })
     }
 
-    /// Unpacks until the next record of the walk is complete; after the last record, until it is known whether any
+    /// Decompresses until the next record of the walk is complete; after the last record, until it is known whether any
     /// bytes follow. Returns the bytes in which the walk continues.
     pub(super) fn load_next(&mut self, walk: &mut Walk) -> Result<&Bytes, CompressionError> {
         let left = &self.piece[walk.position..];
@@ -297,7 +297,7 @@ pub(super) struct Parts {
     size_bytes: usize,
 }
 
-/// The walk over unpacked records. It holds positions only, so that the same walk serves owned and borrowed bytes.
+/// The walk over decompressed records. It holds only positions, so that it serves both owned and borrowed bytes.
 #[derive(Clone, Debug)]
 pub(super) struct Walk {
     header: BatchHeader,
@@ -307,8 +307,7 @@ pub(super) struct Walk {
     /// The smallest offset delta that the next record may have: offsets rise.
     least_delta: u32,
     ended: bool,
-    /// Only the batches of clients have a limit. The broker adds headers to records, and must read all that it has
-    /// stored.
+    /// The limit of headers, only for clients' batches. The broker adds headers, and must read all that it has stored.
     headers_max: usize,
 }
 

@@ -14,7 +14,7 @@ use super::header::{COMPRESSION_BITS, DELETE_HORIZON_BIT, LOST_BIT, TRANSACTIONA
 use super::records::{Parts, Walk};
 use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, RecordsError};
 
-/// The records of a stored batch, unpacked, without a copy where they are not packed.
+/// The decompressed records of a stored batch. Uncompressed records are not copied.
 pub(crate) struct UnpackedBatch<'a> {
     header: BatchHeader,
     bytes: Cow<'a, [u8]>,
@@ -26,12 +26,12 @@ pub(crate) struct StoredRecord<'a> {
     pub(crate) offset: Offset,
     pub(crate) timestamp: Timestamp,
     pub(crate) key: Option<&'a [u8]>,
-    /// Whether it has no value.
+    /// Whether the record has no value.
     pub(crate) is_tombstone: bool,
 }
 
 impl<'a> UnpackedBatch<'a> {
-    /// Unpacks a batch, bounded by `limits::BATCH_BYTES_MAX`.
+    /// Decompresses a batch, bounded by `limits::BATCH_BYTES_MAX`.
     pub(crate) fn of(batch: &'a Batch) -> Result<Self, RecordsError> {
         let packed = &batch.bytes()[HEADER_BYTES..];
         let bytes = match Codec::of(batch.header().compression()) {
@@ -56,8 +56,8 @@ impl<'a> UnpackedBatch<'a> {
         })
     }
 
-    /// The batch with those records alone whose entry in `kept` is true, packed as it was. With a delete horizon, times
-    /// count from that, and stay the same.
+    /// Returns the batch with only the records whose entry in `kept` is true, compressed as before. With a delete
+    /// horizon, times count from that, and stay the same.
     pub(crate) fn retain(&self, kept: &[bool], delete_horizon: Option<Timestamp>) -> Result<Batch, RecordsError> {
         let mut bytes = BytesMut::with_capacity(HEADER_BYTES + self.bytes.len());
         bytes.put_bytes(0, HEADER_BYTES);
@@ -106,8 +106,8 @@ pub(crate) fn emptied(of: &BatchHeader) -> Batch {
 }
 
 impl Batch {
-    /// If it has no records, and holds `from` after its first offset: a batch that covers only the offsets from there
-    /// on.
+    /// Returns a batch that covers only the offsets from `from` on, if this batch has no records and holds `from` after
+    /// its first offset.
     pub fn cover_from(&self, from: Offset) -> Option<Self> {
         let header = self.header();
         let skipped = u32::try_from(from.0.checked_sub(header.base_offset.0)?).ok()?;

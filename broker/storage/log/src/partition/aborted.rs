@@ -25,9 +25,9 @@ const OPEN_BYTES: usize = 8 + 2 + 8;
 /// The aborted transactions whose markers lie in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AbortedIndex {
-    /// In the order of their markers.
+    /// The entries, in the order of their markers.
     entries: Vec<Entry>,
-    /// What is open at the end.
+    /// The transactions that are open at the end.
     open: OpenSet,
     /// All batches before this are noted.
     end: BatchBoundary,
@@ -56,9 +56,9 @@ struct Entry {
 
 /// Aborted transactions of a range of offsets.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct AbortedInRange {
     pub(super) aborted: Vec<AbortedTransaction>,
-    /// Those whose markers are lost.
+    /// The transactions whose markers are lost.
     pub(super) lost: Vec<AbortedTransaction>,
 }
 
@@ -101,7 +101,7 @@ impl AbortedIndex {
         self.end
     }
 
-    /// What is open at the end.
+    /// The transactions that are open at the end.
     pub(super) fn open(&self) -> &OpenSet {
         &self.open
     }
@@ -147,7 +147,7 @@ impl AbortedIndex {
 
     /// Adds the transactions with offsets from `from` on and below `to`; true if nothing after the segment, which ends
     /// at `segment_end`, can be among them.
-    pub(super) fn gather(&self, from: Offset, to: Offset, segment_end: Offset, found: &mut Found) -> bool {
+    pub(super) fn gather(&self, from: Offset, to: Offset, segment_end: Offset, found: &mut AbortedInRange) -> bool {
         let first = self.entries.partition_point(|entry| entry.aborted.last_offset < from);
         for entry in &self.entries[first..] {
             if entry.aborted.first_offset < to {
@@ -231,7 +231,7 @@ impl AbortedIndex {
     }
 }
 
-impl Found {
+impl AbortedInRange {
     pub(super) fn push(&mut self, aborted: AbortedTransaction, is_lost: bool) {
         self.aborted.push(aborted);
         if is_lost {
@@ -249,7 +249,7 @@ impl FromIterator<OpenTransaction> for OpenSet {
 }
 
 impl OpenSet {
-    /// First offset of the earliest one.
+    /// The first offset of the earliest open transaction.
     pub(super) fn first(&self) -> Option<Offset> {
         self.by_offset.first().map(|(offset, _)| *offset)
     }
@@ -259,7 +259,7 @@ impl OpenSet {
         self.by_producer.get(&id).map(|(_, first_offset)| *first_offset)
     }
 
-    /// Those that begin below `to`.
+    /// Returns the open transactions that begin below `to`.
     pub(super) fn below(&self, to: Offset) -> impl Iterator<Item = (Offset, ProducerId)> {
         self.by_offset.iter().copied().take_while(move |(first, _)| *first < to)
     }
@@ -373,7 +373,7 @@ mod tests {
             index.wrote_chunk();
             assert_eq!(read(&chunks), index);
         }
-        let mut found = Found::default();
+        let mut found = AbortedInRange::default();
         assert!(index.gather(Offset(0), Offset(6), Offset(6), &mut found));
         let aborted: Vec<_> =
             found.aborted.iter().map(|a| (a.producer_id.0, a.first_offset.0, a.last_offset.0)).collect();
@@ -426,7 +426,7 @@ mod tests {
         note_all(&mut index, &[data(1, 0, 0), data(2, 0, 1)]);
         index.skip_to(BatchBoundary { position: 500, offset: Offset(5) });
         note_all(&mut index, &[data(1, 1, 5), abort(2, 1, 6)]);
-        let mut found = Found::default();
+        let mut found = AbortedInRange::default();
         assert!(!index.gather(Offset(0), Offset(7), Offset(7), &mut found), "one is open");
         let lost = AbortedTransaction { first_offset: Offset(0), last_offset: Offset(4), producer_id: ProducerId(1) };
         assert_eq!((found.aborted[0], found.lost, found.aborted.len()), (lost, vec![lost], 2));

@@ -27,7 +27,7 @@ pub(super) struct Active {
     pub(super) file_bytes: u64,
     /// The bytes before this position were given to a sync or a write-back.
     pub(super) written_back: u64,
-    /// None while it is empty.
+    /// The time of the first append, or `None` while the segment is empty.
     pub(super) first_append: Option<Timestamp>,
     /// The CRC of its first batch.
     pub(super) first_crc: Option<u32>,
@@ -105,7 +105,7 @@ impl Active {
         Ok(true)
     }
 
-    /// None while it is empty.
+    /// Returns the times of the first and the last append, or `None` while the segment is empty.
     pub(super) fn span(&self) -> Option<AppendSpan> {
         self.first_append.map(|first| AppendSpan { first, last: self.last_append })
     }
@@ -134,7 +134,7 @@ impl Active {
         state.sync_segment(&self.segment)
     }
 
-    /// From where to where zeros should be written now.
+    /// Returns the range of the file that should be filled with zeros now.
     fn room_wanted(&self, segment_bytes: u64) -> Option<(u64, u64)> {
         if self.is_ahead_off || self.last_group_bytes == 0 || self.last_group_bytes > AHEAD_GROUP_BYTES_MAX {
             return None;

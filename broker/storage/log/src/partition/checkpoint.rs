@@ -23,7 +23,7 @@ pub(super) const CHECKPOINT: &str = "checkpoint";
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVCP");
 const VERSION: u16 = 1;
-/// The roll tag of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such
+/// The roll tag of a log with unsynced rolls. It is a version and no flag, because older releases must not recover such
 /// a log.
 const ROLL_TAG_VERSION: u16 = 2;
 const SLOT_BYTES: usize = 512;
@@ -31,15 +31,15 @@ const SLOT_BYTES: usize = 512;
 const SLOT_STRIDE_BYTES: u64 = 4096;
 const FILE_BYTES: u64 = SLOT_STRIDE_BYTES + SLOT_BYTES as u64;
 const CRC_AT: usize = SLOT_BYTES - 4;
-/// Zeros here, as an older program left them, are a log that was never compacted.
+/// Zeros here, as an older release left them, are a log that was never compacted.
 const COMPACTION_AT: usize = CRC_AT - 16;
-/// Zeros here were left by an older program: the log's partition is not known.
+/// Zeros here were left by an older release: the log's partition is not known.
 const IDENTITY_AT: usize = COMPACTION_AT - LogIdentity::BYTES - 4;
-/// Three offsets, each plus one. Zeros here were left by an older program: they are not known. Where that wrote more
+/// Three offsets, each plus one. Zeros here were left by an older release: they are not known. Where that wrote more
 /// epochs than [`EPOCHS_BEFORE_OFFSETS`], these are here.
 const OFFSETS_AT: usize = IDENTITY_AT - 3 * 8;
 const EPOCHS_BEFORE_OFFSETS: usize = 30;
-/// A [`Removal`], whose end is stored plus one. An older program ignores it, and leaves zeros here or more epochs.
+/// A [`Removal`], whose end is stored plus one. An older release ignores it, and leaves zeros here or more epochs.
 const REMOVAL_AT: usize = OFFSETS_AT - 3 * 8;
 const EPOCHS_BEFORE_REMOVAL: usize = 28;
 const NO_BATCH: u32 = 0;
@@ -51,18 +51,18 @@ const SNAPSHOT_EMPTY: u16 = 4;
 /// Where the producers' state up to an offset is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SnapshotAt {
-    /// Nowhere.
+    /// No snapshot is known.
     Unknown,
     /// Nothing was remembered at that offset, so no file was written.
     Empty(Offset),
-    /// In the snapshot file of that offset.
+    /// The state is in the snapshot file of that offset.
     File(Offset),
 }
 
 /// The content of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
-    /// All below is synced.
+    /// The offset below which everything is synced.
     pub(super) recovery_point: Offset,
     /// First readable offset.
     pub(super) log_start: Offset,
@@ -387,7 +387,7 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
     Ok(Some((sequence, checkpoint)))
 }
 
-/// Reads the next of the offsets; none if it is not known, or if an older program wrote so many epochs that they lie
+/// Reads the next offset. Returns `None` if it is not known, or if an older release wrote so many epochs that they lie
 /// here.
 fn take_offset(offset_bytes: &mut &[u8], epoch_count: usize) -> Option<Offset> {
     let offset = offset_bytes.get_u64().checked_sub(1)?;
@@ -442,7 +442,7 @@ mod tests {
         for epochs in [0, 1, i32::try_from(EPOCHS_MAX).expect("a few")] {
             assert_eq!(read(encode(&checkpoint(epochs), 1)), checkpoint(epochs));
         }
-        // An older program kept more.
+        // An older release kept more.
         for epochs in [29, 30] {
             assert_eq!(read(encode(&checkpoint(epochs), 1)), Checkpoint { removal: None, ..checkpoint(epochs) });
         }

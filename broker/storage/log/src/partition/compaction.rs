@@ -39,7 +39,7 @@ const KEY_SEARCH_BYTES: usize = 1 << 20;
 /// Settings of a log that is compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionOptions {
-    /// Most memory that a pass takes for the keys it knows; about 30 bytes each. What does not fit is left to the next.
+    /// The limit of a pass's memory for keys, at about 30 bytes each. What does not fit is left to the next pass.
     pub memory_bytes: usize,
     /// A pass is due when the dirty part of what may be cleaned is more than this, from 0 to 1.
     pub min_cleanable_dirty_ratio: f64,
@@ -64,7 +64,7 @@ pub struct CompactionPlan {
     /// First offsets of the batches that a repeat is recognised by, rising.
     pub(super) remembered: Vec<Offset>,
     pub(super) accepts_loss: bool,
-    /// From here on tombstones and markers stay.
+    /// The offset from which tombstones and markers are kept.
     pub(super) deletions_kept_from: Offset,
     pub(super) _permit: Permit,
 }
@@ -81,15 +81,15 @@ pub struct Compacted {
 pub struct CompactionPass {
     /// Bytes of the segments that were read, before the pass.
     pub before_bytes: u64,
-    /// The same after.
+    /// The bytes of these segments after the pass.
     pub after_bytes: u64,
-    /// Records in them before the pass.
+    /// The records in these segments before the pass.
     pub before_records: u64,
-    /// The same after.
+    /// The records in these segments after the pass.
     pub after_records: u64,
     /// Offsets whose damaged records were given up ([`CompactionPlan::accept_loss`]), ascending.
     pub lost: Vec<Damage>,
-    /// All below it is clean.
+    /// The offset below which the log is clean.
     pub next_dirty: Offset,
     /// False if another pass is needed now, since not all keys fitted into the memory.
     pub is_done: bool,
@@ -105,7 +105,7 @@ pub enum CompactionError {
     /// log start is moved past the damage, or the loss is accepted ([`CompactionPlan::accept_loss`]).
     #[error("offsets {} to {} are damaged", .0.from, .0.to)]
     Damaged(Damage),
-    /// The caller has stopped it.
+    /// The caller has stopped the pass.
     #[error("stopped")]
     Cancelled,
 }
@@ -134,26 +134,26 @@ pub struct CompactionState {
 /// A stretch that is not compacted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uncompacted {
-    /// Its first offset.
+    /// The first offset that is not compacted.
     pub from: Offset,
-    /// The offset after its last.
+    /// The offset after the range.
     pub to: Offset,
-    /// Why it is not.
+    /// Why the range is not compacted.
     pub reason: UncompactedReason,
 }
 
 /// Why a stretch is not compacted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UncompactedReason {
-    /// The next pass takes it.
+    /// The next pass takes the range.
     Due,
     /// Too little of the log is dirty (`min_cleanable_dirty_ratio`).
     Ratio,
-    /// It is too young (`min_compaction_lag_ms`), or comes after what is.
+    /// The range is too young (`min_compaction_lag_ms`), or follows one that is.
     Lag,
-    /// It reaches to or beyond the last stable offset.
+    /// The range reaches to or beyond the last stable offset.
     Bound,
-    /// It is in the segment that is written to.
+    /// The range is in the active segment.
     Active,
 }
 

@@ -9,7 +9,7 @@ use super::reader::LogReader;
 use super::types::Damage;
 use crate::batch::{Batch, cover};
 
-/// Most epochs that are kept; what lies before the oldest one is read from the log.
+/// The maximum number of epochs that are kept. What lies before the oldest one is read from the log.
 pub(super) const EPOCHS_MAX: usize = 28;
 
 /// The first offset that was written under an epoch.
@@ -62,7 +62,7 @@ impl Epochs {
         // An epoch under which nothing was written leaves no trace.
         starts.retain(|start| start.offset < offset);
         starts.push(EpochStart { epoch, offset });
-        // An older program kept more.
+        // An older release kept more.
         starts.drain(..starts.len().saturating_sub(EPOCHS_MAX));
         true
     }

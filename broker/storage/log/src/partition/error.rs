@@ -53,7 +53,7 @@ pub enum AppendError {
     #[error("producer {producer_id} has a transaction open since offset {first_offset}")]
     TransactionOpen {
         producer_id: ProducerId,
-        /// Where its transaction begins.
+        /// The first offset of the producer's open transaction.
         first_offset: Offset,
     },
     /// The marker's epoch has ended its transaction the other way.
@@ -124,18 +124,18 @@ impl From<Arc<StorageError>> for OpenError {
 
 #[derive(Debug, Error, Serialize, Deserialize)]
 pub enum ReadError {
-    /// Below the log start.
+    /// The offset is below the log start.
     #[error("offset {requested} is below the log start {log_start}")]
     BelowStart {
         requested: Offset,
         /// The first readable offset.
         log_start: Offset,
     },
-    /// Beyond the bound.
+    /// The offset is beyond the bound of the read.
     #[error("offset {requested} is beyond the end {end}")]
     BeyondEnd {
         requested: Offset,
-        /// The bound.
+        /// The bound of the read.
         end: Offset,
     },
     #[error(transparent)]

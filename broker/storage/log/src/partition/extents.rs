@@ -28,7 +28,7 @@ pub struct SegmentExtent {
     /// The offset after the last.
     pub end: Offset,
     pub bytes: u64,
-    /// Its age counts from this time.
+    /// The time from which the segment's age counts.
     pub newest: Timestamp,
 }
 

@@ -46,7 +46,7 @@ impl fmt::Display for LogIdentity {
 }
 
 impl LogIdentity {
-    /// Bytes that it takes in a file.
+    /// The size of an identity in a file.
     pub(super) const BYTES: usize = 16 + 4;
 
     pub(super) fn put(identity: Option<Self>, bytes: &mut Vec<u8>) {
@@ -59,7 +59,7 @@ impl LogIdentity {
         }
     }
 
-    /// Reads it from the front of `bytes`; none if an older program left zeros.
+    /// Reads it from the front of `bytes`; none if an older release left zeros.
     pub(super) fn take(bytes: &mut &[u8]) -> Option<Self> {
         let topic = Uuid::from_u128(bytes.get_u128());
         let partition = PartitionIndex(bytes.get_u32());
@@ -104,7 +104,7 @@ pub(super) fn first_crc(file: &dyn File) -> io::Result<Option<u32>> {
 }
 
 /// Compares the partition that the directory's files name with the one that is to be opened. Returns the segments
-/// without a name, which an older program wrote. Changes nothing.
+/// without a name, which an older release wrote. Changes nothing.
 pub(super) fn check(
     state: &State,
     listing: &Listing,
@@ -143,7 +143,7 @@ pub(super) fn check(
 enum FirstBatch {
     Same,
     Other,
-    /// It is damaged or missing, which proves nothing.
+    /// The first batch is damaged or missing, which proves nothing.
     Unknown,
 }
 
@@ -155,7 +155,7 @@ fn compare_first_crc(file: &dyn File, expected: u32) -> io::Result<FirstBatch> {
     Ok(if is_other { FirstBatch::Other } else { FirstBatch::Unknown })
 }
 
-/// Writes the origin in front of the index of a sealed segment that an older program wrote. An index can be built
+/// Writes the origin in front of the index of a sealed segment that an older release wrote. An index can be built
 /// again, so it is no error if it is missing or cannot be written.
 pub(super) fn record(state: &State, segment: &Segment) {
     if let Err(error) = write_origin(state, segment) {

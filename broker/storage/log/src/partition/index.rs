@@ -56,7 +56,7 @@ pub(super) struct Index {
     written: usize,
     /// Bytes of the file's valid chunks.
     file_bytes: u64,
-    /// From the file's last chunk.
+    /// The times of the first and the last append, from the file's last chunk.
     span: Option<AppendSpan>,
     /// The transactions in the file; none where it has no chunk for them.
     aborted: Option<AbortedIndex>,
@@ -108,7 +108,7 @@ impl Index {
         }
     }
 
-    /// As [`note`](Self::note), for a batch that this process has just written.
+    /// Like [`note`](Self::note), for a batch that this process has just written.
     pub(super) fn note_written(&mut self, position: u64, header: &BatchHeader, interval_bytes: u64, now: Timestamp) {
         self.note(position, header, interval_bytes);
         let last = self.stretches.last_mut().expect("it has the batch");

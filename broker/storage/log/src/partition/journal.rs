@@ -36,13 +36,13 @@ pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 const NEW_FILE: &str = "journal.new";
 /// The file grows by zeros, so that most syncs carry no metadata. This is the smallest step.
 const GROWTH_BYTES_MIN: u64 = 16 << 10;
-/// Most pieces of zeros in one step. The round that grows the file waits for them.
+/// The maximum number of pieces of zeros in one step. The round that grows the file waits for them.
 const GROWTH_PIECES_MAX: u64 = 64;
 /// A piece of zeros is as large as the round that grows the file, within these bounds. Larger pieces would save little,
 /// and would slow the small rounds of later generations, which use the same bytes.
 const PIECE_BYTES_MIN: u64 = 4 << 10;
 const PIECE_BYTES_MAX: u64 = 16 << 10;
-/// Most zeros of one sync while the file is erased. All other syncs of the disk wait behind them.
+/// The limit of zeros for one sync while the file is erased. All other syncs of the disk wait behind them.
 const ERASE_STEP_BYTES: u64 = 256 << 10;
 
 /// What a journal needs of the program around it.
@@ -64,7 +64,7 @@ pub struct Journal {
     path: PathBuf,
     bytes_max: u64,
     host: Box<dyn JournalHost>,
-    /// False while it is full, failed or being emptied.
+    /// False while the journal is full, failed or being emptied.
     is_ready: AtomicBool,
     writer: Mutex<Writer>,
     /// The logs that may have a file of waiting entries.
@@ -84,7 +84,7 @@ struct Writer {
     /// The logs that may have entries.
     logs: Vec<Arc<State>>,
     is_format_raised: bool,
-    /// Whether it takes no entries until it is emptied.
+    /// Whether the journal takes no entries until it is emptied.
     is_full: bool,
     failure: Option<Arc<StorageError>>,
 }
@@ -183,7 +183,7 @@ impl Journal {
         let mut writer = self.writer.lock();
         assert!(writer.logs.is_empty(), "the logs are closed before the journal");
         writer.is_format_raised = false;
-        // The format stays while entries wait: an older program would open their log without them.
+        // The format stays while entries wait: an older release would open their log without them.
         Ok(writer.file.take().is_some() && self.waiting.lock().is_empty())
     }
 
@@ -195,7 +195,7 @@ impl Journal {
         recovery::remove(&*self.storage, &self.path)
     }
 
-    /// As [`empty`](Self::empty), if this log may have entries.
+    /// Like [`empty`](Self::empty), but only if the journal may have entries of this log.
     pub(super) fn release(&self, log: &Arc<State>) -> Result<(), Arc<StorageError>> {
         self.empty_if(&|writer| writer.logs.iter().any(|other| Arc::ptr_eq(other, log)))
     }
@@ -332,7 +332,7 @@ impl Journal {
         Ok(self.begin_generation(writer, contents.valid_slot)?)
     }
 
-    /// Never zero, which unused bytes are.
+    /// Returns a random generation. It is never zero, because unused bytes are.
     fn new_generation(&self) -> u64 {
         self.host.random().max(1)
     }

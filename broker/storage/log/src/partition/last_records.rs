@@ -21,7 +21,7 @@ const WINDOW_BYTES: usize = 64 << 10;
 
 /// Recognises the batches of aborted transactions. Callers pass batches in the order of the log.
 pub struct AbortedBatches<'a> {
-    /// In the order of their first offsets.
+    /// The transactions that have not begun yet, in the order of their first offsets.
     next: Peekable<std::slice::Iter<'a, AbortedTransaction>>,
     /// The last transaction that each producer began: it has one at a time. If markers were lost, the longer one.
     begun: HashMap<ProducerId, AbortedTransaction>,

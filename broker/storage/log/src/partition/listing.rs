@@ -15,14 +15,14 @@ pub(super) enum Kind {
     /// A segment that a compaction writes.
     Cleaned,
     CleanedIndex,
-    /// Its index once it counts, until it has its name.
+    /// The index of a cleaned segment, from the commit of the swap until it has its final name.
     SwapIndex,
 }
 
-/// After the name of a file that is being written, before it gets its name.
+/// The suffix of a file that is being written, before it gets its final name.
 pub(super) const UNFINISHED: &str = "new";
 
-/// Before the digits of the offset that the segment in a swap file ends at: `<20 digits>.swap-<20 digits>`.
+/// The prefix of the end offset in the name of a swap file: `<20 digits>.swap-<20 digits>`.
 const SWAP: &str = "swap-";
 
 /// A cleaned segment that counts and has not its name yet. It replaces all segments that begin in its range.
@@ -110,7 +110,7 @@ impl Swap {
         dir.join(format!("{:020}.{SWAP}{:020}", self.base.0, self.next.0))
     }
 
-    /// Whether it replaces the segment that begins there.
+    /// Whether the swap replaces the segment that begins at `base`.
     pub(super) fn replaces(self, base: Offset) -> bool {
         self.base <= base && base < self.next
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
 
-use super::aborted::Found;
+use super::aborted::AbortedInRange;
 use super::error::ReadError;
 use super::recovery;
 use super::segment::{Segment, index_holding};
@@ -302,7 +302,7 @@ impl LogReader {
         }
     }
 
-    /// About where the bytes end that a read needs of a segment, whose walk is at a boundary that the index has
+    /// Estimates where the bytes end that a read needs of a segment, whose walk is at a boundary that the index has
     /// returned. The last wanted batch may reach further.
     fn wanted_end(&self, segment: &Segment, walk: &Walk, gathering: &Gathering) -> u64 {
         // All batches of a stretch begin within this distance from its start.
@@ -421,8 +421,8 @@ pub(super) fn aborted_in(
     segments: &[Arc<Segment>],
     from: Offset,
     to: Offset,
-) -> Result<Found, StorageError> {
-    let mut found = Found::default();
+) -> Result<AbortedInRange, StorageError> {
+    let mut found = AbortedInRange::default();
     if from >= to {
         return Ok(found);
     }

@@ -30,14 +30,14 @@ use crate::producers::Producers;
 use crate::{Storage, StorageError};
 
 /// What the writer continues with.
-pub(super) struct Found {
+pub(super) struct RecoveredLog {
     pub(super) active: Active,
     pub(super) producers: Producers,
     pub(super) checkpoint: CheckpointFile,
     pub(super) snapshot: SnapshotAt,
     pub(super) snapshot_files: Vec<Offset>,
     pub(super) unsettled_rolls: Vec<UnsettledRoll>,
-    /// The last one that was noted; the log end where an older program noted none, since it had no replicas.
+    /// The last high watermark that was noted, or the log end for an older release without replicas, which noted none.
     pub(super) high_watermark: Offset,
     /// Where records were known to be lost.
     pub(super) damaged_from: Option<Offset>,
@@ -61,14 +61,14 @@ pub(super) fn open(
     state: &Arc<State>,
     now: Timestamp,
     trust_clean_marker: bool,
-) -> Result<(Found, Recovery), OpenError> {
+) -> Result<(RecoveredLog, Recovery), OpenError> {
     let listing = list_or_create(state)?;
     let (mut file, checkpoint) = CheckpointFile::open(state, listing.has_checkpoint)?;
     if let Some(checkpoint) = &checkpoint {
         state.with_compaction(|progress| {
             progress.first_dirty = checkpoint.first_dirty;
             progress.latest_horizon = checkpoint.latest_horizon;
-            // An older program did not note it, and removed nothing beyond what is compacted.
+            // An older release did not note it, and removed nothing beyond what is compacted.
             progress.dropped_end = checkpoint.dropped_end.unwrap_or(checkpoint.first_dirty);
             progress.removal = checkpoint.removal;
         });
@@ -116,8 +116,8 @@ fn list_or_create(state: &State) -> Result<Listing, StorageError> {
 }
 
 /// A log without a file: the first write creates them, so that an idle partition costs nothing.
-fn fresh(state: &Arc<State>, checkpoint: CheckpointFile, now: Timestamp) -> Found {
-    Found {
+fn fresh(state: &Arc<State>, checkpoint: CheckpointFile, now: Timestamp) -> RecoveredLog {
+    RecoveredLog {
         active: begin(state, Offset(0), now),
         producers: Producers::default(),
         checkpoint,
@@ -180,7 +180,7 @@ impl Opening<'_> {
     }
 
     /// Opens without a scan where both clean marks allow it, and recovers otherwise.
-    fn open(&mut self, mut file: CheckpointFile, trust_clean_marker: bool) -> Result<Found, OpenError> {
+    fn open(&mut self, mut file: CheckpointFile, trust_clean_marker: bool) -> Result<RecoveredLog, OpenError> {
         if let Some(checkpoint) = self.checkpoint.clone().filter(|checkpoint| trust_clean_marker && checkpoint.clean)
             && let Some((active, producers)) = self.open_clean(&checkpoint)?
         {
@@ -192,7 +192,7 @@ impl Opening<'_> {
                 file.note(&*self.state.storage, &Checkpoint { identity, first_crc, ..checkpoint })?;
                 file.close();
             }
-            return Ok(Found {
+            return Ok(RecoveredLog {
                 active,
                 producers,
                 checkpoint: file,
@@ -210,7 +210,7 @@ impl Opening<'_> {
         Ok(found)
     }
 
-    /// Whether the checkpoint is from an older program, which did not write the partition.
+    /// Whether the checkpoint is from an older release, which did not write the partition.
     fn is_identity_new(&self) -> bool {
         self.state.identity.is_some() && self.checkpoint.as_ref().is_some_and(|noted| noted.identity.is_none())
     }
@@ -250,7 +250,7 @@ impl Opening<'_> {
         Ok(Some((active, producers)))
     }
 
-    fn recover(&mut self, mut file: CheckpointFile) -> Result<Found, OpenError> {
+    fn recover(&mut self, mut file: CheckpointFile) -> Result<RecoveredLog, OpenError> {
         let log_start = self.log_start();
         let (producers_from, producers, snapshot) = self.newest_snapshot()?;
         let recovery_point = self.recovery_point(if producers.is_some() { producers_from } else { None });
@@ -306,7 +306,7 @@ impl Opening<'_> {
         end_least: Offset,
         replay: Replay,
         snapshot: SnapshotAt,
-    ) -> Result<Found, OpenError> {
+    ) -> Result<RecoveredLog, OpenError> {
         let log_start = self.state.log_start();
         let noted = self.checkpoint.as_ref();
         self.recovery.damage.retain(|damage| damage.to > log_start);
@@ -344,7 +344,7 @@ impl Opening<'_> {
         let mut active = Active::new(segment, end, first_append, last_append);
         active.first_crc = first_crc;
         active.file_bytes += tail.zero_bytes;
-        let mut found = Found {
+        let mut found = RecoveredLog {
             active,
             producers: replay.producers,
             checkpoint: file,

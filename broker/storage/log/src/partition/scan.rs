@@ -21,7 +21,7 @@ use crate::{Batch, DiskStorage, File, HEADER_BYTES, Storage};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentFile {
     pub path: PathBuf,
-    /// Its first offset, by its name; none if the name has none.
+    /// The segment's first offset, if the file's name has one.
     pub base_offset: Option<Offset>,
     /// The first offset of the next segment; none if it is the newest, and so may end in zeros written ahead.
     pub end: Option<Offset>,
@@ -32,16 +32,16 @@ pub struct SegmentFile {
 pub enum Stretch {
     /// A batch of the log.
     Batch {
-        /// Where it lies.
+        /// The batch's position in the file.
         position: u64,
         /// The batch; its CRC is right, its records are not checked.
         batch: Batch,
     },
     /// Bytes that are no batch of the log, or offsets that are not there.
     Damage {
-        /// Where it begins.
+        /// The position at which the damage begins.
         position: u64,
-        /// How long it is; nothing where only offsets are missing.
+        /// The length of the damage, which is 0 where only offsets are missing.
         size_bytes: u64,
         /// First offset lost; none if it is not known.
         from: Option<Offset>,
@@ -52,9 +52,9 @@ pub enum Stretch {
     },
     /// Zeros up to the end of the file, after all offsets that are known to be in it.
     Zeros {
-        /// Where they begin.
+        /// The position at which the zeros begin.
         position: u64,
-        /// How many there are.
+        /// The number of zeros.
         size_bytes: u64,
     },
 }
@@ -150,7 +150,7 @@ impl SegmentScan {
         Ok(walk.next_contiguous(|epoch| known.is_none_or(|known| known == epoch))?.is_some())
     }
 
-    /// What the walk went over.
+    /// Describes the damage that the walk has skipped.
     fn damage(&mut self, from: BatchBoundary) -> io::Result<Stretch> {
         self.is_over = self.walk.is_stranded();
         let is_lost = std::mem::take(&mut self.is_lost);

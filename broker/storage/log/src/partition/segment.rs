@@ -41,11 +41,11 @@ pub(super) struct Segment {
     hold: AtomicU8,
 }
 
-/// Its files have its names: they may be closed, and opened when they are needed.
+/// The segment's files have their final names. They may be closed, and opened when they are needed.
 const FREE: u8 = 0;
-/// Its files are about to get its names, or are not synced: they stay open.
+/// The segment's files are about to get their final names, or are not synced. They stay open.
 const PINNED: u8 = 1;
-/// Its names are another segment's: what is open is read on, and nothing is opened any more.
+/// The segment's file names now belong to another segment. Open files are still read, but none is opened any more.
 const REPLACED: u8 = 2;
 
 /// How far a segment reaches.
@@ -53,14 +53,14 @@ const REPLACED: u8 = 2;
 pub(super) struct Extent {
     /// Valid bytes; none until the length of a sealed file was read.
     pub(super) bytes: Option<u64>,
-    /// The offset after its last.
+    /// The offset after the segment's last offset.
     pub(super) next_offset: Offset,
 }
 
 /// What retention needs to know of a sealed segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
-    /// None if no batch of it can be read.
+    /// The largest timestamp, or `None` if no batch of the segment can be read.
     pub(super) largest_timestamp: Option<Timestamp>,
     pub(super) last_append: Timestamp,
 }
@@ -114,13 +114,13 @@ impl Segment {
         self.hold.store(PINNED, Ordering::Release);
     }
 
-    /// Lets its files be closed again.
+    /// Lets the segment's files be closed again.
     pub(super) fn unpin(&self) {
         self.hold.store(FREE, Ordering::Release);
     }
 
-    /// Its names are about to be another segment's. Readers continue with the file that is open, or change to the newer
-    /// segments.
+    /// Marks the segment as replaced, before another segment takes its file names. Readers continue with the file that
+    /// is open, or change to the newer segments.
     pub(super) fn retire(&self) {
         let _opening = self.file.lock();
         self.hold.store(REPLACED, Ordering::Release);
@@ -430,7 +430,7 @@ impl Segment {
         opened.map_err(StorageError::at("open", &self.log_path))
     }
 
-    /// Whether its names are another segment's.
+    /// Whether the segment's file names now belong to another segment.
     pub(super) fn is_replaced(&self) -> bool {
         self.hold.load(Ordering::Acquire) == REPLACED
     }

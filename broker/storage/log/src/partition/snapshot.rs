@@ -37,7 +37,7 @@ pub struct LogSnapshot {
 }
 
 impl LogSnapshot {
-    /// That of a new log that begins at `start`.
+    /// Returns the snapshot of a new log that begins at `start`.
     pub fn empty(start: Offset) -> Self {
         Self { start, producers: Producers::default(), dropped_end: Offset(0) }
     }

@@ -19,9 +19,9 @@ use super::stable::Undecided;
 use super::types::{Damage, PlantedFaults};
 use crate::{EvictionCause, Storage, StorageError};
 
-/// Most sealed segments of a partition whose file and index stay open.
+/// The maximum number of a partition's sealed segments whose file and index stay open.
 pub(super) const OPEN_SEGMENTS_MAX: usize = 4;
-/// Most bytes between two entries of an index.
+/// The maximum distance between two entries of an index.
 const INDEX_INTERVAL_BYTES_MAX: u64 = 64 << 10;
 /// Fewest bytes between two entries of an index.
 const INDEX_INTERVAL_BYTES_MIN: u64 = 256;
@@ -32,7 +32,7 @@ const INDEX_INTERVALS_PER_SEGMENT: u64 = 16;
 pub(super) struct State {
     pub(super) storage: Arc<dyn Storage>,
     pub(super) dir: PathBuf,
-    /// The partition that the log belongs to; none only in tests that write as older programs did.
+    /// The partition that the log belongs to; none only in tests that write as older releases did.
     pub(super) identity: Option<LogIdentity>,
     pub(super) plants: PlantedFaults,
     /// Rising, the last one is active.
@@ -67,7 +67,7 @@ pub(super) struct State {
 pub(super) struct RecentAppends {
     /// Has the first offset of each append.
     pub(super) meter: RateMeter,
-    /// Of the last segment that was appended to.
+    /// The append times of the last segment that was appended to.
     pub(super) span: Option<AppendSpan>,
 }
 
@@ -251,12 +251,16 @@ impl State {
     /// Syncs a segment that is or was written to.
     pub(super) fn sync_segment(&self, segment: &Segment) -> Result<(), StorageError> {
         let file = segment.file(self)?;
-        self.sync_in_turn(segment.log_path(), || file.sync_data())
+        self.sync_exclusively(segment.log_path(), || file.sync_data())
     }
 
     /// Runs a sync that records depend on. The kernel reports a failure to only one of the threads that sync a file, so
-    /// they take turns, and all fail after the first failure.
-    pub(super) fn sync_in_turn(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> Result<(), StorageError> {
+    /// syncs run one at a time, and all fail after the first failure.
+    pub(super) fn sync_exclusively(
+        &self,
+        path: &Path,
+        sync: impl FnOnce() -> io::Result<()>,
+    ) -> Result<(), StorageError> {
         let mut has_failed = self.has_sync_failed.lock();
         let synced = if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { sync() };
         synced.map_err(StorageError::at("sync", path)).inspect_err(|error| *has_failed = !error.is_out_of_files())

@@ -96,8 +96,8 @@ impl Target {
     fn sync(&self, state: &State) -> Result<(), StorageError> {
         match self {
             Self::Records(..) if state.plants.skip_sync => Ok(()),
-            Self::Records(file, path) => state.sync_in_turn(path, || file.sync_data()),
-            Self::SegmentName => state.sync_in_turn(&state.dir, || state.storage.sync_dir(&state.dir)),
+            Self::Records(file, path) => state.sync_exclusively(path, || file.sync_data()),
+            Self::SegmentName => state.sync_exclusively(&state.dir, || state.storage.sync_dir(&state.dir)),
             Self::NewFile(file, path) => file.sync_data().map_err(StorageError::at("allocate", path)),
             Self::File(file, path) => file.sync_data().map_err(StorageError::at("sync", path)),
             Self::Name => state.storage.sync_dir(&state.dir).map_err(StorageError::at("sync", &state.dir)),

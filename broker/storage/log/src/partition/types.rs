@@ -17,12 +17,12 @@ pub struct LogOptions {
     pub segment_ms: i64,
     /// Remove oldest segments while all hold more; none is unbounded.
     pub retention_bytes: Option<u64>,
-    /// Remove segments whose last append is older, and whose largest timestamp is also older or in the future; none:
-    /// never.
+    /// Segments are removed if their last append is older than this, and their largest timestamp is also older or in
+    /// the future. `None` means never.
     pub retention_ms: Option<i64>,
     /// Forget a producer this long after its last append.
     pub producer_expiration_ms: i64,
-    /// Most idempotency keys that are remembered; the oldest go first.
+    /// The maximum number of idempotency keys that are remembered. The oldest go first.
     pub idempotency_keys_max: usize,
     /// The limit for all logs together on what they remember of producers and idempotency keys; it does not change
     /// either.
@@ -61,11 +61,11 @@ pub struct Marks {
 /// A transaction of which a partition holds records and not yet the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Whose it is.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
     /// The epoch of its batches.
     pub producer_epoch: ProducerEpoch,
-    /// Its first offset here.
+    /// The transaction's first offset in this partition.
     pub first_offset: Offset,
 }
 
@@ -73,11 +73,11 @@ pub struct OpenTransaction {
 /// its marker, and no others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AbortedTransaction {
-    /// Its first offset here.
+    /// The transaction's first offset in this partition.
     pub first_offset: Offset,
-    /// Its marker's offset.
+    /// The offset of the transaction's marker.
     pub last_offset: Offset,
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
 }
 
@@ -173,7 +173,7 @@ pub struct Append {
 pub struct AppendNumbers {
     /// The producer, or the id derived from an idempotency key.
     pub producer_id: ProducerId,
-    /// Its epoch; of a key, a part of the body's digest.
+    /// The producer's epoch. For an idempotency key, it is a part of the body's digest.
     pub producer_epoch: ProducerEpoch,
     /// The first record's sequence; of a key, the rest of that digest.
     pub base_sequence: Sequence,
@@ -184,14 +184,14 @@ pub struct AppendNumbers {
 /// The result of staging a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Appended {
-    /// It has its offset and will be written by the next [`PartitionLog::write`](crate::PartitionLog::write); the
-    /// stamped batch is for the tail cache.
+    /// The batch has its offset and will be written by the next [`PartitionLog::write`](crate::PartitionLog::write).
+    /// The stamped batch is for the tail cache.
     Stored(Batch),
-    /// It was stored before.
+    /// The batch was stored before.
     Duplicate {
-        /// Offset of its first record then.
+        /// The offset that the batch's first record got then.
         base_offset: Offset,
-        /// Its largest timestamp.
+        /// The batch's largest timestamp.
         timestamp: Timestamp,
     },
 }
@@ -221,9 +221,9 @@ impl ReadChunk {
 /// What a retention pass removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {
-    /// Segments removed.
+    /// The number of removed segments.
     pub segments: usize,
-    /// Bytes removed.
+    /// The number of removed bytes.
     pub bytes: u64,
 }
 
@@ -252,7 +252,7 @@ pub struct PlantedFaults {
     pub forget_aborted: bool,
     /// A producer's old epoch is as good as its newest.
     pub ignore_epoch: bool,
-    /// Write no partition into the files, as older programs did.
+    /// Write no partition into the files, as older releases did.
     pub is_nameless: bool,
     /// A batch of an old leader epoch is stored with the newest one.
     pub raise_epochs: bool,

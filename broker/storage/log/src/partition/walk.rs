@@ -19,7 +19,7 @@ use crate::{Batch, BatchHeader, File, HEADER_BYTES};
 
 /// Least bytes of one read of a file for a reader.
 pub(super) const WINDOW_BYTES_MIN: usize = 4 << 10;
-/// Most bytes of one read of a file for a reader, unless a batch is larger.
+/// The maximum size of one read of a file for a reader, unless a batch is larger.
 const WINDOW_BYTES_MAX: usize = 8 << 20;
 const MAGIC: u8 = 2;
 const MAGIC_AT: usize = 16;
@@ -98,7 +98,7 @@ impl Walk {
         self
     }
 
-    /// Reads so many bytes at a time from now on (more for a larger batch).
+    /// Reads `window_bytes` at a time from now on (more for a larger batch).
     pub(super) fn set_window_bytes(&mut self, window_bytes: usize) {
         self.window_bytes = window_bytes.max(HEADER_BYTES);
     }
@@ -179,7 +179,7 @@ impl Walk {
         Ok(Some(Step::Gap(Damage { from: expected, to: self.at.offset })))
     }
 
-    /// As [`next`](Self::next), but none at damage too: the search for its end can take long.
+    /// Like [`next`](Self::next), but also returns `None` at damage, because the search for its end can take long.
     pub(super) fn next_intact(&mut self) -> io::Result<Option<Batch>> {
         let BatchBoundary { position, offset: expected } = self.at;
         let found =
@@ -360,7 +360,7 @@ impl Walk {
         Ok(self.load(position, header.size_bytes)?.and_then(|start| self.window.batch_at(start).ok()))
     }
 
-    /// At least `need` bytes from `position` on; none if the file ends before.
+    /// Returns at least `need` bytes from `position` on, or `None` if the file ends before.
     fn bytes_at(&mut self, position: u64, need: usize) -> io::Result<Option<Bytes>> {
         Ok(self.load(position, need)?.map(|start| self.window.bytes().slice(start..)))
     }

@@ -74,7 +74,7 @@ pub struct PartitionLog {
     /// The journal, if it may have entries of this log.
     journal: Option<Arc<Journal>>,
     spares: Spares,
-    /// After an unsynced roll: keeps a file descriptor for the directory, which the next sync of records needs.
+    /// A file descriptor reserved after an unsynced roll, for the directory that the next sync of records must open.
     spare_for_names: Option<Arc<dyn File>>,
     /// The end at the last maintenance.
     maintained_end: Offset,

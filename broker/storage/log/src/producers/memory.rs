@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Sizes count in this unit, so that their squares fit.
 const UNIT_BYTES: usize = 128;
 
-/// The shared limit; clones are the same one.
+/// The shared memory limit. Clones refer to the same limit.
 #[derive(Clone, Debug)]
 pub struct ProducerMemory(Arc<Totals>);
 
@@ -31,14 +31,14 @@ pub(crate) struct LogMemory {
 /// Why a log forgets producers or keys before their time. It is printed with its remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionCause {
-    /// The log has its most keys.
+    /// The log has reached its limit of keys.
     KeysMax,
     /// The shared memory is full.
     Memory,
 }
 
 impl ProducerMemory {
-    /// At most `bytes_max`, besides the little that each log may always use.
+    /// Allows at most `bytes_max`, besides the little that each log may always use.
     pub fn new(bytes_max: usize) -> Self {
         let units_max = (bytes_max / UNIT_BYTES) as u64;
         Self(Arc::new(Totals { units_max, units: AtomicU64::new(0), squares: AtomicU64::new(0) }))
@@ -55,7 +55,7 @@ impl ProducerMemory {
 }
 
 impl Default for ProducerMemory {
-    /// Without a limit.
+    /// Sets no limit.
     fn default() -> Self {
         Self::new(usize::MAX)
     }

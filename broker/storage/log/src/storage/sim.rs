@@ -130,12 +130,12 @@ impl SimStorage {
         self.with_tree(self.0.tree.lock().copy())
     }
 
-    /// After so many more changes (writes, lengths, names, syncs) every change fails with EIO.
+    /// Makes every change (writes, lengths, names, syncs) fail with EIO after `changes` more.
     pub fn fail_after(&self, changes: u64) {
         self.0.state.lock().changes_left = Some(changes);
     }
 
-    /// As [`fail_after`](Self::fail_after), but only the writes, lengths and syncs of files below this folder count.
+    /// Like [`fail_after`](Self::fail_after), but only the writes, lengths and syncs of files below this folder count.
     /// The disk then stays as it is in the middle of that work, until the test cuts the power.
     pub fn fail_after_changes_in(&self, folder: impl Into<PathBuf>, changes: u64) {
         *self.0.countdown.lock() = Some((folder.into(), changes));
@@ -146,7 +146,7 @@ impl SimStorage {
         self.0.state.lock().changes_left == Some(0)
     }
 
-    /// Lets files grow by so many bytes in all; then a write stores what fits and fails with ENOSPC.
+    /// Lets files grow by `bytes` in all. After that, a write stores what fits and fails with ENOSPC.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.0.state.lock().free_bytes = Some(bytes);
     }

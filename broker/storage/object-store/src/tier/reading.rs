@@ -7,14 +7,14 @@ use levada_model::Offset;
 use levada_threads::boxed;
 
 use super::{MANIFEST_BYTES, Object, Tier, cache_key, downcast};
-use crate::cache::{Cache, Key, Part, Wanted};
+use crate::cache::{Cache, FileSection, Key, Wanted};
 use crate::error::StoreError;
 use crate::manifest::{Entry, Manifest, ending_above};
 use crate::object::{BLOCK_BYTES, Footer};
 
-/// So many blocks are loaded ahead of a reader. With 30 ms for a GET, that allows about 270 MB/s.
+/// The number of blocks that are loaded ahead of a reader. With 30 ms for a GET, that allows about 270 MB/s.
 const AHEAD_BLOCKS: usize = 8;
-/// Footers and pages are loaded for so many further blocks, because the GET of a block needs them.
+/// Footers and pages are loaded for this many further blocks, because the GET of a block needs them.
 const FOOTER_AHEAD_BLOCKS: usize = 2 * AHEAD_BLOCKS;
 
 /// The block with an offset, and the blocks of its object that follow it and were cached. Its reads do no I/O, and
@@ -40,7 +40,7 @@ impl Tier {
         let object = self.load_object(entry).await?;
         let cache = self.store.cache();
         let block = object.footer.block_at(from);
-        cache.note_read(cache_key(&object.entry, Part::Footer));
+        cache.note_read(cache_key(&object.entry, FileSection::Footer));
         let key = object.block_key(block);
         let bytes = object.block_bytes(block);
         cache.start(Wanted { key, bytes, get: &|| self.block_get(&object, block) });
@@ -63,7 +63,7 @@ impl Tier {
             if passed >= AHEAD_BLOCKS + FOOTER_AHEAD_BLOCKS {
                 return None;
             }
-            let key = cache_key(page, Part::Manifest);
+            let key = cache_key(page, FileSection::Manifest);
             cache.start(Wanted { key, bytes: MANIFEST_BYTES, get: &|| self.manifest_get(&page.name) });
             let page: Arc<Manifest> = downcast(cache.peek(key)?);
             passed = self.prefetch_objects(ending_above(&page.objects, object.entry.end), passed)?;
@@ -75,7 +75,7 @@ impl Tier {
     fn prefetch_objects(&self, entries: &[Entry], mut passed: usize) -> Option<usize> {
         let cache = self.store.cache();
         for entry in entries {
-            let key = cache_key(entry, Part::Footer);
+            let key = cache_key(entry, FileSection::Footer);
             let bytes = entry.footer_bytes as usize;
             if passed >= AHEAD_BLOCKS + FOOTER_AHEAD_BLOCKS
                 || !cache.prefetch(Wanted { key, bytes, get: &|| self.footer_get(entry) })
@@ -92,7 +92,7 @@ impl Tier {
         Some(passed)
     }
 
-    /// As [`prefetch_objects`](Self::prefetch_objects), for the blocks of one object from `first` on.
+    /// Like [`prefetch_objects`](Self::prefetch_objects), for the blocks of one object from `first` on.
     fn prefetch_blocks(&self, object: &Object, first: usize, passed: usize) -> Option<usize> {
         let blocks = first..object.footer.blocks.len();
         for block in blocks.clone().take(AHEAD_BLOCKS.saturating_sub(passed)) {
@@ -105,13 +105,13 @@ impl Tier {
 }
 
 impl ColdBatches {
-    /// As [`LogReader::read`](levada_log::LogReader::read): whole batches below `bound`, at least one, else at most
-    /// `max_bytes`. Where all loaded batches are without records, the chunk has none, and only advances.
+    /// Like [`LogReader::read`](levada_log::LogReader::read), returns whole batches below `bound`: at least one, and
+    /// otherwise at most `max_bytes`. If all loaded batches are without records, the chunk has none, and only advances.
     pub fn read(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         self.gather(max_bytes, bound, |header| header.record_count > 0)
     }
 
-    /// As [`read`](Self::read), with the aborted transactions of what was read.
+    /// Like [`read`](Self::read), with the aborted transactions of what was read.
     pub fn read_committed(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         let mut chunk = self.read(max_bytes, bound);
         if chunk.batches.iter().any(|batch| batch.header().is_transactional()) {
@@ -120,7 +120,7 @@ impl ColdBatches {
         chunk
     }
 
-    /// As [`read`](Self::read), also with the batches that have no records or stand for lost ones.
+    /// Like [`read`](Self::read), but includes the batches that have no records or stand for lost ones.
     pub fn read_stored(&self, max_bytes: usize, bound: Offset) -> ReadChunk {
         self.gather(max_bytes, bound, |_| true)
     }

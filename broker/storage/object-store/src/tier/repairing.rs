@@ -19,7 +19,7 @@ use crate::names::{self, BATCHES, FileName};
 use crate::object::{Footer, ObjectBuilder, ObjectFacts};
 use crate::trailer;
 
-/// Most footers that are read at the same time.
+/// The maximum number of footers that are read concurrently.
 const GETS_MAX: usize = 16;
 
 /// What a row knows of its manifest, or a manifest of its page.
@@ -131,7 +131,7 @@ impl Tier {
         Ok(by_end)
     }
 
-    /// None if the file is damaged.
+    /// Reads a file's footer. Returns `None` if the file is damaged.
     async fn read_footer(&self, file: &Listed, appends: [Timestamp; 2]) -> Result<Option<(Entry, Bytes)>, StoreError> {
         let Some(trailer_start) = file.bytes.checked_sub(trailer::BYTES as u64) else { return Ok(None) };
         let trailer = self.get_exactly(name_of(file), trailer_start..file.bytes).await?;

@@ -13,7 +13,7 @@ use crate::object::{ObjectBuilder, ObjectFacts};
 /// A manifest that is in the store, and what a row keeps of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Published {
-    /// The name of its file.
+    /// The name of the manifest's file.
     pub manifest: String,
     /// The first offset of its first object.
     pub base: Offset,

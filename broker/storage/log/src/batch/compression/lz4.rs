@@ -14,10 +14,10 @@ pub(super) const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 const INDEPENDENT_BLOCKS: u8 = 0x20;
 const BLOCK_CHECKSUMS: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
-/// In the length of a block: it is not packed.
+/// The bit in a block's length that marks the block as uncompressed.
 const PLAIN_BLOCK: u32 = 1 << 31;
 
-/// Unpacks a frame; an error if any bytes follow it.
+/// Decompresses a frame, and fails if any bytes follow it.
 pub(super) struct Frame<R: Read>(FrameDecoder<R>);
 
 impl<R: Read> Frame<R> {

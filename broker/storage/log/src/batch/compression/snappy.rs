@@ -33,7 +33,7 @@ pub(super) fn pack(mut packed: Packed, records: &[u8]) -> io::Result<Packed> {
     Ok(packed)
 }
 
-/// Unpacks block by block.
+/// Decompresses block by block.
 pub(super) struct Blocks<R> {
     packed: R,
     is_framed: bool,
@@ -46,7 +46,7 @@ pub(super) struct Blocks<R> {
 }
 
 impl<R: BufRead> Blocks<R> {
-    /// Of `packed`, whose `fill_buf` returns all that is left.
+    /// Reads the blocks of `packed`, whose `fill_buf` must return all that is left.
     pub(super) fn new(mut packed: R, limit_bytes: usize) -> Result<Self, CompressionError> {
         let all = packed.fill_buf().map_err(|error| damaged(&error))?;
         let is_framed = all.starts_with(MAGIC);
@@ -61,7 +61,7 @@ impl<R: BufRead> Blocks<R> {
         Ok(Self { packed, is_framed, block: Vec::new(), taken: 0, left_bytes: limit_bytes, limit_bytes })
     }
 
-    /// Unpacks the next block; false at the end.
+    /// Decompresses the next block. Returns false at the end.
     fn next_block(&mut self) -> Result<bool, CompressionError> {
         let all = self.packed.fill_buf().map_err(|error| damaged(&error))?;
         if all.is_empty() {

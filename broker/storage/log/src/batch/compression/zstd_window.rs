@@ -10,7 +10,7 @@ use crate::batch::{BatchBuf, HEADER_BYTES};
 
 /// zstd's message for a window above the limit; it has no error kind of its own.
 pub(super) const TOO_LARGE: &str = "Frame requires too much memory for decoding";
-/// In the descriptor of a frame: the window is the whole content.
+/// The bit in a frame's descriptor that makes the whole content the window.
 const SINGLE_SEGMENT: u8 = 0x20;
 
 impl BatchBuf {

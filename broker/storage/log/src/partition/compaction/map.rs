@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use levada_model::Offset;
 
-/// Most shards; fewer where they would be tiny.
+/// The maximum number of shards. There are fewer if they would be tiny.
 const SHARDS_MAX: usize = 64;
 const SLOTS_PER_SHARD_MIN: usize = 256;
 /// Slots that a shard begins with.
@@ -18,7 +18,7 @@ const SLOTS_FIRST: usize = 16;
 pub(super) struct OffsetMap {
     hashers: [RandomState; 2],
     shards: Vec<Shard>,
-    /// Most slots of one shard. There is room for one shard more, which is a shard that grows.
+    /// The maximum number of slots in a shard. There is room for one more shard, which is a shard that grows.
     slots_per_shard_max: usize,
 }
 
@@ -120,7 +120,7 @@ impl Shard {
     }
 }
 
-/// How many of so many slots are used before a walk along them gets long.
+/// The number of `slots` that can be used before the probe sequences get long.
 fn room(slots: usize) -> usize {
     slots * 4 / 5
 }

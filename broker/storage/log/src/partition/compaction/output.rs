@@ -23,9 +23,9 @@ use crate::{Batch, BatchHeader, File, StorageError};
 
 /// Bytes that are gathered before they are written.
 const WRITE_BYTES: usize = 1 << 20;
-/// Most offsets of one hole: a batch header has 31 bits for them.
+/// The maximum number of offsets in one hole: a batch header has 31 bits for them.
 const HOLE_OFFSETS_MAX: u64 = 1 << 31;
-/// Most bytes of a segment: an index has 32 bits for a position.
+/// The maximum size of a segment: an index has 32 bits for a position.
 const POSITION_MAX: u64 = u32::MAX as u64;
 
 /// A segment that is being written, beside the log.

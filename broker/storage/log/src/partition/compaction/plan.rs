@@ -26,7 +26,7 @@ pub(in crate::partition) struct Cleanable {
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::partition) struct Progress {
     pub(in crate::partition) options: Option<CompactionOptions>,
-    /// All below is clean.
+    /// The offset below which the log is clean.
     pub(in crate::partition) first_dirty: Offset,
     /// When the last of the tombstones that the last pass kept may go.
     pub(in crate::partition) latest_horizon: Option<Timestamp>,
@@ -35,7 +35,7 @@ pub(in crate::partition) struct Progress {
     pub(in crate::partition) is_unfinished: bool,
     /// The offset after the last tombstone or marker that was removed because its time was over.
     pub(in crate::partition) dropped_end: Offset,
-    /// None only while a log is opened whose checkpoint does not have it.
+    /// What compaction has removed. `None` only while a log is opened whose checkpoint lacks it.
     pub(in crate::partition) removal: Option<Removal>,
 }
 

@@ -23,7 +23,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// For a log that may have lost any record before `now`.
+    /// Describes a log that may have lost any record before `now`.
     pub fn unknown(now: Timestamp) -> Self {
         Self { end: Offset(u64::MAX), tombstones_end: Offset(u64::MAX), replaced_until: now }
     }

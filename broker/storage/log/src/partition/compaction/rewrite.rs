@@ -129,13 +129,13 @@ struct Rewrite<'a> {
     map: &'a OffsetMap,
     covered: Offset,
     outcome: Outcome,
-    /// Of the current segment.
+    /// The aborted transactions of the current segment.
     aborted: Aborted,
     /// The producers whose transactions have records left after their last marker. If only the header of a batch stays,
     /// its marker is remembered together with it.
     remaining: HashSet<ProducerId>,
     replacements: Replacements,
-    /// Which records of the current batch stay.
+    /// Whether each record of the current batch is kept.
     kept: Vec<bool>,
 }
 
@@ -306,7 +306,7 @@ impl Rewrite<'_> {
 #[derive(Default)]
 struct Aborted {
     by_producer: HashMap<ProducerId, Vec<AbortedTransaction>>,
-    /// Those whose markers are lost.
+    /// The transactions whose markers are lost.
     lost: HashSet<AbortedTransaction>,
 }
 
@@ -320,7 +320,8 @@ struct Replacements {
 }
 
 impl Aborted {
-    /// Those of a segment that ends at or below the last stable offset, wherever their markers are.
+    /// Finds the aborted transactions of a segment that ends at or below the last stable offset, wherever their markers
+    /// are.
     fn of(plan: &CompactionPlan, segment: &Arc<Segment>) -> Result<Self, StorageError> {
         let state = &plan.state;
         let found = aborted_in(state, &state.segments(), segment.base_offset(), segment.next_offset())?;

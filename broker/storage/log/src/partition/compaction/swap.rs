@@ -23,7 +23,7 @@ pub(super) fn remove_cleaned(state: &State, base: Offset) -> Result<(), StorageE
     recovery::remove(&*state.storage, &Kind::CleanedIndex.path(&state.dir, base))
 }
 
-/// From here on the new segment counts.
+/// Commits the swap. From here on, the new segment counts.
 pub(in crate::partition) fn commit(storage: &dyn Storage, dir: &Path, swap: Swap) -> Result<(), StorageError> {
     rename(storage, &Kind::Cleaned.path(dir, swap.base), &swap.path(dir))?;
     sync_dir(storage, dir)

@@ -7,9 +7,9 @@ use super::{LogReader, segment_at};
 use crate::BatchHeader;
 use crate::partition::types::ReadChunk;
 
-/// Most bytes of a read that must not block. It keeps its thread for about a tenth of a millisecond.
+/// The maximum size of a read that must not block. It keeps its thread for about a tenth of a millisecond.
 const CACHED_READ_BYTES_MAX: usize = 1 << 20;
-/// A copy of so many bytes costs about as much as a further read of a file.
+/// Copying this many bytes costs about as much as a further read of a file.
 const SMALL_BATCH_BYTES: usize = 8 << 10;
 /// The bytes of one read for the headers of small batches.
 const HEADERS_WINDOW_BYTES: usize = 64 << 10;

@@ -124,7 +124,7 @@ impl PartitionLog {
         self.unless_poisoned(|log| log.write_staged(now))
     }
 
-    /// Whether to store batches of so many bytes and offsets in all may sync on the way: at the first write, at a new
+    /// Whether storing batches with this total of bytes and offsets may sync on the way: at the first write, at a new
     /// leader epoch, and where a segment is full. A caller that must not wait for the disk checks this before it stages
     /// them.
     pub fn may_sync(&self, size_bytes: u64, offsets: u64, leader_epoch: LeaderEpoch) -> bool {

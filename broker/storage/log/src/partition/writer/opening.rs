@@ -11,7 +11,7 @@ use super::files::Spares;
 use crate::Storage;
 use crate::partition::error::OpenError;
 use crate::partition::identity::LogIdentity;
-use crate::partition::recovery::{self, Found};
+use crate::partition::recovery::{self, RecoveredLog};
 use crate::partition::stable::Undecided;
 use crate::partition::state::State;
 use crate::partition::types::{LogOptions, PlantedFaults, Recovery};
@@ -43,7 +43,7 @@ impl PartitionLog {
         Ok((log, recovery))
     }
 
-    /// Whether it rejects writes because one of them found no space; then [`reopen`](Self::reopen) may help.
+    /// Whether the log rejects writes because one of them found no space. Then [`reopen`](Self::reopen) may help.
     pub fn is_out_of_space(&self) -> bool {
         self.poison.as_ref().is_some_and(|poison| poison.is_out_of_space())
     }
@@ -79,7 +79,7 @@ impl PartitionLog {
     }
 
     /// Recovers the log from its files. This one stays as it is.
-    pub(super) fn read_files(&self, now: Timestamp) -> Result<(Arc<State>, Found, Recovery), OpenError> {
+    pub(super) fn read_files(&self, now: Timestamp) -> Result<(Arc<State>, RecoveredLog, Recovery), OpenError> {
         let State { storage, dir, identity, plants, .. } = &*self.state;
         let state = State::new(storage.clone(), dir.clone(), *identity, *plants);
         state.set_segment_bytes(self.options.segment_bytes);
@@ -89,7 +89,7 @@ impl PartitionLog {
     }
 
     /// Continues with what [`read_files`](Self::read_files) has found. Readers continue.
-    pub(super) fn continue_with(&mut self, state: &State, found: Found, recovery: &Recovery) {
+    pub(super) fn continue_with(&mut self, state: &State, found: RecoveredLog, recovery: &Recovery) {
         self.state.adopt(state);
         // Otherwise the entries would count twice.
         self.producer_memory = self.options.producer_memory.join();
@@ -116,7 +116,7 @@ impl PartitionLog {
         }
     }
 
-    fn assemble(state: Arc<State>, options: LogOptions, found: Found) -> Self {
+    fn assemble(state: Arc<State>, options: LogOptions, found: RecoveredLog) -> Self {
         let end = found.active.end;
         state.set_log_end(end.offset);
         state.set_synced_end(end.offset);

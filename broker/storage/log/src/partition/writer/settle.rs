@@ -19,11 +19,11 @@ use crate::partition::syncs::{Syncs, Target, WrittenEnd};
 use crate::partition::{recovery, snapshot};
 use crate::storage::write_unfinished;
 
-/// After this part of a segment a snapshot is due, within the bounds below: what a recovery scans.
+/// A snapshot is due after this fraction (1/N) of a segment, within the bounds below. It limits what a recovery scans.
 const SNAPSHOTS_PER_SEGMENT: u64 = 16;
 const SNAPSHOT_BYTES_MIN: u64 = 4 << 20;
 const SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
-/// After this long a snapshot of what was appended is due.
+/// The time after which a snapshot of what was appended is due.
 const SNAPSHOT_MS: i64 = 30_000;
 /// A snapshot of up to this size costs no more than an empty one.
 const SNAPSHOT_FREE_BYTES: u64 = 4 << 10;
@@ -61,7 +61,7 @@ pub(super) enum Cause {
 /// What a settlement is syncing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Nothing yet.
+    /// No sync has begun yet.
     Waiting,
     /// The segment, the name of the next one, and the snapshot's bytes.
     Records,

@@ -29,8 +29,8 @@ pub enum Fate {
     Lost,
     /// The disk has what was written.
     Kept,
-    /// Of a block, so many new bytes were written and the rest is old. Of a length, so many bytes above the shortest
-    /// that the file was since its last sync. A name is not torn: it is kept.
+    /// For a block, `bytes` new bytes were written and the rest is old. For a length, the file has `bytes` more than
+    /// its shortest length since its last sync. A name is never torn: it is kept.
     Torn { bytes: usize },
 }
 

@@ -53,7 +53,7 @@ enum Change {
 pub(super) struct Tree {
     /// The root is the first. A directory that was removed stays here without a name.
     dirs: Vec<Dir>,
-    /// In the order in which they were done.
+    /// The changes, in the order in which they were made.
     changes: Vec<Change>,
     files_made: u64,
 }

@@ -101,15 +101,15 @@ fn appends_and_truncations_may_come_between_the_segments_of_a_pass() {
             put(&mut log, "churn", Some("value"), 10);
         }
         let mut compacted = run(&mut log, 10).expect("runs");
-        let mut turns = 1;
+        let mut steps = 1;
         while log.install_next(&mut compacted).expect("installs") {
             put(&mut log, "key-0", Some("in between"), 10);
-            turns += 1;
-            if truncates && turns == 2 {
+            steps += 1;
+            if truncates && steps == 2 {
                 log.truncate_front(Offset(125)).expect("truncates");
             }
         }
-        assert!(turns > 2 || truncates, "one segment: {disk:?}");
+        assert!(steps > 2 || truncates, "one segment: {disk:?}");
         let pass = log.install_compacted(compacted).expect("installs");
         assert_eq!(pass.is_none(), truncates);
         let log_start = log.marks().log_start.0;

@@ -17,14 +17,14 @@ use super::{batch_at, open, options};
 
 /// What a scan of some files found: batches, and damage as place, length and offsets.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Found {
+struct ScanResult {
     batches: Vec<Batch>,
     damage: Vec<(Range<u64>, Option<Offset>, Option<Offset>)>,
     zero_bytes: u64,
 }
 
-fn scan(files: &[SegmentFile]) -> Found {
-    let mut found = Found::default();
+fn scan(files: &[SegmentFile]) -> ScanResult {
+    let mut found = ScanResult::default();
     for file in files {
         let mut scan = SegmentScan::open(file).expect("opens");
         let mut reached = 0;
@@ -95,7 +95,7 @@ fn served(dir: &Path) -> (Vec<Batch>, Vec<(Offset, Offset)>) {
     (batches, gaps)
 }
 
-fn assert_agreed(dir: &Path) -> Found {
+fn assert_agreed(dir: &Path) -> ScanResult {
     let found = scan(&segment_files(dir).expect("lists"));
     let lost =
         found.damage.iter().map(|(_, from, to)| (from.expect("is known"), to.expect("is known"))).collect::<Vec<_>>();

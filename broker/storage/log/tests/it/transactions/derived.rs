@@ -1,4 +1,4 @@
-//! Derived files may be lost, damaged or of an older program, and the results are the same. Damage in the log itself
+//! Derived files may be lost, damaged or of an older release, and the results are the same. Damage in the log itself
 //! never makes aborted records readable.
 
 use levada_log::{Batch, CrashPlan, RecordRef};
