@@ -30,12 +30,12 @@ const CLOCK_JUMP_MS_MIN: i64 = 100;
 /// When clients have to log in. Once a principal is stored, they always have to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LoginMode {
-    /// Not before that.
+    /// A login is required only once a principal is stored.
     #[default]
     WithPrincipals,
-    /// Always.
+    /// A login is always required.
     On,
-    /// Never, so no principal can be stored while this node runs, and it does not start with one.
+    /// A login is never required. No principal can be stored while this node runs, and it does not start with one.
     Off,
 }
 

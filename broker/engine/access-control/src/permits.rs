@@ -36,7 +36,7 @@ pub struct Permit {
 /// Why a principal gets no permit now.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NoPermit {
-    /// None is free.
+    /// No permit is free.
     #[error("all {limit} {what} are in use")]
     Full {
         /// What the permits are for.

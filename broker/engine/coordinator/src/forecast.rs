@@ -39,7 +39,7 @@ pub enum ReadingOrigin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UncommittedPartition {
     pub at: TopicPartition,
-    /// None if the client decides, as a Kafka consumer does by its `auto.offset.reset`.
+    /// Where the group starts. `None` if the client decides, as a Kafka consumer does by its `auto.offset.reset`.
     pub start: Option<PartitionStart>,
     /// Whether the group began to read the topic so recently that no commit is due yet.
     pub is_new: bool,
@@ -84,7 +84,7 @@ pub struct Piece {
     /// The offset after the last.
     pub end: Offset,
     pub bytes: u64,
-    /// Its age counts from this time.
+    /// The time from which the age of the piece counts.
     pub newest: Timestamp,
 }
 
@@ -92,7 +92,7 @@ pub struct Piece {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CatchUp {
-    /// After so many milliseconds; 0 if the reader keeps up.
+    /// The reader catches up after this many milliseconds; 0 if it keeps up.
     In(u64),
     /// A rate is not known yet.
     Measuring,
@@ -112,7 +112,7 @@ pub struct Outlook {
 }
 
 impl UncommittedPartition {
-    /// Its reading. Only the log knows the offset of a start time, so that start is unknown here.
+    /// Returns the partition's [`Reading`]. Only the log knows the offset of a start time, so that start is unknown.
     pub fn reading(&self) -> Reading {
         let (next, origin) = match self.start {
             Some(PartitionStart::Earliest) => (Offset(0), ReadingOrigin::Start),
@@ -256,7 +256,7 @@ fn age(time: Timestamp, now: Timestamp) -> f64 {
     now.0 as f64 - time.0 as f64
 }
 
-/// None for never, and for a time that is not a number.
+/// Converts a forecast time to whole milliseconds. Returns `None` if it counts as never, or is not a number.
 fn foreseeable(ms: f64) -> Option<u64> {
     (ms <= FORECAST_MS_MAX as f64).then_some(ms as u64)
 }

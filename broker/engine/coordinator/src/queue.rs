@@ -47,7 +47,7 @@ pub(crate) struct Queue {
     runs: Runs,
     /// The runs by slot, during the replay. Within a batch they can overlap, so the indexes wait for its end.
     replayed_runs: BTreeMap<u32, RunRecord>,
-    /// By slot.
+    /// The accepts of transactions, by slot.
     accepts: BTreeMap<u32, Accept>,
     members: Tracked<MemberId, ShareMemberRecord>,
     sessions: Timers<MemberId>,
@@ -192,7 +192,7 @@ impl Queue {
         Ok(())
     }
 
-    /// None if it is only settings.
+    /// Describes the queue. Returns `None` if the name has only settings.
     pub(crate) fn view(&self) -> Option<QueueView> {
         self.exists().then(|| QueueView {
             name: self.name.clone(),
@@ -237,7 +237,7 @@ impl Queue {
         self.head.epoch.get_or_insert(new.epoch);
     }
 
-    /// For each change after which an offset can be delivered again, or can belong to another record.
+    /// Invalidates all receipts. Call it whenever an offset can be delivered again, or can belong to another record.
     fn invalidate_receipts(&mut self) {
         self.head.epoch = self.head.epoch.map(|epoch| QueueEpoch(epoch.0.wrapping_add(1)));
     }

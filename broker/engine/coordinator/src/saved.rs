@@ -33,7 +33,7 @@ pub struct SavedQueue {
     pub(crate) topics: BTreeMap<TopicId, TopicName>,
     pub(crate) topic: Option<TopicName>,
     pub(crate) config: QueueConfig,
-    /// None if the name has only settings.
+    /// The epoch of the queue, or `None` if the name has only settings.
     pub(crate) epoch: Option<QueueEpoch>,
     pub(crate) creator: Arc<str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

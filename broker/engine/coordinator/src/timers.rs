@@ -9,7 +9,7 @@ use crate::Now;
 /// A tick stops after so many bytes of records. The rest stays pending.
 pub(crate) const TICK_BYTES: usize = 8 << 20;
 
-/// At most one time for each key.
+/// A set of timers, with at most one for each key.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<K> {
     due: BTreeSet<(Tick, K)>,

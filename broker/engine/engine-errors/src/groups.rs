@@ -17,7 +17,7 @@ use crate::ColdReadError;
 pub struct GroupCommitted {
     /// The committed offsets of the partitions whose commit was accepted, in the order of the request.
     pub committed: Vec<(TopicName, PartitionIndex, Offset)>,
-    /// Those that were refused, each with the reason. A topic that was deleted is named by its id.
+    /// The offsets that were rejected, each with the reason. A deleted topic is named by its id.
     pub refused: Vec<(TopicName, PartitionIndex, String)>,
 }
 
@@ -29,7 +29,7 @@ pub enum GroupError {
     #[error(transparent)]
     #[serde(skip)]
     Denied(#[from] Denied),
-    /// It belongs to a processor, and only the broker changes it.
+    /// The group belongs to a processor, and only the broker changes it.
     #[error("{0} is a processor's group; pause, reset or delete the processor instead")]
     #[serde(skip)]
     Internal(GroupName),
@@ -78,7 +78,7 @@ pub enum GroupError {
     #[serde(skip)]
     TooManyPending {
         limit: usize,
-        /// Of what.
+        /// What the limit counts.
         #[serde(skip)]
         of: &'static str,
     },

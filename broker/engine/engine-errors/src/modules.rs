@@ -30,14 +30,14 @@ pub enum ModuleError {
     #[error("module {name} is in use")]
     InUse {
         name: ModuleName,
-        /// Its uses.
+        /// The uses of the module.
         by: Vec<ModuleUse>,
     },
     /// Uses name the version, or have a state that it wrote.
     #[error("module {module} is in use")]
     VersionInUse {
         module: ModuleRef,
-        /// Its uses.
+        /// The uses of the version.
         by: Vec<ModuleUse>,
     },
     /// The version cannot be deleted for another reason.
@@ -56,7 +56,7 @@ pub enum ModuleError {
     /// Too many versions or modules.
     #[error("{what}: at most {limit}")]
     TooMany {
-        /// Of what.
+        /// What the limit counts.
         what: &'static str,
         limit: u64,
     },

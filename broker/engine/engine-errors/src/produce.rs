@@ -19,7 +19,7 @@ pub enum RecordFault {
     /// Larger than `max.message.bytes`.
     #[error("the record has {size_bytes} bytes; max.message.bytes of the topic is {limit_bytes}")]
     TooLarge {
-        /// Its key, value and headers.
+        /// The size of the record's key, value and headers.
         size_bytes: usize,
         limit_bytes: usize,
     },
@@ -32,7 +32,7 @@ pub enum RecordFault {
     /// The partition accepts no new records.
     #[error("partition {0} is retiring and accepts no new records")]
     Retiring(PartitionIndex),
-    /// It has no key, and the topic is compacted.
+    /// The record has no key, and the topic is compacted.
     #[error(
         "the record has no key, and the topic is compacted (cleanup.policy): every record needs one, an empty one at least"
     )]
@@ -49,7 +49,7 @@ pub enum RecordFault {
     #[error("the record has {size_bytes} bytes; validator {module} accepts at most {limit_bytes} at once")]
     TooLargeForModule {
         module: ModuleRef,
-        /// Its key, value and headers.
+        /// The size of the record's key, value and headers.
         size_bytes: usize,
         /// The limit, which also counts the form in which the module gets them.
         limit_bytes: usize,
@@ -57,7 +57,7 @@ pub enum RecordFault {
     /// The topic's validator rejects it.
     #[error("validator {module} rejects the record: {reason}")]
     Rejected { module: ModuleRef, reason: String },
-    /// It cannot be encoded, or its frame does not decode.
+    /// The record cannot be encoded, or its frame does not decode.
     #[error(transparent)]
     Schema(Box<SchemaFault>),
 }
@@ -111,7 +111,7 @@ pub enum ProduceError {
     /// Clients cannot write to the broker's own topics.
     #[error("{0} is the broker's own topic and accepts no records of clients")]
     Internal(TopicName),
-    /// Only its mirror writes the topic.
+    /// The topic belongs to a mirror, which is its only writer.
     #[error(transparent)]
     Mirrored(#[from] MirroredTable),
     /// Records were wrong, each with its index in the request.
@@ -155,7 +155,7 @@ pub enum ProduceError {
     BatchRecords {
         /// The index of the batch in the request.
         batch: usize,
-        /// At least one, by their index in the batch.
+        /// At least one invalid record, each with its index in the batch.
         faults: Vec<(usize, RecordFault)>,
     },
     /// The topic's modules need the records as JSON, and that is too large.
@@ -212,7 +212,7 @@ pub enum ProduceError {
     /// The transaction does not accept them.
     #[error(transparent)]
     Transaction(Box<TransactionError>),
-    /// Without a response the producer would not know whether it can commit.
+    /// A transactional produce needs a response: without one, the producer would not know whether it can commit.
     #[error("acks=none is not possible in a transaction: the producer has to know whether it can commit")]
     TransactionAcks,
     /// The disk failed or is full, so no producer id can be assigned.
@@ -232,7 +232,7 @@ pub enum KafkaProduceError {
     /// The bytes are not a v2 batch.
     #[error("invalid batch: {0}")]
     Format(#[from] BatchError),
-    /// Its records cannot be read.
+    /// The records of the batch cannot be read.
     #[error("invalid batch: {0}")]
     Records(#[from] RecordsError),
     /// The topic refuses some of its records: one or more, each with its index in the batch.

@@ -10,7 +10,7 @@ use crate::{FetchError, GroupError};
 /// Why a call on a queue was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error)]
 pub enum QueueError {
-    /// Not allowed, for the group or for a topic.
+    /// The caller lacks a permission on the group or on a topic.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// A node does not know a feature of the request.
@@ -40,7 +40,7 @@ pub enum QueueError {
     /// All receipts of an acknowledgement were refused, or some of a transaction.
     #[error("{} of the receipts are no longer valid; receive the records again", .refused.len())]
     LockLost {
-        /// In the order of the request.
+        /// The rejected receipts, in the order of the request.
         refused: Vec<RefusedReceipt>,
     },
     /// The protocol of Kafka's share groups rejects the member.
@@ -49,7 +49,7 @@ pub enum QueueError {
     /// The records cannot be read now, and stay in the queue. The acknowledgements of the same request are stored.
     #[error(transparent)]
     Read(#[from] FetchError),
-    /// As for a consumer group: the coordinator fails, the name is the broker's own, or Kafka members are active.
+    /// An error shared with groups: the coordinator fails, the name is the broker's own, or Kafka members are active.
     #[error(transparent)]
     Group(#[from] GroupError),
 }

@@ -92,7 +92,7 @@ pub enum QueryError {
     /// The partition's log is not in its directory.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
-    /// Never the answer of a replica. Only the coordinator of a queue sends it.
+    /// A read from object storage failed. Only the coordinator of a queue sends this error, never a replica.
     #[error(transparent)]
     Store(#[from] ColdReadError),
 }
@@ -148,7 +148,7 @@ impl FetchError {
 /// Why a Kafka client cannot read a partition.
 #[derive(Debug, Error)]
 pub enum KafkaReadError {
-    /// As for every reader.
+    /// An error that any reader can get.
     #[error(transparent)]
     Fetch(#[from] FetchError),
     /// The client knows another leader epoch than this node.

@@ -55,7 +55,7 @@ pub enum TopicError {
         /// The offset of the partition's first such record.
         offset: Offset,
     },
-    /// Its `cleanup.policy` does not compact.
+    /// The topic's `cleanup.policy` does not compact.
     #[error("the cleanup.policy of topic {0} does not compact it")]
     NotCompacted(TopicName),
     /// A partition could not be compacted; its log is unchanged, and other partitions may be compacted.
@@ -67,7 +67,7 @@ pub enum TopicError {
     Damaged {
         topic: TopicName,
         partition: PartitionIndex,
-        /// Which offsets, and what to do.
+        /// Which offsets are damaged, and what to do.
         reason: String,
     },
     /// A setting names a module that does not exist, has another world, or rejects its config.

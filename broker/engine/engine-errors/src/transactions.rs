@@ -39,13 +39,13 @@ pub enum TransactionError {
     /// The transaction does not exist.
     #[error("there is no such transaction")]
     NotFound,
-    /// It has ended with the other outcome, or accepts nothing any more.
+    /// The transaction has ended with the other outcome, or accepts nothing any more.
     #[error("the transaction was {}", match .outcome { TransactionOutcome::Commit => "committed", TransactionOutcome::Abort => "aborted" })]
     Ended { outcome: TransactionOutcome },
-    /// It has too many partitions.
+    /// The transaction has too many partitions.
     #[error("a transaction has at most {limit} partitions")]
     TooManyPartitions { limit: usize },
-    /// It has too many groups.
+    /// The transaction has too many groups.
     #[error("a transaction has the offsets of at most {limit} groups")]
     TooManyGroups { limit: usize },
     /// An earlier request with this `Idempotency-Key` had another body.

@@ -195,8 +195,8 @@ impl Engine {
         self.parts.membership.failed().await
     }
 
-    /// Before a stop, lets other nodes lead this node's partitions. It still answers all calls. Waits for five election
-    /// timeouts at most, and not at all if no other node is live.
+    /// Hands the leadership of partitions to other nodes before a stop. The node still answers all calls. Waits for
+    /// five election timeouts at most, and not at all if no other node is live.
     #[boxed]
     pub async fn hand_over(&self) {
         self.parts.membership.hand_over().await;

@@ -47,30 +47,30 @@ pub struct ModuleInfo {
     pub owner: Principal,
     /// The version that its name means without a number.
     pub active_version: u32,
-    /// By number.
+    /// The versions, sorted by number.
     pub versions: Vec<ModuleVersionInfo>,
     /// The uses of all versions, as far as the caller may describe them.
     pub used_by: Vec<ModuleUse>,
     /// The trial of the last activation.
     pub trial: Option<TrialInfo>,
-    /// Its time limits on this node.
+    /// The module's time limits on this node.
     pub time_limits: ModuleTimeLimits,
     /// The largest ones that this node allows.
     pub time_limits_max: ModuleTimeLimits,
-    /// As far as the caller may describe their uses. Only the result of an activation has those about partitioners.
+    /// The warnings about uses that the caller may describe. Only an activation returns those about partitioners.
     pub warnings: Vec<ModuleWarning>,
 }
 
 /// One version of a module.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModuleVersionInfo {
-    /// Its number, from 1.
+    /// The version number, from 1.
     pub version: u32,
     /// The digest of its bytes.
     pub digest: ModuleDigest,
     /// The number of its uploaded bytes.
     pub size_bytes: u64,
-    /// Only of a script: the digest of its interpreter.
+    /// The digest of the interpreter, if the version is a script.
     pub interpreter: Option<ModuleDigest>,
     pub worlds: Vec<ModuleWorld>,
     /// A JSON Schema of its config; none accepts every config.
@@ -104,9 +104,9 @@ struct Change {
     number: u32,
     /// The version, loaded, if it becomes the active one.
     active: Option<Arc<dyn ModuleVersion>>,
-    /// Its bytes; none if it is only activated.
+    /// The bytes of the version, or `None` if it is only activated.
     wasm: Option<Bytes>,
-    /// Its new chunks in the cluster.
+    /// The new chunks of the version in the cluster.
     upload: Option<Upload>,
     /// How long its trial is, if it is only activated.
     trial_ms: Option<u64>,

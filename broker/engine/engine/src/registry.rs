@@ -205,7 +205,7 @@ impl<'a> Subjects<'a> {
         false
     }
 
-    /// As [`with_numbers`], if `who` may read what the references name. Otherwise a reference would open any version.
+    /// Runs [`with_numbers`] if `who` may read what the references name. Otherwise a reference would open any version.
     pub(crate) fn resolve(
         self,
         who: &Principal,

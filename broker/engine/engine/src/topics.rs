@@ -53,7 +53,7 @@ pub struct TopicChanges {
     changes: Arc<RwLock<()>>,
     /// Locked while empty partitions are dropped.
     dropping: tokio::sync::Mutex<()>,
-    /// For each topic that requests need and do not find: locked for writing by the first of them, which creates it.
+    /// A lock for each missing topic that requests need. The first request locks it for writing, and creates the topic.
     first_uses: parking_lot::Mutex<BTreeMap<TopicName, Weak<RwLock<()>>>>,
     reserve: Reserve,
     /// Called when a disk that was full or hung accepts writes again.
@@ -402,8 +402,7 @@ impl TopicChanges {
         }
     }
 
-    /// As [`propose_if`](Self::propose_if), with the entries for the audit topic. Returns whether the command was
-    /// applied.
+    /// Runs [`propose_if`](Self::propose_if) with entries for the audit topic. Returns whether the command was applied.
     async fn propose(
         &self,
         who: &Principal,

@@ -190,7 +190,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
         user.run(&versions, work, move || call(&*this.create_on_trial(&*version, trial.as_ref())?, &*version)).await?
     }
 
-    /// As [`create`](Self::create). With a trial, the previous version repeats the calls that fail.
+    /// Works like [`create`](Self::create). During a trial, the previous version repeats the calls that fail.
     pub fn create_on_trial(
         &self,
         version: &dyn ModuleVersion,
@@ -216,7 +216,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
 }
 
 impl Extension<dyn Transform> {
-    /// As [`Transform::first_call_records`], for the version that it has called last.
+    /// Returns [`Transform::first_call_records`] of the version that was called last.
     pub fn first_call_records(&self) -> usize {
         self.created
             .lock()

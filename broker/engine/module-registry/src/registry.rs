@@ -59,10 +59,9 @@ pub struct Modules {
     changing_files: Mutex<()>,
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
-    /// For the uploads that run at the same time.
+    /// Limits the number of concurrent uploads.
     pub uploads: PermitPool,
-    /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own
-    /// readers.
+    /// Limits the concurrent filtered reads of each module, so that a slow module delays only its own readers.
     pub filtered_reads: PermitPoolsByKey<ModuleName>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub joins: Arc<tokio::sync::RwLock<()>>,
@@ -83,7 +82,7 @@ pub struct NewScript {
 /// A version, loaded or not.
 #[derive(Default)]
 struct VersionSlot {
-    /// It is never called.
+    /// The loaded version. It is never called itself: calls go to `copies`.
     version: RwLock<Option<Arc<dyn ModuleVersion>>>,
     /// One for each module with these bytes, so that modules share no instances, logs, statistics or limits.
     copies: Mutex<HashMap<ModuleName, Arc<dyn ModuleVersion>>>,
@@ -282,7 +281,7 @@ impl Modules {
         ModuleFiles { storage: &**self.directory.storage(), data_dir: &self.data_dir }
     }
 
-    /// As [`resolve`](Self::resolve), also for a version that another node has just stored.
+    /// Works like [`resolve`](Self::resolve), but also finds a version that another node has just stored.
     #[boxed]
     pub async fn find(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         if self.resolve(module).is_err() && !self.metadata.image().was_always_alone() {
@@ -502,7 +501,7 @@ impl Modules {
         slot
     }
 
-    /// If many versions are loaded, drops the unused ones whose last call is longest ago.
+    /// Drops the least recently called of the unused versions, if many versions are loaded.
     fn drop_unused(&self) {
         let mut versions = self.versions.lock();
         if versions.len() <= limits::MODULES_LOADED_UNUSED_MAX {

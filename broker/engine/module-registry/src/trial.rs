@@ -40,7 +40,7 @@ pub enum Emits {
     },
     /// A function of SQL.
     One,
-    /// A validator.
+    /// The module is a validator, and emits nothing.
     Nothing,
 }
 
@@ -263,7 +263,7 @@ impl OnTrial<dyn Transform> {
 }
 
 impl Stateful for OnTrial<dyn Stateful> {
-    /// Both versions have the same.
+    /// Returns the state version, which is the same in both versions of the module.
     fn state_version(&self) -> u32 {
         self.trial.previous.describe().state_version
     }
@@ -272,7 +272,7 @@ impl Stateful for OnTrial<dyn Stateful> {
         self.call(|| events.events.len() > 1, |stateful| stateful.handle(events))
     }
 
-    /// Not repeated: a trial changes no state version, so this call belongs to another activation.
+    /// Migrates without a fallback: a trial changes no state version, so this call belongs to another activation.
     fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
         self.tried.clone()?.migrate(moment, from_version, states)
     }

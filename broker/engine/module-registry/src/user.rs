@@ -25,7 +25,7 @@ use crate::registry::Modules;
 pub struct ModuleUser {
     pub(crate) modules: Arc<Modules>,
     who: Principal,
-    /// None for a dry run, which has its own log.
+    /// The topics whose records the module sees. `None` for a dry run, which has its own log.
     pub(crate) topics: Option<Arc<[TopicName]>>,
     /// The processor or validator, whose failed calls may end a trial.
     pub(crate) by: Option<ModuleUse>,
@@ -36,7 +36,7 @@ pub struct ModuleUser {
 /// The scheduler of each [`ModuleWork`], so that no job waits for one of another purpose.
 pub(crate) struct ModuleSchedulers([Scheduler; 3]);
 
-/// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
+/// A guard that attributes the new lines in the log of a version to the topics of a [`ModuleUser`].
 pub struct LogTrace {
     log: Arc<Mutex<LogTopics>>,
     topics: Arc<[TopicName]>,
@@ -49,7 +49,7 @@ pub(crate) struct LogTraces(Mutex<HashMap<usize, Arc<Mutex<LogTopics>>>>);
 
 /// The topics of the lines of one log.
 struct LogTopics {
-    /// Also keeps the address of the version from being used again.
+    /// The version of the log. The weak reference also keeps its address from being reused.
     version: Weak<dyn ModuleVersion>,
     /// The topics of each running job.
     running: Vec<Arc<[TopicName]>>,
@@ -174,7 +174,7 @@ impl ModuleUser {
         move || waiting.strong_count() > 0 && client.as_ref().is_none_or(|who| access.check_login(who).is_ok())
     }
 
-    /// For a job that also calls a version that [`run`](Self::run) does not know.
+    /// Traces the log of a further version that a job calls, and that [`run`](Self::run) does not know.
     pub fn trace(&self, version: &Arc<dyn ModuleVersion>) -> Option<LogTrace> {
         let trace = LogTrace { topics: self.topics.clone()?, log: self.modules.traces.find(version) };
         let mut log = trace.log.lock();

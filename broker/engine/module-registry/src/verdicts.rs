@@ -72,7 +72,7 @@ pub struct JudgedFront {
     pub rest: Option<CallBatch>,
 }
 
-/// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails,
+/// Runs [`judge`] on as many of the first records as a time slice and the memory for outputs allow. If a call fails,
 /// the parts become smaller, down to the record on which the module fails, or until there is no room for a further
 /// call.
 pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {

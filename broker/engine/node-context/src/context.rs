@@ -82,7 +82,7 @@ pub struct ContextParts {
     pub ready: AtomicBool,
     /// The count of [`Metadata::changes`] that the catalog has followed; the largest number after the close.
     pub followed: WatchedValue<u64>,
-    /// None after the close.
+    /// The background tasks, or `None` once the engine has closed.
     pub tasks: Mutex<Option<JoinSet<()>>>,
 }
 
@@ -119,7 +119,7 @@ impl Context {
         self.spawn_boxed(Box::pin(task));
     }
 
-    /// Not generic, so that tokio's code for a task is compiled once.
+    /// Spawns a task. The function is not generic, so that tokio's code for a task is compiled once.
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         if let Some(tasks) = &mut *self.tasks.lock() {
             while tasks.try_join_next().is_some() {}
@@ -195,18 +195,18 @@ impl Context {
         Ok(self.catalog.get(name))
     }
 
-    /// As [`find_topic`](Self::find_topic), for the calls on topics.
+    /// Runs [`find_topic`](Self::find_topic), and returns a `TopicError` if the topic does not exist.
     pub async fn existing_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         self.find_topic(name).await?.ok_or_else(|| TopicError::NotFound(name.clone()))
     }
 
-    /// After this the topic has the partition, also if another node has just added it.
+    /// Catches up with the metadata if the topic lacks the partition, which another node may just have added.
     pub async fn learn_partition(&self, topic: &Topic, index: PartitionIndex) -> Result<(), ClusterError> {
         if topic.state().partition(index).is_some() { Ok(()) } else { self.catch_up().await }
     }
 
-    /// After this an offset above the partition's high watermark is really beyond its end. The leader's answer is not
-    /// enough: for a moment, a replaced leader may not know of its successor.
+    /// Catches up, so that an offset that is still above the high watermark is really beyond the partition's end. The
+    /// leader's answer is not enough: for a moment, a replaced leader may not know of its successor.
     pub async fn learn_offset(&self, partition: &PartitionHandle, offset: Offset) -> Result<(), ClusterError> {
         partition.refresh_if_beyond(offset).await?;
         if offset > partition.high_watermark() {
@@ -216,7 +216,7 @@ impl Context {
         Ok(())
     }
 
-    /// As [`find_topic`](Self::find_topic), for a read.
+    /// Runs [`find_topic`](Self::find_topic) for a read, and returns a `FetchError` if the topic does not exist.
     pub async fn topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         match self.known_topic_to_read(name) {
             Err(FetchError::NotFound(name)) => self.find_topic(&name).await?.ok_or(FetchError::NotFound(name)),
@@ -232,7 +232,7 @@ impl Context {
         self.catalog.get(name).ok_or_else(|| FetchError::NotFound(name.clone()))
     }
 
-    /// As [`read_topics`](Self::read_topics), for one topic.
+    /// Runs [`read_topics`](Self::read_topics) for one topic.
     pub async fn read_topic<T, F: Future<Output = Result<T, FetchError>>>(
         &self,
         name: &TopicName,

@@ -24,7 +24,7 @@ pub struct ExpectedCommit {
 /// Each expected producer is in one of the two sets.
 #[derive(Default)]
 struct Producers {
-    /// They have not reached the end of their step.
+    /// The producers that have not reached the end of their step.
     coming: BTreeSet<ProducerId>,
     waiting: BTreeSet<ProducerId>,
     /// A coordinator's partition in which an append waits, if one does.

@@ -18,17 +18,17 @@ impl Context {
         self.catalog.topics().by_id(at.topic)?.state().partition(at.partition).cloned()
     }
 
-    /// After this, those of the items' partitions that this node does not know were deleted.
+    /// Catches up with the metadata if an item's partition is unknown. A partition that stays unknown was deleted.
     pub async fn learn_partitions<T>(&self, items: &[T], at: fn(&T) -> TopicPartition) -> Result<(), ClusterError> {
         if items.iter().all(|item| self.partition_at(at(item)).is_some()) { Ok(()) } else { self.catch_up().await }
     }
 
-    /// After this, those of the topics that this node does not know do not exist.
+    /// Catches up with the metadata if a topic is unknown. A topic that stays unknown does not exist.
     pub async fn learn_topics(&self, names: &[TopicName]) -> Result<(), ClusterError> {
         if names.iter().all(|name| self.catalog.get(name).is_some()) { Ok(()) } else { self.catch_up().await }
     }
 
-    /// After this, the items' partitions and offsets are known on this node, or do not exist.
+    /// Catches up until the items' partitions and offsets are known on this node, unless they do not exist.
     pub async fn learn_offsets<T>(
         &self,
         items: &[T],

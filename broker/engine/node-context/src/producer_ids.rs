@@ -49,7 +49,7 @@ impl ProducerIds {
         self.next().await.map(ProducerId)
     }
 
-    /// As [`give`](Self::give), for a producer that never increases its epoch.
+    /// Works like [`give`](Self::give), for a producer that never increases its epoch.
     pub async fn give_with_fixed_epoch(&self) -> Result<ProducerId, MetadataError> {
         let is_known = self.metadata.image().nodes.has(Feature::FixedProducerEpochs);
         self.next().await.map(|number| ProducerId(if is_known { number | FIXED_EPOCH_BIT } else { number }))
@@ -91,13 +91,13 @@ impl ProducerIds {
                 || (block_end..self.metadata.image().next_producer_id.0).contains(&number))
     }
 
-    /// As [`was_given`](Self::was_given), for a Kafka producer. After an error it increases its epoch without asking
-    /// the broker (KIP-360).
+    /// Works like [`was_given`](Self::was_given), for a Kafka producer. After an error, such a producer increases its
+    /// epoch without asking the broker (KIP-360).
     pub fn may_use(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.was_given(id, if id.0 & FIXED_EPOCH_BIT == 0 { FIRST_EPOCH } else { epoch })
     }
 
-    /// After this, [`was_given`](Self::was_given) also knows an id that another node has just assigned.
+    /// Catches up, so that [`was_given`](Self::was_given) also knows an id that another node has just assigned.
     pub async fn learn(&self, id: ProducerId) -> Result<(), ClusterError> {
         if !(0..TRANSACTIONAL_BIT).contains(&id.0)
             || self.was_given(id, FIRST_EPOCH)

@@ -32,7 +32,7 @@ type FileSizes = Box<dyn Fn(PartitionKey) -> u64 + Send + Sync>;
 pub struct StorageQuotas {
     metadata: Arc<dyn Metadata>,
     catalog: Arc<Catalog>,
-    /// For the prefixes with many partitions: their bytes, and until when these are used.
+    /// The cached bytes of each prefix with many partitions, and the time at which they expire.
     sums: Mutex<BTreeMap<String, (u64, Instant)>>,
     /// The sizes of state files, which count for their change logs. The service that has such files sets this.
     pub state_files: OnceLock<FileSizes>,

@@ -91,7 +91,7 @@ fn keep(batches: Vec<Batch>, from: Offset, max_records: usize, end: Offset) -> (
 enum Counted {
     /// All from the first offset on that counts; their number.
     Whole(u64),
-    /// Not all of these; the next offset.
+    /// Only some of these records are wanted; holds the next offset.
     Cut(Offset),
 }
 

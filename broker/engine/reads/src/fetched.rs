@@ -31,7 +31,8 @@ pub struct Fetched {
     /// [`ReadCommitted`](levada_partition::Isolation::ReadCommitted) those of aborted transactions are left out.
     /// Control batches are included, and their records never count. Empty for a read with a filter.
     pub batches: Vec<Batch>,
-    /// In the place of `batches`, only with [`ReadForm::Mapped`](super::ReadForm::Mapped).
+    /// The batches in a mapped file, which replace `batches`. Only [`ReadForm::Mapped`](super::ReadForm::Mapped) has
+    /// them.
     pub mapped: Option<MappedBatches>,
     /// The records that passed the filter, or that a queue has locked; none for other reads.
     pub filtered: Option<Filtered>,
@@ -50,9 +51,9 @@ pub struct Fetched {
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// Its part of the memory for reads, until its last record is dropped.
+    /// The result's share of the memory for reads, held until its last record is dropped.
     pub held: Option<Arc<HeldBytes>>,
-    /// Its first batch, if that is partly unpacked already.
+    /// The first batch, if it is partly unpacked already.
     pub unpacked_start: UnpackedStart,
     /// Turns its records into JSON, if its topic has schemas. The records themselves are as they are stored.
     pub decoder: Option<Box<Decoder>>,
@@ -175,12 +176,12 @@ impl Fetched {
         sizes.fold((0, 0), |(records, bytes), (more, size)| (records.saturating_add(more), bytes + size))
     }
 
-    /// As [`take_records`](Self::take_records), but the batches stay.
+    /// Works like [`take_records`](Self::take_records), but keeps the batches.
     pub fn records(&self) -> FetchedRecords {
         self.clone().take_records()
     }
 
-    /// If the first batch is larger than `max_bytes`, keeps only the records that fit, one at least.
+    /// Keeps only the records that fit, but at least one, if the first batch is larger than `max_bytes`.
     pub(crate) async fn keep_bytes(self, max_bytes: usize) -> Self {
         match self.batches.first() {
             Some(first) if first.bytes().len() > max_bytes && self.max_records > 1 => {
@@ -231,7 +232,7 @@ pub fn detach(Record { key, value, headers }: &mut Record) {
     }
 }
 
-/// Its records and bytes.
+/// Returns the number of records and the bytes of a batch.
 fn batch_size(batch: &Batch) -> (usize, usize) {
     (batch.header().record_count as usize, batch.bytes().len())
 }

@@ -38,7 +38,7 @@ pub struct RecordFilter {
     modules: Arc<Modules>,
     /// The principal whose quota pays for it.
     who: Principal,
-    /// For the reads through the module that run at the same time: their records wait in memory.
+    /// Limits the concurrent reads through the module, because their records wait in memory.
     permits: PermitPool,
 }
 
@@ -139,7 +139,7 @@ struct Gathered {
     sections: Vec<CallSection>,
     /// The same as they are stored, if some are decoded.
     stored: Vec<CallSection>,
-    /// For each read, its pieces in order.
+    /// The pieces of each read, in order.
     reads: Vec<Vec<Source>>,
     unpacked_bytes: usize,
 }
@@ -271,7 +271,7 @@ fn gather(reads: &mut Vec<(TopicName, Fetched)>) -> Gathered {
 
 /// The results of a module for sections.
 struct Judged {
-    /// For each section, up to the one where the module stopped.
+    /// The outputs of each section, up to the one where the module stopped.
     outputs: Vec<Outputs>,
     stop: Option<Stop>,
 }

@@ -25,7 +25,7 @@ use super::{BUSY_BACKOFF, Deadline};
 /// One read of many partitions.
 #[derive(Clone, Debug)]
 pub struct KafkaFetch {
-    /// In the order in which they get their part of `max_bytes`.
+    /// The partitions, in the order in which they get their share of `max_bytes`.
     pub partitions: Vec<KafkaFetchPartition>,
     /// The read waits until it has so many bytes, reaches a limit, or a partition has an error that is not the store's.
     pub min_bytes: usize,

@@ -47,7 +47,7 @@ pub use sections::{Sections, call_section};
 pub use topic_reader::{Positions, TopicPart, TopicReader, TopicStart, TopicsReader, TopicsStart};
 pub use volume::{VolumeRequest, volume};
 
-/// So many reads without a record that counts are made for one response, even if the client does not wait.
+/// How many reads without a visible record one response may take, even if the client does not wait.
 pub const IDLE_READS_MIN: u32 = 64;
 /// The same for reads through a filter.
 const IDLE_FILTERED_READS_MIN: u32 = 8;
@@ -61,7 +61,7 @@ const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::
 #[derive(Clone, Debug)]
 pub struct FetchRequest {
     pub from: StartPosition,
-    /// Most records.
+    /// The maximum number of records.
     pub max_records: usize,
     /// Most bytes, of stored batches or, if one batch is larger, of its records. The first record is returned whatever
     /// its size.
@@ -73,7 +73,7 @@ pub struct FetchRequest {
     /// Returns only records that pass it. The position moves over all others. A record that replaces another one has
     /// its offset.
     pub filter: Option<RecordFilter>,
-    /// With a filter, only [`ReadForm::Records`].
+    /// The form of the result. A read with a filter supports only [`ReadForm::Records`].
     pub form: ReadForm,
 }
 
@@ -191,7 +191,7 @@ pub async fn offsets_for_time(who: &Principal, topic: &Topic, time: Timestamp) -
 
 /// When a reader stops waiting.
 pub(crate) struct Deadline {
-    /// None: never.
+    /// `None` means no deadline.
     at: Option<Instant>,
     reads_left: u32,
     /// How often the reader may still ask the leaders whether it has read all.
@@ -232,8 +232,8 @@ impl Deadline {
         true
     }
 
-    /// As [`wait`](Self::wait), but the deadline does not count while records come from the store: a client that does
-    /// not wait for new records still expects those that exist. Each load ends in time, and then the reader gets
+    /// Works like [`wait`](Self::wait), but ignores the deadline while records load from object storage: a client that
+    /// does not wait for new records still expects those that exist. Each load ends in time, and then the reader gets
     /// records or an error.
     pub(crate) async fn wait_for_news(&self, woken: &Notify, is_loading: bool) -> bool {
         if is_loading {

@@ -70,7 +70,7 @@ impl LeaderPartition {
         }
     }
 
-    /// None if no record matches.
+    /// Looks up an offset. Returns `None` if no record matches.
     #[boxed]
     pub async fn find_offset(
         &self,

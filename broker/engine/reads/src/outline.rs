@@ -97,7 +97,7 @@ impl ReadOutline {
         Ok(Outline { log_start, to, leader_epoch, spans })
     }
 
-    /// Also returns the offset up to which the spans are complete.
+    /// Returns the spans of a chunk, and the offset up to which they are complete.
     fn spans_of(&self, ReadChunk { batches, gaps, next_offset, aborted }: ReadChunk) -> (Vec<OutlineSpan>, Offset) {
         let mut spans = Vec::new();
         let batches = without_aborted(batches, &aborted);
@@ -201,7 +201,7 @@ fn plausible_time(text: &str) -> Option<Timestamp> {
     (is_date || time.0 == 0 || (time >= YEAR_1990 && time.is_in_calendar())).then_some(time)
 }
 
-/// None without offsets, such as for damage after the last record of a batch.
+/// Returns a span of lost offsets, or `None` for an empty range, such as damage after the last record of a batch.
 fn lost(from: Offset, to: Offset) -> Option<OutlineSpan> {
     (from < to).then_some(OutlineSpan { offsets: from..to, size_bytes: 0, ends_batch: true, key: None, due: Due::Lost })
 }

@@ -63,7 +63,7 @@ impl<'a> PartitionReader<'a> {
         self.resolve_refreshed(who, from).await
     }
 
-    /// As [`resolve`](Self::resolve), for a caller that has just refreshed the marks.
+    /// Works like [`resolve`](Self::resolve), for a caller that has just refreshed the marks.
     #[boxed]
     pub async fn resolve_refreshed(&self, who: &Principal, from: StartPosition) -> Result<Offset, FetchError> {
         self.partition.check_available()?;
@@ -106,7 +106,7 @@ impl<'a> PartitionReader<'a> {
         Ok(fetched)
     }
 
-    /// As [`read`](Self::read), but the metrics do not count the records.
+    /// Works like [`read`](Self::read), but the metrics do not count the records.
     #[boxed]
     pub async fn peek(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Fetched, FetchError> {
         // The offset may come from a node that is further ahead.
@@ -183,7 +183,7 @@ impl<'a> PartitionReader<'a> {
         }
     }
 
-    /// As [`read`](Self::read), through a filter. Reads `wanted`, and returns at most `room`.
+    /// Works like [`read`](Self::read), through a filter. Reads `wanted`, and returns at most `room`.
     pub(super) async fn read_filtered(
         &self,
         filter: &RecordFilter,

@@ -33,9 +33,9 @@ pub struct Span {
 
 /// What some offsets have.
 pub enum Content {
-    /// They are in this batch, which is not unpacked.
+    /// The records are in this batch, which is not unpacked.
     Batch(Arc<BatchPart>),
-    /// They are in these batches, as in [`MappedBatches`](levada_partition::MappedBatches). The read has no other span.
+    /// The records are in these batches, as in [`MappedBatches`](levada_partition::MappedBatches). It is the only span.
     Mapped(Bytes),
     /// One record for each offset.
     Records(Vec<RecordRef>),
@@ -47,20 +47,20 @@ pub enum Content {
     Unread,
 }
 
-/// In which form a read returns records.
+/// The form in which a read returns records.
 #[derive(Clone, Copy)]
 pub enum RangeForm {
-    /// As stored batches.
+    /// The read returns stored batches.
     Batches,
     /// Batches for a socket without TLS, which may be [mapped](Content::Mapped).
     Mapped,
-    /// As single records.
+    /// The read returns single records.
     Records,
 }
 
 /// The spans of a read, which cover its ranges in order.
 pub struct Spans {
-    /// In the order of their offsets.
+    /// The spans, in the order of their offsets.
     pub spans: Vec<Span>,
     /// The memory for reads that the spans hold.
     pub memory: HeldBytes,
@@ -123,7 +123,7 @@ impl PartitionReader<'_> {
         Ok(Spans { spans, memory, epochs })
     }
 
-    /// None unless all batches of the range can be sent from their file.
+    /// Maps a range of offsets. Returns `None` unless all its batches can be sent from their file.
     fn map_range(&self, offsets: Range<Offset>, max_bytes: usize) -> Option<Spans> {
         self.partition.check_available().ok()?;
         // The first and the last batch can have other records too.

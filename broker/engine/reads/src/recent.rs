@@ -22,7 +22,7 @@ use super::counting;
 const AGE_MAX: Duration = Duration::from_secs(30);
 /// Most offsets that are unpacked together. A batch can have millions of empty records.
 const PART_OFFSETS_MAX: u64 = 16_384;
-/// So many times the wanted offsets make a part large.
+/// A part counts as large if it has this many times the wanted offsets.
 const LARGE_PART_FACTOR: u64 = 4;
 /// Reads that begin this close together probably need the same batch.
 const NEAR_OFFSETS: u64 = 1_024;
@@ -38,7 +38,7 @@ pub struct RecentBatches {
 
 #[derive(Default)]
 struct KeptParts {
-    /// By the end of their offsets, with the bytes that count for each.
+    /// The parts by their end offset, each with the bytes that count for it.
     parts: BTreeMap<(Log, Offset), (Arc<BatchPart>, usize)>,
     oldest_first: VecDeque<((Log, Offset), Instant)>,
     bytes: usize,

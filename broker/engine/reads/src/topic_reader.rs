@@ -51,7 +51,7 @@ pub enum TopicsStart {
     /// Where an earlier reader stopped. Topics without positions begin at their start; positions of other topics are
     /// refused.
     Positions(Vec<Positions>),
-    /// These offsets; partitions that are not named begin at their start.
+    /// The reader starts at these offsets. Partitions that are not named begin at their start.
     Places(Vec<(TopicName, PartitionIndex, Offset)>),
 }
 
@@ -71,7 +71,7 @@ pub struct TopicReader(TopicsReader);
 pub struct TopicsReader {
     context: Arc<Context>,
     who: Principal,
-    /// In the order of the request.
+    /// The topics, in the order of the request.
     topics: Vec<Arc<Topic>>,
     set: PartitionSet,
     woken: Arc<Notify>,
@@ -152,7 +152,7 @@ impl TopicReader {
         Ok(parts.into_iter().map(|part| part.fetched).collect())
     }
 
-    /// As [`TopicsReader::pass_failed`].
+    /// See [`TopicsReader::pass_failed`].
     pub fn pass_failed(&mut self, error: &FetchError) -> bool {
         self.0.pass_failed(error)
     }
@@ -217,14 +217,14 @@ impl TopicsReader {
         }
     }
 
-    /// As [`TopicReader::filtered`].
+    /// Adds a filter, like [`TopicReader::filtered`].
     #[must_use]
     pub fn filtered(mut self, filter: RecordFilter) -> Self {
         self.set.set_filter(filter);
         self
     }
 
-    /// As [`TopicReader::patient`].
+    /// See [`TopicReader::patient`].
     #[must_use]
     pub fn patient(mut self) -> Self {
         self.is_patient = true;
@@ -270,7 +270,7 @@ impl TopicsReader {
         Ok(())
     }
 
-    /// As [`TopicReader::next`].
+    /// Reads the next records, like [`TopicReader::next`].
     #[boxed]
     pub async fn next(
         &mut self,

@@ -21,14 +21,14 @@ const PARTITIONS_AT_ONCE: usize = 8;
 /// Bytes of batches in one pass. A larger batch is read whole.
 const PASS_BYTES: usize = 16 << 10;
 
-/// Which time to divide into how many buckets.
+/// The time range of a volume request, and its number of buckets.
 #[derive(Clone, Copy, Debug)]
 pub struct VolumeRequest {
     /// The start; none means the time of the first record.
     pub from: Option<Timestamp>,
     /// The end, which is not included; none means after now.
     pub to: Option<Timestamp>,
-    /// Most buckets.
+    /// The maximum number of buckets.
     pub buckets: u64,
 }
 

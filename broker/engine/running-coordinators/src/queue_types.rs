@@ -39,7 +39,7 @@ pub struct QueueReport {
 #[serde(rename_all = "kebab-case")]
 pub enum Outcomes {
     Receipts(Vec<ReceiptAcknowledgement>),
-    /// For the holder of a lock.
+    /// The outcomes by ranges of offsets, from the holder of a lock.
     Ranges(LockId, Vec<RangeAcknowledgements>, Vec<MissingRecords>),
 }
 
@@ -58,6 +58,6 @@ pub struct Refusals {
 pub struct ReceiveReply {
     pub(crate) refusals: Refusals,
     pub(crate) delivery: QueueDelivery,
-    /// Without records: a partition that may have some, and cannot be read.
+    /// A partition that may have records but cannot be read. It is set only if no records were delivered.
     pub(crate) failure: Option<(PartitionIndex, QueryError)>,
 }

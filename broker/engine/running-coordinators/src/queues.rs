@@ -104,7 +104,7 @@ impl Queues {
         }
     }
 
-    /// For a change that can redirect or skip the records of any of its topics.
+    /// Authorizes a change that can redirect or skip the records of any of the queue's topics.
     fn authorize_topics_of(&self, who: &Principal, view: &QueueView) -> Result<(), Denied> {
         self.context.authorize_topics(who, Operation::Read, topics_of(view))
     }

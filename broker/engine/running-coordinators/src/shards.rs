@@ -139,7 +139,7 @@ impl<K: Kind> ShardSet<K> {
         self.tick_each(|shard| shard.tick(self))
     }
 
-    /// If a tick panics, that coordinator is loaded again, and the others continue.
+    /// Ticks each coordinator. If a tick panics, that coordinator is loaded again, and the others continue.
     pub fn tick_each(&self, tick: impl Fn(&Arc<Shard<K>>) -> Option<Tick>) -> Option<Tick> {
         let ticks = self.shards.iter().filter_map(|shard| {
             catch_unwind(AssertUnwindSafe(|| tick(shard))).unwrap_or_else(|_| {

@@ -17,7 +17,7 @@ pub(crate) struct Cache {
 }
 
 struct Entry {
-    /// After a permanent deletion, an import may give the id to another schema.
+    /// What was compiled. After a permanent deletion, an import may give the id to another schema.
     source: Arc<SchemaImage>,
     schema: Arc<Schema>,
     last_use: u64,

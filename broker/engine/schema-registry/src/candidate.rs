@@ -19,7 +19,7 @@ const NEW_NAME: &str = "the new schema";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewSchema {
     pub kind: SchemaType,
-    /// Its text. Protobuf may also be a file descriptor in base64.
+    /// The text of the schema. Protobuf may also be a file descriptor in base64.
     pub text: Arc<str>,
     /// The versions that it uses. Version 0 means the latest one.
     pub references: Vec<SchemaReference>,

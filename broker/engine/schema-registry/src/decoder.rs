@@ -18,7 +18,7 @@ use crate::schemas::Schemas;
 
 /// Most schemas of one part that a decoder keeps at hand.
 const FOUND_MAX: usize = 8;
-/// So much text of schemas compiles quickly.
+/// The size up to which the text of schemas compiles quickly.
 const CHEAP_TEXT_BYTES: usize = 4 << 10;
 /// Most schemas that a decoder looks up to find out whether they are compiled.
 const LOOKED_UP_MAX: usize = 64;
@@ -43,7 +43,7 @@ pub struct Decoder {
 enum Scope {
     /// The part is not decoded.
     Off,
-    /// Without a subject, the part is not decoded either.
+    /// The part may have the schemas of these subjects. If the list is empty, the part is not decoded.
     Subjects(Vec<Arc<SubjectImage>>),
     Any,
 }

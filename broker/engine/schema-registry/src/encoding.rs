@@ -21,9 +21,9 @@ use crate::schemas::Schemas;
 /// The schemas that a producer asks for. Without one, a topic with `schema.required` takes the latest version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Encoding {
-    /// For the keys and for the values of all records.
+    /// The schema choices for the keys and for the values of all records.
     pub all: [Option<SchemaChoice>; 2],
-    /// For the key and the value of single records, by their index. These come first.
+    /// The encodings of the key and the value of single records, by their index. They take precedence over `all`.
     pub records: BTreeMap<usize, [Option<PartEncoding>; 2]>,
     /// The kind of JSON.
     pub input: Input,
@@ -37,14 +37,14 @@ pub enum Origins {
     /// A producer has written it.
     #[default]
     Producer,
-    /// For each record, the stored record from which a processor has made it.
+    /// The stored record from which a processor has made each record.
     Records {
-        /// In the order of the request.
+        /// The origin of each record, in the order of the request.
         all: Vec<Option<Arc<Record>>>,
         /// Whether its steps can put a value in the place of another one.
         may_move: bool,
     },
-    /// It comes from a processor's state, or from an earlier stage.
+    /// The data comes from a processor's state, or from an earlier stage.
     Unknown,
 }
 
@@ -64,11 +64,11 @@ type Faults = Vec<(usize, SchemaFault)>;
 #[derive(Clone)]
 struct Encoder {
     decoder: Decoder,
-    /// For records that were read in any topic.
+    /// The decoder for records that were read in any topic.
     any: Decoder,
     required: RequiredSchemas,
     buffer: Vec<u8>,
-    /// About the first part that was encoded in spite of a doubt.
+    /// The mismatch of the first part that was encoded in spite of a doubt.
     doubt: Option<Mismatch>,
 }
 

@@ -14,14 +14,14 @@ use crate::schemas::Schemas;
 /// Why a client sends a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// To register it. A version counts only if a new one would serve the client no better.
+    /// The client registers the schema. A version counts only if a new one would serve the client no better.
     Register,
-    /// To find it. Without a version the client fails, so more differences are accepted.
+    /// The client looks up the schema. It fails without a version, so more differences are accepted.
     LookUp {
         /// Whether softly deleted versions count.
         with_deleted: bool,
     },
-    /// To explain why a look-up has failed. The message indexes of Protobuf do not count.
+    /// The broker explains why a lookup has failed. The message indexes of Protobuf do not count.
     Explain,
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::cache::Cache;
 
-/// For so long, a schema that was missing after a catch-up causes no other one.
+/// How long a schema that was still missing after a catch-up causes no further catch-up.
 const MISSING_PERIOD: Duration = Duration::from_secs(60);
 /// Most such schemas that a node remembers.
 const MISSING_MAX: usize = 10_000;

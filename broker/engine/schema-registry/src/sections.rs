@@ -18,7 +18,7 @@ const NEW_IDS_MAX: u32 = 1_000;
 /// The decoded records at the start of a section.
 #[derive(Debug)]
 pub struct DecodedSection {
-    /// These records, without the frame headers of decoded parts. A part that does not decode has its stored bytes.
+    /// The records, without the frame headers of decoded parts. A part that does not decode has its stored bytes.
     pub section: CallSection,
     /// The records with such a part, in order.
     pub faults: Vec<(Offset, SchemaFault)>,

@@ -18,7 +18,7 @@ const WARNINGS_MAX: usize = 5;
 /// The columns of a table with `iceberg.columns=subject`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableColumns {
-    /// Those of the setting, and then those of the versions.
+    /// The columns of the setting, followed by those of the subject's versions.
     pub schema: TableSchema,
     /// The fields that get no column, or do not fit theirs.
     pub warning: Option<String>,

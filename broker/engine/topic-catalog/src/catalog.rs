@@ -182,7 +182,7 @@ impl Topics {
         self.by_name.values()
     }
 
-    /// Those whose names come after `after`.
+    /// Returns the topics whose names come after `after`.
     pub fn after(&self, after: Option<&TopicName>) -> impl Iterator<Item = &Arc<Topic>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = after.map_or(Unbounded, Excluded);
@@ -199,7 +199,7 @@ impl Topics {
         self.by_id.get(&id)
     }
 
-    /// Those that came or went since `old`: the id, and the topic if it came.
+    /// Returns the id of each topic that was added or removed since `old`, with the topic if it was added.
     pub fn changes<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (TopicId, Option<&'a Arc<Topic>>)> {
         self.by_id.changes(&old.by_id).map(|(id, _, new)| (*id, new))
     }

@@ -40,8 +40,8 @@ pub(crate) struct Objects {
 
 /// Reading.
 impl PartitionHandle {
-    /// As [`Partition::read`](levada_partition::Partition::read), but the chunk may end earlier. Only an offset below
-    /// the log start is out of range, whatever the disks and the store have.
+    /// Works like [`Partition::read`](levada_partition::Partition::read), but the chunk may end earlier. Only an offset
+    /// below the log start is out of range, whatever the disks and object storage have.
     #[boxed]
     pub async fn read(
         &self,
@@ -87,7 +87,7 @@ impl PartitionHandle {
         Some(Objects { tier, manifest: row.manifest.clone()?, start: row.start?, end: row.end })
     }
 
-    /// None if the record is not cold, or this node's image does not have its object yet.
+    /// Returns the objects to read, or `None` if the record is not cold or this node's image lacks its object so far.
     fn objects_at(&self, from: Offset) -> Option<Objects> {
         if self.is_cold_at(from) { self.objects().filter(|objects| from < objects.end) } else { None }
     }

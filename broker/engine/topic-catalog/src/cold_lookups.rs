@@ -137,8 +137,8 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`offset_of_last`](Self::offset_of_last), by reads. Each step goes back one offset for each missing record,
-    /// so none goes too far. After `max_bytes`, each offset counts as a record.
+    /// Computes [`offset_of_last`](Self::offset_of_last) by reading. Each step goes back one offset for each missing
+    /// record, so no step goes too far. After `max_bytes`, each offset counts as a record.
     async fn count_backwards(
         &self,
         count: u64,

@@ -70,7 +70,7 @@ pub(crate) struct View {
     /// The changes of the topic for which the leader rejects records without a key. None if the topic is compacted.
     pub(crate) key_holds: Option<Vec<Uuid>>,
     pub(crate) topic_version: u64,
-    /// Since this version of the topic, its active partitions and its partitioner are known to be the same.
+    /// The version of the topic since which its active partitions and its partitioner are known to be unchanged.
     pub(crate) placement_version: Option<u64>,
 }
 
@@ -225,7 +225,7 @@ impl PartitionHandle {
         self.topic
     }
 
-    /// Its number in the topic.
+    /// Returns the partition's number in the topic.
     pub fn index(&self) -> PartitionIndex {
         self.index
     }
@@ -369,7 +369,7 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`check_available`](Self::check_available), without the reason.
+    /// Returns whether [`check_available`](Self::check_available) succeeds.
     pub fn is_available(&self) -> bool {
         self.check_available().is_ok()
     }

@@ -83,7 +83,7 @@ pub(crate) enum Query {
     Marks,
     /// Answered when all that the leader has accepted is committed.
     Committed,
-    /// As [`LogQuery::FindRepeats`], by a final leader. From feature level 2 on.
+    /// Runs [`LogQuery::FindRepeats`] at a final leader. It needs feature level 2.
     FinalRepeats(Vec<AppendNumbers>),
     /// Answered with the log start when the replica has removed the records before this offset.
     StartsAt(Offset),
@@ -91,11 +91,11 @@ pub(crate) enum Query {
     Log(LogQuery),
 }
 
-/// See the methods of the same names in `queries` and `cold_lookups`.
+/// A query of a replica's log. See the methods of the same names in `queries` and `cold_lookups`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogQuery {
-    /// With the owner of the search, if the cluster has `Feature::WorkOwners`.
+    /// A search by time. It names the owner of the search if the cluster has `Feature::WorkOwners`.
     OffsetForTime(
         Timestamp,
         Offset,
@@ -156,10 +156,10 @@ pub(crate) struct AppendOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Admission {
-    /// Unless the partition retires.
+    /// The leader accepts the append unless the partition is retiring.
     Active,
     AlsoIfRetiring,
-    /// As `Active`, and only while the topic places records as it did at this version.
+    /// Like `Active`, but only while the topic places records as it did at this version.
     PlacedAt(u64),
 }
 
@@ -239,7 +239,7 @@ impl Answer {
 }
 
 impl QueueKind {
-    /// After this time a call counts as lost.
+    /// Returns the time after which a call counts as lost.
     pub(crate) fn call_wait(self) -> Duration {
         Duration::from_secs(match self {
             // Longer than a leader waits for a follower that hangs.
@@ -291,7 +291,7 @@ impl Marks {
         }
     }
 
-    /// Those for another node.
+    /// Returns the marks of a replica as this node reports them to another node.
     pub(crate) fn to_report(replica: &Partition, image: &Image) -> Self {
         let marks = Self::of(replica);
         if image.nodes.has(Feature::Removals) { marks } else { Self { removal: Removal::default(), ..marks } }

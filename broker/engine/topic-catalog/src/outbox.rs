@@ -37,9 +37,9 @@ pub struct AcceptedAppend {
 }
 
 enum Wait {
-    /// For a replica without followers, which always answers.
+    /// The append waits for a replica without followers, which always answers.
     Alone(PendingAppend),
-    /// For the leader on this node. Without a controller it could wait for a dead follower for ever.
+    /// The append waits for the leader on this node. Without a controller, it could wait for a dead follower for ever.
     Leader {
         pending: PendingAppend,
         deadline: Instant,
@@ -112,9 +112,9 @@ impl PartitionHandle {
         self.accept(append, Admission::Active, None)
     }
 
-    /// As [`push`](Self::push), for a client without a producer. If another replica can become the leader, `build` gets
-    /// the numbers of a producer of this node for its one batch. The append then always goes to the next leader, and is
-    /// stored once.
+    /// Works like [`push`](Self::push), for a client without a producer. If another replica can become the leader,
+    /// `build` gets the numbers of a producer of this node for its one batch. The append then always goes to the next
+    /// leader, and is stored once.
     pub fn push_numbered(
         &self,
         build: impl FnOnce(Option<(ProducerId, ProducerEpoch, Sequence)>) -> NewAppend,
@@ -125,13 +125,13 @@ impl PartitionHandle {
         self.accept(build(producer.as_ref().map(NodeProducer::numbers)), Admission::Active, producer)
     }
 
-    /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
+    /// Works like [`push`](Self::push), for a producer that cannot know that a partition is retiring.
     pub fn push_also_if_retiring(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
         self.accept(append, Admission::AlsoIfRetiring, None)
     }
 
-    /// As [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this version
-    /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old
+    /// Works like [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this
+    /// topic version. A later version may choose other partitions for a retry, and then the leader rejects the old
     /// choice.
     pub fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
         // The only replica, on this node, gets the append at once, and the caller has just checked the version.

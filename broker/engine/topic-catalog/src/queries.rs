@@ -35,12 +35,12 @@ pub(crate) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
 /// Which earlier attempts of an append a search finds. Each depth includes those before it, and can need more nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchDepth {
-    /// Those below the high watermark. That is enough if the append then goes to the same partition, which checks it
-    /// again.
+    /// Finds attempts below the high watermark. That is enough if the append then goes to the same partition, which
+    /// checks it again.
     Committed,
-    /// Those that any replica has stored, and that can still be committed.
+    /// Finds attempts that any replica has stored, and that can still be committed.
     Stored,
-    /// Those in the leader's queue. The search waits until all before it is committed.
+    /// Finds attempts in the leader's queue. The search waits until everything before it is committed.
     Queued,
 }
 
@@ -73,13 +73,13 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`refresh`](Self::refresh), only if `offset` is beyond the high watermark that this node knows.
+    /// Runs [`refresh`](Self::refresh) only if `offset` is beyond the high watermark that this node knows.
     #[boxed]
     pub async fn refresh_if_beyond(&self, offset: Offset) -> Result<(), ClusterError> {
         if offset > self.high_watermark() { self.refresh().await } else { Ok(()) }
     }
 
-    /// As [`refresh`](Self::refresh) with a short wait, for descriptions, which must work while a leader is missing.
+    /// Runs [`refresh`](Self::refresh) with a short wait, for descriptions, which must work while a leader is missing.
     #[boxed]
     pub async fn try_refresh(&self) -> Result<(), ClusterError> {
         if self.is_fresh() { Ok(()) } else { self.ask_leader(&Query::Marks, SHORT_WAIT).await.map(drop) }
@@ -92,7 +92,7 @@ impl PartitionHandle {
         answer.ok()?.offset()
     }
 
-    /// As [`Partition::map`], if the replica on this node has all of the read.
+    /// Runs [`Partition::map`], if the replica on this node has the whole range.
     pub fn map(&self, from: Offset, max_bytes: usize, bound: Offset, isolation: Isolation) -> Option<MappedBatches> {
         let replica = self.view.read().current().cloned()?;
         if from < self.log_start() || bound > replica.bound(isolation) {
@@ -101,7 +101,7 @@ impl PartitionHandle {
         replica.map(from, max_bytes, bound)
     }
 
-    /// As [`Partition::read_headers`], up to the bound of the replica on this node. Empty without a replica.
+    /// Runs [`Partition::read_headers`] up to the bound of the replica on this node. Empty without a replica.
     pub fn read_headers(&self, from: Offset, max_bytes: usize, isolation: Isolation) -> Vec<BatchHeader> {
         let replica = self.view.read().current().cloned();
         match replica {
@@ -112,7 +112,7 @@ impl PartitionHandle {
         }
     }
 
-    /// As [`Partition::read`], but the chunk may end earlier.
+    /// Works like [`Partition::read`], but the chunk may end earlier.
     pub(crate) async fn read_log(
         &self,
         from: Offset,
@@ -208,7 +208,7 @@ impl PartitionHandle {
         Ok(self.ask(LogQuery::FirstKeyless(from, to)).await?.offset())
     }
 
-    /// As [`Partition::find_repeat`] of the settled leader, for each append.
+    /// Runs [`Partition::find_repeat`] at the settled leader, for each append.
     #[boxed]
     pub async fn find_repeats(
         &self,

@@ -17,7 +17,7 @@ use crate::node_producers::{IdleProducers, NodeProducer};
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub(crate) waiting: VecDeque<QueuedAppend>,
-    /// With those that the task has taken. It runs while there are any.
+    /// The number of appends, including those that the task has taken. The task runs while there are any.
     pub(crate) count: usize,
     pub(crate) size_bytes: usize,
     /// How many of them no leader on this node has. No later append may overtake these.
@@ -36,7 +36,7 @@ pub(crate) struct QueuedAppend {
     /// The producer of its batch, if this node has numbered it.
     pub(crate) producer: Option<NodeProducer>,
     pub(crate) deadline: Instant,
-    /// Its try at the leader on this node.
+    /// The append's attempt at the leader on this node.
     pub(crate) pending: Option<PendingAppend>,
     /// Whether it counts as unsent.
     pub(crate) is_unsent: bool,

@@ -115,7 +115,7 @@ impl Routes {
         self.spawn_boxed(Box::pin(task));
     }
 
-    /// Not generic, so that tokio's code for a task is compiled once.
+    /// Spawns a task. The function is not generic, so that tokio's code for a task is compiled once.
     fn spawn_boxed(self: &Arc<Self>, task: futures_util::future::BoxFuture<'static, ()>) {
         let routes = self.clone();
         self.runtime.spawn(async move {

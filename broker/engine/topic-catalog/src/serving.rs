@@ -25,7 +25,7 @@ use crate::queries::reaches_soon;
 
 /// Most queries of one call that block threads at the same time.
 const CALL_THREADS_MAX: usize = 4;
-/// After this time a leader accepts records without a key again: the node that changed the topic may have died.
+/// The time after which a leader accepts keyless records again: the node that changed the topic may have died.
 pub const KEY_HOLD: Duration = Duration::from_mins(2);
 
 impl Catalog {

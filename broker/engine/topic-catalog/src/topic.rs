@@ -44,11 +44,11 @@ pub struct TopicState {
     pub min_insync_replicas: Option<u32>,
     /// Active partitions; they are the first ones.
     pub active_count: u32,
-    /// By number; none where it was dropped.
+    /// The partitions by number; `None` for one that was dropped.
     pub partitions: Vec<Option<Arc<PartitionHandle>>>,
     /// The module that is its partitioner, if one is.
     pub partitioner: Option<Arc<Extension<dyn Partitioner>>>,
-    /// Its validator, if it has one.
+    /// The topic's validator, if it has one.
     pub validator: Option<Arc<Extension<dyn Transform>>>,
     /// Whether the partitions have committed or given up what they accepted before this was the state.
     pub are_earlier_appends_decided: AtomicBool,
@@ -174,7 +174,7 @@ impl Topic {
         &self.readers
     }
 
-    /// To be locked while the topic is checked for records without a key.
+    /// Returns the lock to hold while the topic is checked for records without a key.
     pub fn switching(&self) -> &Arc<Mutex<()>> {
         &self.switching
     }
@@ -251,7 +251,7 @@ impl TopicState {
         }
     }
 
-    /// Those that there are, by number.
+    /// Returns the existing partitions, in the order of their numbers.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionHandle>> {
         self.partitions.iter().flatten()
     }

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-/// After this time the turn of another node ends, because that node may have died.
+/// The time after which the turn of another node ends, because that node may have died.
 const LENT_TURN: Duration = Duration::from_secs(3);
 /// How long a statement waits for its turn at another node.
 const CALL_WAIT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ pub struct Turns {
     /// The statements of this node queue here first. So a node that dies leaves at most one place for a key at another
     /// node.
     own: Arc<WatchedValue<Queue>>,
-    /// Of the topics whose queue this node keeps.
+    /// The cluster-wide queue of the topics for which this node is the keeper.
     common: Arc<WatchedValue<Queue>>,
     /// The places of other nodes in `common`.
     lent: Mutex<BTreeMap<Uuid, Place>>,
@@ -48,7 +48,7 @@ pub struct Turn {
 pub enum TurnCall {
     /// Answered when the turn begins.
     Take(Uuid, TopicId, Vec<u64>),
-    /// Also leaves the queue, if the turn has not begun.
+    /// Ends the turn, or leaves the queue if the turn has not begun.
     End(Uuid),
 }
 

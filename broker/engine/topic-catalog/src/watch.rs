@@ -21,7 +21,7 @@ use crate::routes::Routes;
 const POLL_WAIT: Duration = Duration::from_secs(1);
 /// The same while its image or the caller's is behind.
 const LAGGING_POLL_WAIT: Duration = Duration::from_millis(50);
-/// After this time a poll counts as lost.
+/// The time after which a poll counts as lost.
 const CALL_WAIT: Duration = Duration::from_secs(3);
 /// The shortest time between two polls. Under load, one poll reports many appends.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -63,7 +63,7 @@ impl PartitionHandle {
         watch.added.notify_waiters();
     }
 
-    /// Its part of the next poll at `node`; none if it leaves that watch.
+    /// Returns the partition's entry in the next poll at `node`, or `None` if it leaves that watch.
     fn poll_entry(&self, node: NodeId) -> Option<(Target, Option<[Offset; 3]>)> {
         let has_readers = self.waiters.count() > 0 || self.topic_readers.get().is_some_and(|all| all.count() > 0);
         let has_ended = self.has_ended();
@@ -112,7 +112,7 @@ impl Watches {
         }
     }
 
-    /// None if the watch has no partitions. Then it is removed.
+    /// Builds the next poll at `node`. If the watch has no partitions, removes it and returns `None`.
     fn next_poll(&self, node: NodeId) -> Option<(Vec<Arc<PartitionHandle>>, WatchMarks)> {
         let mut watches = self.0.lock();
         let mut partitions = Vec::new();

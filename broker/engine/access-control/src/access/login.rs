@@ -225,7 +225,7 @@ impl Access {
         }
     }
 
-    /// It names only a user that exists: any other text may be a secret in the wrong field.
+    /// Builds the error for a wrong password. It names only an existing user: other text may be a misplaced secret.
     fn wrong_password(&self, user: &str, mechanism: ScramMechanism) -> LoginError {
         let mut all = [mechanism].into_iter().chain(ScramMechanism::ALL);
         let cause = match all.find(|other| self.scram_credential(user, *other).is_some()) {

@@ -24,9 +24,9 @@ const HALF_LIFE_MS: f64 = 1_000.0;
 /// The quotas of one principal at the time when the meter was created. Long-lived work gets a new one for each step.
 #[derive(Clone, Default)]
 pub struct Meter {
-    /// None without a quota.
+    /// The account of the principal, or `None` if it has no quota.
     principal: Option<Account>,
-    /// None unless the client also has a ticket with a subject.
+    /// The account of the subject, or `None` unless the client has a ticket with a subject.
     subject: Option<Account>,
 }
 
@@ -44,9 +44,9 @@ pub struct CountedConnection(Vec<Arc<Usage>>);
 pub(super) struct Usage {
     clock: Arc<dyn Clock>,
     balances: Mutex<(Balances, Quotas)>,
-    /// For the subjects that pass while the principal's balance is used up.
+    /// The balances for the subjects that may pass while the principal's balance is used up.
     reserve: Mutex<Balances>,
-    /// In the order of [`Quota::ALL`]. Only a subject has any.
+    /// The recent use of each quota, in the order of [`Quota::ALL`]. Only a subject has any.
     recent: Mutex<[RecentUse; Quota::ALL.len()]>,
     connections: AtomicUsize,
 }
@@ -178,7 +178,7 @@ impl Meter {
         principal.charge(quota, amount);
     }
 
-    /// None if the principal does not have this quota.
+    /// Runs `apply` on the principal's balances. Returns `None` if the principal does not have this quota.
     fn with_balances<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
         self.principal.as_ref()?.with_balances(quota, apply)
     }
@@ -208,7 +208,7 @@ impl Account {
         recent.amount
     }
 
-    /// None without this quota.
+    /// Runs `apply` on the balances. Returns `None` if the account does not have this quota.
     fn with_balances<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
         let limit = self.quotas.get(quota)?;
         Some(apply(&mut self.usage.balances.lock().0, limit, self.usage.clock.tick()))

@@ -18,7 +18,7 @@ pub(super) struct GroupIndex {
     empty: BTreeMap<GroupName, EmptyGroup>,
     /// The groups without members that have stored something of a topic.
     by_topic: BTreeMap<TopicId, BTreeSet<GroupName>>,
-    /// Those of them that have got a topic since the last change of topics. It may have been deleted just before.
+    /// The groups of `by_topic` that have got a topic since topics last changed. It may have been deleted just before.
     unchecked: BTreeSet<GroupName>,
     /// The groups without members that are [counted](EmptyGroup::is_counted).
     counted: usize,
@@ -83,7 +83,7 @@ impl GroupIndex {
     }
 }
 
-/// Without its content: the models tell states apart by this text, and the index would only add states.
+/// Omits the content: the model tests tell states apart by this text, and the index would only add states.
 impl fmt::Debug for GroupIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("GroupIndex").finish_non_exhaustive()

@@ -129,8 +129,8 @@ impl Coordinator {
         self.at_queue(now, name, |queue| queue.receive(now, request))
     }
 
-    /// About how many records receives could lock, up to `most`. It is 0 exactly if they could lock none. Locks
-    /// nothing, but opens the records of the outlines that must wait.
+    /// Estimates how many records receives could lock, up to `most`. The result is 0 exactly if they could lock none.
+    /// Locks nothing, but opens the records of the outlines that must wait.
     pub fn count_ready(&mut self, now: Now, name: &GroupName, scope: &QueueScope, most: u64) -> QueueStep<u64> {
         self.at_queue(now, name, |queue| queue.count_ready(now, scope, most))
     }
@@ -235,9 +235,9 @@ impl Coordinator {
         self.at_existing(now, name, |queue| missing.iter().for_each(|range| queue.finish_missing(lock, range)))
     }
 
-    /// Only the offsets below `end` have survived an unclean election: the queue drops the others, and reads them
-    /// again. If it had reached them, all receipts become invalid. The call is ignored unless the queue still has the
-    /// leader epoch `since`, which `leader_epoch` replaces.
+    /// Truncates the queue after an unclean election that only the offsets below `end` have survived, and reads the
+    /// others again. If the queue had reached them, all receipts become invalid. The call is ignored unless the queue
+    /// still has the leader epoch `since`, which `leader_epoch` replaces.
     pub fn truncate_queue(
         &mut self,
         now: Now,

@@ -140,7 +140,7 @@ impl Group {
         classic.chain(self.members.iter().map(|(id, member)| native_member(id, member, generation))).collect()
     }
 
-    /// Also deletes the offsets of open transactions, and the end at which the group started: that counts as an offset.
+    /// Deletes the committed offset, the offsets of open transactions, and the end offset at which the group started.
     fn delete_offset(&mut self, at: TopicPartition) {
         if self.offsets.remove(&at).is_none() && self.pending.has(at) {
             self.offsets.touch(at);

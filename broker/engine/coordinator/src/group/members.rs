@@ -236,7 +236,7 @@ pub(super) struct Activity {
     pub(super) last_fetch: Tick,
     /// The partitions that it must release.
     pub(super) revocations: BTreeMap<TopicPartition, Revocation>,
-    /// Only used for members with the protocol of KIP-848.
+    /// The state that only members with the protocol of KIP-848 use.
     pub(super) consumer: ConsumerActivity,
 }
 

@@ -120,7 +120,7 @@ fn check_commit(member: &MemberRecord, commit: &MemberCommit) -> Result<(), Refu
 /// Offsets of open transactions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending {
-    /// By partition, then in the order of the log.
+    /// The offsets, sorted by partition and then in the order of the log.
     offsets: BTreeMap<LogPosition, PendingOffset>,
     by_producer: BTreeMap<ProducerId, BTreeSet<LogPosition>>,
     next: u64,

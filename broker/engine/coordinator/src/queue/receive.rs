@@ -17,7 +17,7 @@ use crate::records::{RunRecord, RunState};
 use crate::timers::{after, at_time};
 use crate::{DeliveredRun, Due, Now, QueueDelivery, QueueLimit, QueueReceive, QueueRefusal, QueueScope};
 
-/// From this delivery on, a last delivery comes alone: a record that crashes workers must not take others along.
+/// From this delivery count on, a last delivery comes alone, so a record that crashes workers takes no others along.
 const ALONE_FROM_DELIVERY: u16 = 3;
 
 /// What the header of `delay.header` may have.
@@ -40,7 +40,7 @@ struct Filling {
 /// What becomes of the first record of an outline.
 enum Fate {
     Delivered,
-    /// It is opened without a lock.
+    /// The record is opened without a lock.
     Waiting(RunState),
     Discarded,
     Lost,
@@ -179,7 +179,7 @@ impl Queue {
         Ok(partitions)
     }
 
-    /// About how many records of its outline a partition can open.
+    /// Estimates how many records of its outline a partition can open.
     fn openable(&self, partition: TopicPartition) -> u64 {
         self.outlines.offset_count(partition).min(self.room(partition).unwrap_or(0))
     }

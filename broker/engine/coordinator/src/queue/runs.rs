@@ -19,7 +19,7 @@ use ready::ReadyIndex;
 
 /// Most records of a run with keys. A change of one record stores the keys of all others again.
 const KEYED_RUN_RECORDS_MAX: usize = 128;
-/// About the memory of a run, and of a record with a key, with their entries in the indexes.
+/// The approximate memory of a run, and of a record with a key, including their entries in the indexes.
 const RUN_BYTES: usize = 640;
 const KEY_BYTES: usize = 128;
 
@@ -35,7 +35,7 @@ pub(super) struct Run {
     pub(super) accepted_by: Option<ProducerId>,
     /// How often a worker has released it with a delay, also if the delivery did not count. It is not stored.
     delayed_releases: u16,
-    /// None if it has changed since it was stored.
+    /// The slot in which the run is stored, or `None` if the run has changed since then.
     slot: Option<u32>,
 }
 
@@ -110,7 +110,7 @@ impl Run {
     }
 }
 
-/// Questions.
+/// Lookups.
 impl Runs {
     pub(super) fn counts(&self, partition: TopicPartition) -> OpenCounts {
         self.counts.get(&partition).copied().unwrap_or_default()

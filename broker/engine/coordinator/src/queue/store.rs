@@ -10,7 +10,7 @@ use crate::saved::SavedQueue;
 use crate::timers::{after, at_time};
 use crate::{CoordinatorRecord, Now};
 
-/// About the memory of a position, with its turn and its counts.
+/// The approximate memory of a position, including its last round and its counts.
 const POSITION_BYTES: usize = 256;
 
 impl Queue {

@@ -62,7 +62,7 @@ impl Queue {
         Ok(())
     }
 
-    /// None while the queue's own topic does not exist.
+    /// Returns the id of the queue's own topic, or `None` while that topic does not exist.
     pub(super) fn own_topic_id(&self) -> Option<TopicId> {
         self.topics.get(self.head.topic.as_ref()?).copied()
     }
@@ -73,7 +73,7 @@ impl Queue {
         self.positions.range(first..=last).filter(|(_, position)| !position.is_absent).map(|(partition, _)| *partition)
     }
 
-    /// None unless the partition exists, and the queue reads it.
+    /// Returns the position in a partition, or `None` unless the partition exists and the queue reads it.
     pub(super) fn position(&self, partition: TopicPartition) -> Option<&PositionRecord> {
         self.positions.get(&partition).filter(|position| !position.is_absent)
     }

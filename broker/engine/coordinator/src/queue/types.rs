@@ -50,7 +50,7 @@ pub struct QueueStart {
 pub enum QueueScope {
     /// All partitions of the queue's own topic.
     Topic,
-    /// Those of a share session. Partitions that the queue does not read are ignored.
+    /// The partitions of a share session. Partitions that the queue does not read are ignored.
     Partitions(BTreeSet<TopicPartition>),
     /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature
     /// level 15.
@@ -67,11 +67,11 @@ pub struct QueueReceive {
     pub scope: QueueScope,
     /// The holder of the new locks.
     pub lock: LockId,
-    /// Their duration; none for that of the settings.
+    /// The duration of the locks. `None` uses the queue's setting.
     pub lock_ms: Option<u64>,
-    /// Most records.
+    /// The maximum number of records.
     pub max_records: u64,
-    /// About the most bytes: the records of a batch count as equally large. The first record is always delivered.
+    /// The approximate byte limit: a batch's records count as equally large. The first record is always delivered.
     pub max_bytes: u64,
     /// Whether a first delivery continues to the end of its batch, beyond both limits (Kafka's `batch_optimized`).
     pub whole_batches: bool,
@@ -93,33 +93,33 @@ pub struct DeliveredRun {
     pub offsets: Range<Offset>,
     /// The number of this delivery, from 1.
     pub delivery_count: u16,
-    /// About their size.
+    /// The approximate size of the records.
     pub size_bytes: u64,
 }
 
 /// What a worker does with records. The caller has checked the durations against the limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Acknowledgement {
-    /// It finishes them.
+    /// The worker finishes the records.
     Accept,
-    /// It gives them back after a failed delivery.
+    /// The worker gives the records back after a failed delivery.
     Release {
         /// How long they wait; none for the backoff of the settings.
         delay_ms: Option<u64>,
         /// Is added to the backoff. The caller draws it at random.
         jitter_percent: i8,
     },
-    /// It gives them back, and the delivery does not count.
+    /// The worker gives the records back, and the delivery does not count.
     ReleaseUncounted {
         /// How long they wait.
         delay_ms: u64,
     },
-    /// It restarts their locks.
+    /// The worker restarts the locks of the records.
     Extend {
         /// The new duration; none for the duration that each lock has.
         lock_ms: Option<u64>,
     },
-    /// It makes them dead.
+    /// The worker rejects the records, which become dead.
     Reject {
         /// The error for their dead letters.
         reason: Arc<str>,
@@ -130,7 +130,7 @@ pub enum Acknowledgement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeAcknowledgements {
     pub partition: TopicPartition,
-    /// They do not overlap, and may have any size.
+    /// The acknowledged ranges, which do not overlap and may have any size.
     pub ranges: Vec<(Range<Offset>, Acknowledgement)>,
 }
 
@@ -184,7 +184,7 @@ pub struct Outline {
     pub to: Offset,
     /// The partition's leader epoch before the read.
     pub leader_epoch: LeaderEpoch,
-    /// In order, without overlaps. Offsets between them have nothing to deliver.
+    /// The spans, in order and without overlaps. Offsets between them have nothing to deliver.
     pub spans: Vec<OutlineSpan>,
 }
 
@@ -192,7 +192,7 @@ pub struct Outline {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutlineSpan {
     pub offsets: Range<Offset>,
-    /// Their part of the size of the batch.
+    /// The span's share of the size of the batch.
     pub size_bytes: u64,
     /// Whether they are the last ones of the batch.
     pub ends_batch: bool,
@@ -206,13 +206,13 @@ pub struct OutlineSpan {
 /// When records can be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Due {
-    /// At once.
+    /// The records are due at once.
     Now,
-    /// From the time in their header on.
+    /// The records are due from the time in their header on.
     At(Timestamp),
-    /// Never, because their header has no time. They are dead.
+    /// The records are never due, because their header has no time. They are dead.
     Unreadable,
-    /// Never, because damage has removed them. They are lost.
+    /// The records are never due, because damage has removed them. They are lost.
     Lost,
 }
 
@@ -221,13 +221,13 @@ pub enum Due {
 pub struct DeadRecords {
     /// The topic for the dead letters.
     pub topic: TopicName,
-    /// None if that topic was named before queues had owners.
+    /// The owner of the queue. `None` if `topic` was set before queues had owners.
     pub owner: Option<QueueOwner>,
     /// The principal that has created the queue.
     pub creator: Arc<str>,
     /// The epoch of the queue.
     pub epoch: QueueEpoch,
-    /// At least one, by partition and offset.
+    /// At least one run, sorted by partition and offset.
     pub runs: Vec<DeadRun>,
 }
 
@@ -238,7 +238,7 @@ pub struct DeadRun {
     pub offsets: Range<Offset>,
     /// How often they were delivered.
     pub delivery_count: u16,
-    /// As in [`ReturnedRecord`]; 0 if they have not returned from the dead letters.
+    /// How often the records have returned from the dead letters, as in [`ReturnedRecord`]; 0 if never.
     pub redrives: u32,
     /// The error for their dead letters.
     pub reason: Arc<str>,
@@ -250,7 +250,7 @@ pub struct ReturnedRecord {
     pub partition: TopicPartition,
     pub offset: Offset,
     pub size_bytes: u32,
-    /// As in [`OutlineSpan`].
+    /// The record's key, in the same form as in [`OutlineSpan`].
     pub key: Option<u64>,
     /// How often it was sent back, from 1. Its next dead letter differs from the earlier ones by this number.
     pub redrives: u32,
@@ -268,7 +268,7 @@ pub struct ShareHeartbeat {
     pub host: String,
     /// The name of the principal that may use the member. The engine sets it; none: any principal.
     pub principal: Option<Arc<str>>,
-    /// Its topics, which need not exist; none if they have not changed.
+    /// The member's topics, which need not exist. `None` if they have not changed.
     pub topics: Option<Vec<TopicName>>,
 }
 
@@ -302,7 +302,7 @@ pub struct QueueView {
     /// The topic of its HTTP workers; none if only Kafka clients use it.
     pub topic: Option<TopicName>,
     pub config: QueueConfig,
-    /// None without a topic for dead letters, and if that topic was named before queues had owners.
+    /// The owner. `None` without a dead letter topic, and if that topic was set before queues had owners.
     #[serde(default)]
     pub owner: Option<QueueOwner>,
     /// The principal that has created it; empty if its coordinator has an earlier version.
@@ -316,7 +316,7 @@ pub struct QueueView {
     pub members: usize,
     /// What became of records that were not accepted.
     pub counts: QueueCounts,
-    /// By topic id and partition.
+    /// The partitions, sorted by topic id and partition.
     pub partitions: Vec<QueuePartitionView>,
     /// When the first of its delayed records can be delivered.
     pub first_delay_end: Option<Timestamp>,
@@ -345,11 +345,11 @@ pub struct QueuePartitionView {
     pub next: Offset,
     /// All unfinished records below `next`.
     pub open: u64,
-    /// Those of them that are locked.
+    /// The number of open records that are locked.
     pub locked: u64,
-    /// Those of them that wait for their time.
+    /// The number of open records that are not due yet.
     pub delayed: u64,
-    /// Those of them whose dead letters are not stored yet.
+    /// The number of open records whose dead letters are not stored yet.
     pub dead: u64,
     /// The limit that stops the partition, if any.
     pub limit: Option<QueueLimit>,
@@ -358,9 +358,9 @@ pub struct QueuePartitionView {
 /// A limit that stops the delivery from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QueueLimit {
-    /// It has `share.partition.max.record.locks` locked records.
+    /// The partition has `share.partition.max.record.locks` locked records.
     Locks,
-    /// It has its part of the open records of the queue.
+    /// The partition has its full share of the queue's open records.
     OpenRecords,
     /// The queues of the node use all their memory.
     Memory,

@@ -40,7 +40,7 @@ pub(crate) struct MemberRecord {
     pub(crate) max_poll_interval_ms: u64,
     pub(crate) start: Start,
     pub(crate) partitions: BTreeMap<TopicPartition, MemberPartition>,
-    /// None for a member over HTTP.
+    /// The state of a Kafka consumer, or `None` for a member over HTTP.
     pub(crate) consumer: Option<Box<ConsumerRecord>>,
 }
 

@@ -13,7 +13,7 @@ const EXPIRED: u8 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OffsetRecord {
     Committed(Committed),
-    /// It expired at this time.
+    /// The offset expired at this time.
     Expired(Timestamp),
 }
 

@@ -168,7 +168,7 @@ impl RunRecord {
         self.offsets.end.0 - self.offsets.start.0
     }
 
-    /// Its records that have keys.
+    /// Returns the key and the offset of each record of the run that has a key.
     pub(crate) fn keyed(&self) -> impl Iterator<Item = (u64, Offset)> {
         self.keys.iter().copied().zip((self.offsets.start.0..).map(Offset))
     }

@@ -7,15 +7,15 @@ use bytes::{BufMut, Bytes};
 use super::wire::{Reader, put_text};
 
 const VERSION: u8 = 1;
-/// With an assignor. A time-out of 0 is none.
+/// The version of the record that has an assignor. A timeout of 0 means that none is set.
 const ASSIGNOR_VERSION: u8 = 2;
 
 /// What an operator has set for a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SettingsRecord {
-    /// For members with the protocol of KIP-848.
+    /// The session timeout for members with the protocol of KIP-848.
     pub(crate) session_timeout_ms: Option<u64>,
-    /// It replaces the votes of the members, and has their form.
+    /// The assignor, which overrides the votes of the members and has the same form.
     pub(crate) assignor: Option<Arc<str>>,
 }
 

@@ -30,7 +30,7 @@ const STORED_BYTES_MAX: usize = limits::EXECUTE_ANSWERS_BYTES_MAX / limits::TRAN
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     options: TransactionOptions,
-    /// In boxes, because the nodes of the map can be half empty.
+    /// The entries are boxed, because the nodes of the map can be half empty.
     entries: BTreeMap<TransactionalId, Box<Entry>>,
     /// The transactional id that has, or last had, each producer id.
     producers: BTreeMap<ProducerId, TransactionalId>,
@@ -59,8 +59,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// From now on, a processor's id reserves the participants that it adds, so that its later transactions add them
-    /// without a record. Every node that may load this coordinator must know such records.
+    /// Lets a processor's id reserve the participants that it adds, so that its later transactions add them without a
+    /// record. Every node that may load this coordinator must know such records.
     pub fn allow_reservations(&mut self) {
         self.allows_reservations = true;
     }
@@ -70,7 +70,7 @@ impl TransactionCoordinator {
         self.processors = Some(view);
     }
 
-    /// From now on, a transaction cannot commit after an unclean election of one of its participants.
+    /// Prevents a transaction from committing after an unclean election of one of its participants.
     pub fn watch_elections(&mut self, view: Arc<dyn ElectionsView>) {
         self.elections = Some(view);
     }
@@ -290,7 +290,7 @@ impl TransactionCoordinator {
         })
     }
 
-    /// These participants have their markers. This changes nothing if the transaction is not ending.
+    /// Records that these participants have their markers. Does nothing if the transaction is not ending.
     pub fn markers_written(
         &mut self,
         now: Now,
@@ -300,7 +300,7 @@ impl TransactionCoordinator {
         self.at_markers(now, transaction, |entry, ctx, producer| entry.markers_written(ctx, producer, written))
     }
 
-    /// These markers could not be written. They are sent again after a while.
+    /// Records that these markers could not be written. They are sent again after a while.
     pub fn markers_failed(
         &mut self,
         now: Now,
@@ -342,7 +342,7 @@ impl TransactionCoordinator {
         self.entries.get(id)?.view(&self.options, partitions_max)
     }
 
-    /// At most `limit` ids with an open or ending transaction, in order, after `after`.
+    /// Returns at most `limit` ids with an open or ending transaction, in order, after `after`.
     pub fn open_ids(&self, after: Option<&TransactionalId>, limit: usize) -> Vec<TransactionalId> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let entries = self.entries.range::<TransactionalId, _>((from, Bound::Unbounded));

@@ -62,7 +62,7 @@ pub(super) struct Entry {
 struct MissingMarkers {
     /// Participants without a marker.
     all: Participants,
-    /// Those of them whose last marker could not be written.
+    /// The participants in `all` whose last marker could not be written.
     failed: Participants,
 }
 
@@ -366,7 +366,7 @@ impl Entry {
         !self.is_deleted && (self.open_transaction.is_some() || self.record.phase != Phase::Idle)
     }
 
-    /// Its record, if it differs from the one in the log.
+    /// Returns the entry's record, if it differs from the one in the log.
     pub(super) fn take_record(&mut self, now: Timestamp) -> Option<CoordinatorRecord> {
         if self.is_deleted {
             return self.stored.then(|| CoordinatorRecord { key: encode_key(&self.id), value: None });
@@ -379,7 +379,7 @@ impl Entry {
         self.stored_record()
     }
 
-    /// Its record as it is in the log, except for the steps that reservations do not store.
+    /// Returns the entry's record as it is in the log, except for the steps that reservations do not store.
     pub(super) fn stored_record(&self) -> Option<CoordinatorRecord> {
         self.stored.then(|| CoordinatorRecord { key: encode_key(&self.id), value: Some(self.record.encode()) })
     }

@@ -14,7 +14,7 @@ pub enum InitError {
     /// The producer that wants a new epoch is not the newest one.
     #[error("a newer producer with the same transactional id has started")]
     ProducerFenced,
-    /// There are too many ids.
+    /// There are too many transactional ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
     TooManyIds { limit: usize },
     /// Call again with an unused producer id.
@@ -59,10 +59,10 @@ pub enum AddError {
     /// The transaction rejects every request.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// It has too many partitions.
+    /// The transaction has too many partitions.
     #[error("a transaction has at most {limit} partitions")]
     TooManyPartitions { limit: usize },
-    /// It has too many groups.
+    /// The transaction has too many groups.
     #[error("a transaction has the offsets of at most {limit} groups")]
     TooManyGroups { limit: usize },
 }
@@ -84,7 +84,7 @@ pub enum ExecuteError {
     /// An earlier request had the same key and another body.
     #[error("the key was used before with another body")]
     KeyReused,
-    /// There are too many ids.
+    /// There are too many transactional ids.
     #[error("all {limit} transactional ids of this coordinator are in use")]
     TooManyIds { limit: usize },
     /// Call again with an unused producer id.

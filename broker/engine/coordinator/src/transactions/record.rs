@@ -48,7 +48,7 @@ pub(super) struct TransactionRecord {
     pub(super) successor: Option<ProducerId>,
     /// The response to a repeated request.
     pub(super) response: Option<Box<StoredResponse>>,
-    /// None unless a Kafka client started the producer.
+    /// The producer ids and epochs of a Kafka client. `None` unless such a client started the producer.
     pub(super) pairs: Option<Box<ClientPairs>>,
     /// What its transactions may add without a record.
     pub(super) reserved: Participants,

@@ -23,7 +23,7 @@ pub type UncleanElections = BTreeMap<TopicPartition, LeaderEpoch>;
 
 /// What a coordinator needs to know about unclean elections.
 pub trait ElectionsView: Debug + Send + Sync {
-    /// Those of the participants. A group counts as its partition of `__consumer_offsets`.
+    /// Returns the participants' last unclean elections. A group counts as its partition of `__consumer_offsets`.
     fn last_unclean(&self, participants: &Participants) -> UncleanElections;
     /// Whether every node that may load the coordinator can read a record with elections.
     fn may_store(&self) -> bool;
@@ -72,13 +72,13 @@ pub struct TransactionStep<T> {
 /// The number of transactions that changed in a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionCounts {
-    /// They began. An empty transaction that began before a restart counts again.
+    /// Transactions that began. An empty transaction that began before a restart counts again.
     pub begun: u64,
-    /// Their commit was decided.
+    /// Transactions whose commit was decided.
     pub committed: u64,
-    /// Their abort was decided.
+    /// Transactions whose abort was decided.
     pub aborted: u64,
-    /// They were aborted because of their time-out. They are counted as aborted, too.
+    /// Transactions that were aborted because of their timeout. They also count in `aborted`.
     pub timed_out: u64,
 }
 
@@ -153,9 +153,9 @@ pub struct TransactionView {
 /// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TransactionState {
-    /// It is open.
+    /// The transaction is open.
     Ongoing,
-    /// Its outcome is decided, and its markers are being written.
+    /// The outcome is decided, and the markers are being written.
     Prepared(TransactionOutcome),
 }
 
@@ -219,7 +219,7 @@ impl Participants {
         self.partitions.is_empty() && self.groups.is_empty()
     }
 
-    /// Their approximate size.
+    /// Returns the approximate size of the participants.
     pub(super) fn size_bytes(&self) -> usize {
         let groups = self.groups.iter().map(|group| group.as_str().len());
         self.partitions.len() * size_of::<TopicPartition>() + groups.sum::<usize>()

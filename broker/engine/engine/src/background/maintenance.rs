@@ -19,12 +19,11 @@ const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// One of so many runs is a full one.
 const FULL_RUN_PERIOD: u32 = 30;
 
-/// Which logs a run syncs.
+/// Which logs a maintenance run fsyncs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
     Full,
-    /// Not the durable logs that keep getting a few appends. Their maintenance would need more syncs than these
-    /// appends.
+    /// Skips durable logs that keep getting a few appends. Their maintenance would need more fsyncs than the appends.
     Light,
 }
 
@@ -82,7 +81,7 @@ async fn full_disk_due(directory: &LogDirectory) {
     sleep_until(Instant::now() + FULL_DISK_INTERVAL).await;
 }
 
-/// Blocks.
+/// Runs one round of maintenance on the logs. Blocks the thread.
 fn maintain_logs(context: &Context, depth: Depth) {
     if context.directory.fenced().is_none() {
         context.save_time(false);

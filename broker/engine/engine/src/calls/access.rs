@@ -25,9 +25,9 @@ pub(super) const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);
 /// What a principal may do now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnAccess {
-    /// Its stored groups, and those of its JWT.
+    /// The principal's stored groups, and those of its JWT.
     pub groups: Vec<Subject>,
-    /// Its grants, each with the subject that has it.
+    /// The principal's grants, each with the subject that has it.
     pub grants: Vec<(Subject, Grant)>,
     pub quotas: Quotas,
     /// When its login ends by itself.
@@ -115,7 +115,7 @@ impl Engine {
         Ok(())
     }
 
-    /// For what a principal may do with itself, and a ticket may not.
+    /// Checks an operation that a principal may do on itself, and that a ticket may not.
     pub(super) fn check_own_login(&self, who: &Principal, operation: Operation) -> Result<(), Denied> {
         self.parts.context.access.check_login(who)?;
         if who.read_login(|login| login.ticket_topics.is_some()) {

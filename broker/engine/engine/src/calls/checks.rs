@@ -68,8 +68,8 @@ impl Engine {
         refuse_internal(group)
     }
 
-    /// As [`authorize_member`](Self::authorize_member). A principal that may also alter the group may remove any
-    /// member.
+    /// Works like [`authorize_member`](Self::authorize_member), but a principal that may also alter the group may
+    /// remove any member.
     pub(super) async fn authorize_removal(
         &self,
         who: &Principal,

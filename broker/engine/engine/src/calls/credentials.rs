@@ -22,7 +22,7 @@ pub struct NewToken {
     pub lifetime_ms: Option<u64>,
     /// What it is for.
     pub description: String,
-    /// If set, all groups of the principal from now on.
+    /// If set, replaces all groups of the principal.
     pub groups: Option<BTreeSet<Subject>>,
 }
 
@@ -174,7 +174,7 @@ impl Engine {
         Ok(Issued { secret, expires })
     }
 
-    /// As `check_own_login`, also on a broker that needs no login.
+    /// Works like `check_own_login`, but rejects anonymous callers even on a broker that needs no login.
     fn check_logged_in(&self, who: &Principal) -> Result<(), Denied> {
         self.reject_anonymous(who, Operation::Create)?;
         self.check_own_login(who, Operation::Create)
@@ -194,8 +194,8 @@ impl Engine {
         Ok(found.ok_or(AccessRefusal::NoCredential(id))?)
     }
 
-    /// Only the provider knows whether a person is still in the company. So the token is stored as a session: it has
-    /// the groups of the caller's login, ends with that login, and cannot be rotated.
+    /// Creates a token for an SSO user. Only the provider knows whether the user is still in the company, so it is
+    /// stored as a session: it has the groups of the caller's login, ends with that login, and cannot be rotated.
     async fn create_company_token(
         &self,
         who: &Principal,

@@ -13,8 +13,8 @@ use levada_threads::boxed;
 use crate::engine::Engine;
 
 impl Engine {
-    /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a
-    /// new epoch (KIP-360): it fences no newer producer, and a retry returns the same.
+    /// Works like [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer
+    /// wants a new epoch (KIP-360): it fences no newer producer, and a retry returns the same result.
     #[boxed]
     pub async fn init_kafka_producer(
         &self,
@@ -79,7 +79,7 @@ impl Engine {
         self.parts.transactions.add_kafka_offsets(handle, group, caller, commits).await
     }
 
-    /// As [`end_transaction`](Self::end_transaction). An older client ignores the result, and continues with its pair.
+    /// Works like [`end_transaction`](Self::end_transaction). An older client ignores the result, and keeps its pair.
     #[boxed]
     pub async fn end_kafka_transaction(
         &self,

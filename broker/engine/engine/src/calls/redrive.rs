@@ -460,7 +460,7 @@ fn read_from(offset: Offset) -> FetchRequest {
     }
 }
 
-/// Even pauses. The first comes before the first record, so that the rate also holds across requests.
+/// Returns evenly spaced ticks. A pause also precedes the first record, so that the rate holds across requests.
 fn ticks(rate: NonZeroU32) -> Interval {
     let pause = (Duration::from_secs(1) / rate.get()).max(Duration::from_nanos(1));
     let mut ticks = interval_at(Instant::now() + pause, pause);

@@ -18,7 +18,7 @@ use crate::topics::try_catch_up;
 pub struct FoundSchema {
     pub id: SchemaId,
     pub schema: Arc<SchemaImage>,
-    /// Those that the caller may describe, also softly deleted ones.
+    /// The versions that the caller may describe, including soft-deleted ones.
     pub versions: Vec<FoundVersion>,
     /// The highest id that the registry has given or skipped.
     pub last_id: SchemaId,

@@ -121,7 +121,7 @@ impl Engine {
         Ok(maker)
     }
 
-    /// Before the first record of a holder, lets all nodes know that they must not trust the event times of this topic.
+    /// Tells all nodes, before a ticket bearer's first record, that they must not trust the event times of this topic.
     /// After a failure, the next write tries again.
     #[boxed]
     pub(super) async fn note_page_writes(&self, name: &TopicName) {

@@ -81,8 +81,8 @@ impl Engine {
         self.parts.context.default_retention_ms
     }
 
-    /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not
-    /// see. It asks no other node, as [`describe_topic`](Self::describe_topic).
+    /// Lists at most `limit` topics whose names come after `after`, including internal ones, without those that `who`
+    /// may not see. Like [`describe_topic`](Self::describe_topic), it asks no other node.
     pub fn list_topics(
         &self,
         who: &Principal,
@@ -94,7 +94,7 @@ impl Engine {
         Ok(TopicPage { topics: topics.iter().map(|topic| describe(&self.parts.context, topic)).collect(), next_after })
     }
 
-    /// As [`list_topics`](Self::list_topics), with descriptions as those of [`inspect_topic`](Self::inspect_topic).
+    /// Works like [`list_topics`](Self::list_topics), with the descriptions of [`inspect_topic`](Self::inspect_topic).
     #[boxed]
     pub async fn inspect_topics(&self, who: &Principal, after: Option<&TopicName>, limit: usize) -> TopicPage {
         try_catch_up(&self.parts.context).await;
@@ -103,8 +103,8 @@ impl Engine {
         TopicPage { topics: topics.await, next_after }
     }
 
-    /// Only the partitions of [`inspect_topics`](Self::inspect_topics), for all wanted topics. They cost much less than
-    /// the settings.
+    /// Returns only the partitions of [`inspect_topics`](Self::inspect_topics), for all wanted topics. They cost much
+    /// less than the settings.
     #[boxed]
     pub async fn inspect_partitions(
         &self,
@@ -291,7 +291,7 @@ impl Engine {
         refuse_internal(name)
     }
 
-    /// With `schema.decode=any`, the topic's readers could learn every schema from frames that they write themselves.
+    /// Authorizes `schema.decode=any`, with which readers could learn every schema from frames that they write.
     fn authorize_decoding(
         &self,
         who: &Principal,

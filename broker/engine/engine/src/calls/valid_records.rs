@@ -55,20 +55,20 @@ pub struct StorePlan {
 
 /// A record that is neither stored nor known to be invalid.
 pub struct PendingRecord {
-    /// Among all records of the request, including the unreadable ones.
+    /// The record's index among all records of the request, including the unreadable ones.
     pub position: usize,
     pub sent: ProduceRecord,
-    /// Among the readable records.
+    /// The record's index among the readable records.
     index: usize,
 }
 
 /// A record that is set aside.
 pub struct InvalidRecord {
-    /// As [`PendingRecord::position`].
+    /// The record's index in the request, as in [`PendingRecord::position`].
     pub position: usize,
     /// The record, with its bytes as they were sent.
     pub record: Record,
-    /// As it was sent.
+    /// The timestamp that the client sent.
     pub timestamp: Option<Timestamp>,
     pub cause: InvalidCause,
 }
@@ -78,7 +78,7 @@ pub struct InvalidRecord {
 pub enum InvalidCause {
     /// The caller could not read it, for this reason.
     Unreadable(String),
-    /// It breaks a rule of the topic.
+    /// The record breaks a rule of the topic.
     Fault(RecordFault),
     /// The topic's validator fails on it.
     Validator(ModuleRef, ModuleCallError),
@@ -86,7 +86,7 @@ pub enum InvalidCause {
 
 /// A record that has reached its partition.
 pub struct AppendedRecord {
-    /// As [`PendingRecord::position`].
+    /// The record's index in the request, as in [`PendingRecord::position`].
     pub position: usize,
     /// Where it is, or why its partition has failed.
     pub result: Result<Placed, Arc<StoreError>>,
@@ -97,9 +97,9 @@ pub struct AppendedRecord {
 /// What has happened to the records of a request. A record in neither list is not stored.
 #[derive(Default)]
 pub struct ValidProduced {
-    /// In the order of their appends.
+    /// The stored records, in the order of their appends.
     pub appended: Vec<AppendedRecord>,
-    /// By position. Their dead letters are stored.
+    /// The invalid records, sorted by position. Their dead letters are stored.
     pub invalid: Vec<InvalidRecord>,
     /// Why the work has ended early, unless an appended record has failed.
     pub error: Option<ValidRecordsError>,
@@ -155,10 +155,10 @@ struct StoreRun<'a> {
     engine: &'a Engine,
     who: &'a Principal,
     topic: &'a TopicName,
-    /// Without its records.
+    /// The request, without its records.
     request: ProduceRequest,
     pending: Vec<PendingRecord>,
-    /// Those whose dead letters are not stored yet.
+    /// The invalid records whose dead letters are not stored yet.
     invalid: Vec<InvalidRecord>,
     produced: ValidProduced,
 }

@@ -27,7 +27,7 @@ const ANSWER_WAIT_MS: u64 = 2_000;
 /// and forth.
 const NOISE_MS: u64 = 250;
 
-/// Both ends of the comparisons.
+/// Compares this node's clock with those of the voters, and answers the comparisons of other nodes.
 pub(crate) struct Clocks {
     context: Arc<Context>,
     /// The wrong clocks as of the last comparison, each as its own node judges it.

@@ -22,10 +22,10 @@ use super::links::LinkMonitor;
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;
 
-/// Both ends of the heartbeats.
+/// Sends this node's heartbeats and, on the controller, receives those of all nodes.
 pub(crate) struct Heartbeats {
     context: Arc<Context>,
-    /// While this node is the controller.
+    /// The sessions of the nodes, while this node is the controller.
     sessions: Mutex<Option<Sessions>>,
     links: Arc<LinkMonitor>,
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// The last rebalance, and all partitions that move.
 #[derive(Clone, Debug)]
 pub struct RebalanceDescription {
-    /// None before the first one.
+    /// The latest rebalance, or `None` before the first one.
     pub rebalance: Option<Arc<Rebalance>>,
     pub progress: RebalanceProgress,
     /// Why no further move begins.
@@ -30,7 +30,7 @@ pub struct RebalanceDescription {
 /// Asks a node for the bytes of its replicas.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReplicaSizes {
-    /// Only for those whose partition is being reassigned.
+    /// Whether to report only the replicas whose partition is being reassigned.
     only_moving: bool,
 }
 
@@ -141,7 +141,7 @@ pub(crate) async fn describe(context: &Context) -> RebalanceDescription {
     RebalanceDescription { rebalance: image.rebalance.clone(), progress, waits_for, running }
 }
 
-/// By topic and partition.
+/// Returns the running moves, sorted by topic and partition.
 fn running_moves(image: &Image, sizes: &Sizes) -> Vec<(Move, u64)> {
     let mut running = Vec::new();
     for (name, topic) in image.topics.iter() {

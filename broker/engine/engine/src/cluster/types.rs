@@ -15,7 +15,7 @@ pub struct ClusterDescription {
     pub cluster_id: ClusterId,
     /// The node that describes it.
     pub node: NodeId,
-    /// None during its election, and without a quorum.
+    /// The controller, or `None` during its election and without a quorum.
     pub controller: Option<NodeId>,
     /// All nodes that are not removed, by id.
     pub nodes: Vec<NodeDescription>,
@@ -26,7 +26,7 @@ pub struct ClusterDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDescription {
     pub id: NodeId,
-    /// Its addresses, rack and feature level.
+    /// The node's addresses, rack and feature level.
     pub details: NodeDetails,
     /// `HOST:PORT` for the Kafka clients of each listener that has a name.
     pub kafka_listeners: BTreeMap<String, String>,
@@ -44,7 +44,7 @@ pub struct PartitionReplicas {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
-    /// Its epoch and its lists of replicas.
+    /// The partition's epoch and its lists of replicas.
     pub row: Arc<PartitionImage>,
     /// The leader of the row, unless its node is dead.
     pub leader: Option<NodeId>,
@@ -66,9 +66,9 @@ pub enum Election {
 /// The result of an election in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionOutcome {
-    /// It has a new leader.
+    /// The partition has a new leader.
     Elected,
-    /// It had such a leader before.
+    /// The partition already had such a leader.
     NotNeeded,
     /// No fitting replica is available.
     NoCandidate,

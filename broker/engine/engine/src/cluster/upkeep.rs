@@ -55,7 +55,7 @@ async fn run_round(context: &Context, image: &Arc<Image>, joined: &mut Joined) -
     is_waiting
 }
 
-/// It waits until the nodes have stayed the same for a while, so that nodes which join together share one rebalance.
+/// Begins a rebalance once the nodes have stayed the same for a while, so that nodes which join together share one.
 async fn begin_after_join(context: &Context, image: &Arc<Image>, joined: &mut Joined) -> Option<Command> {
     let earlier = joined.take();
     if !context.cluster.auto_rebalance || image.was_always_alone() || image.running_rebalance().is_some() {

@@ -34,7 +34,7 @@ pub struct Activity {
     pub append_latencies: Latencies,
     /// The topics, without the broker's own. One whose counters have not changed keeps its pointer.
     pub topics: SharedMap<TopicId, Arc<TopicStats>>,
-    /// Of all nodes, the groups with members and those with the highest lag, without the broker's own.
+    /// The groups with members and those with the highest lag, from all nodes, without the broker's own.
     pub groups: BTreeMap<GroupName, GroupActivity>,
     /// The number of all groups, without the broker's own.
     pub group_count: u64,

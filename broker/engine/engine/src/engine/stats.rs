@@ -17,7 +17,7 @@ pub struct Stats {
     pub log_bytes: u64,
     /// Bytes in the object store of the partitions that this node leads.
     pub store_bytes: u64,
-    /// About how many bytes of these partitions are not uploaded yet.
+    /// The approximate number of bytes of these partitions that are not uploaded yet.
     pub store_pending_bytes: u64,
     /// Appends in the queues of partitions.
     pub waiting_appends: u64,

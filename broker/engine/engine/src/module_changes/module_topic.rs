@@ -56,7 +56,7 @@ impl Upload {
 }
 
 impl ModuleTopic {
-    /// Also becomes the source of the files that this node does not have.
+    /// Creates the handle, and registers it as the source of the module files that this node does not have.
     pub(crate) fn new(topics: Arc<TopicChanges>) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             topics.context().modules.set_source(this.clone());
@@ -91,7 +91,7 @@ impl ModuleTopic {
         }
     }
 
-    /// In a cluster, writes the modules that only this node's files have. Returns false if that must be repeated.
+    /// Writes the modules that only this node's files have to the cluster. Returns false if that must be repeated.
     pub(crate) async fn follow_image(self: Arc<Self>) -> bool {
         let image = self.context.metadata.image();
         if image.was_always_alone() {

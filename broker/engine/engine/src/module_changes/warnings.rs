@@ -47,7 +47,7 @@ impl fmt::Display for ModuleWarning {
     }
 }
 
-/// For `before`, see [`Image::outdated_aggregate`].
+/// Returns the warnings about aggregates that use a module. For `before`, see [`Image::outdated_aggregate`].
 pub(super) fn of_aggregates(image: &Image, before: &Image, module: &ModuleName) -> Vec<ModuleWarning> {
     let users = image.states.iter().filter(|(name, state)| {
         state.spec.aggregator().is_some_and(|(used, _)| used.name == *module) && !image.is_shadow(name)
@@ -55,7 +55,7 @@ pub(super) fn of_aggregates(image: &Image, before: &Image, module: &ModuleName) 
     users.filter_map(|(name, _)| image.outdated_aggregate(name, before)).map(ModuleWarning::Aggregate).collect()
 }
 
-/// For the topics whose partitioner follows the active version of a module.
+/// Returns the warnings for the topics whose partitioner follows the active version of a module.
 pub(super) fn of_partitioners(image: &Image, module: &ModuleName, active: &ModuleDescription) -> Vec<ModuleWarning> {
     let followers = image.topics.iter().filter(|(_, topic)| {
         topic_modules(&topic.config).any(|(setting, used)| {

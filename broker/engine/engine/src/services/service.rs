@@ -25,7 +25,7 @@ pub enum BackupStep {
     Hold {
         /// The same in all steps of a backup.
         id: Uuid,
-        /// After this time the node takes the last step by itself.
+        /// The time after which the node takes the last step by itself.
         keep: Duration,
         /// The compacted topics that processors write.
         compacted: Vec<TopicId>,
@@ -33,12 +33,12 @@ pub enum BackupStep {
     /// The tasks continue. The answer has the processors whose tasks on this node had no uncommitted work since the
     /// first answer.
     Release {
-        /// As in the first step.
+        /// The id that the first step named.
         id: Uuid,
     },
     /// Deletions and compaction continue. An answer confirms that they have waited until now.
     End {
-        /// As in the first step.
+        /// The id that the first step named.
         id: Uuid,
     },
 }
@@ -46,7 +46,7 @@ pub enum BackupStep {
 impl BackupStep {
     /// How long a backup waits for the answers to its first step.
     pub const HOLD_ANSWER_WAIT: Duration = Duration::from_secs(5);
-    /// After this time a node releases its tasks by itself.
+    /// The time after which a node releases its tasks by itself.
     pub const HOLD_MAX: Duration = Duration::from_secs(10);
 }
 

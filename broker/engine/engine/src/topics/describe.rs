@@ -119,8 +119,8 @@ fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: 
     }
 }
 
-/// It reads no file and calls no node, so every node can describe every partition. The pending bytes are estimated from
-/// the average size of the local records, and are 0 only if no record is pending.
+/// Describes a partition's tiered storage without reading a file or calling a node, so it works on every node. The
+/// pending bytes are estimated from the average size of the local records, and are 0 only if no record is pending.
 pub(crate) fn describe_tier(partition: &PartitionHandle, image: &Image) -> Option<Tier> {
     let row = image.tier(partition.topic_id(), partition.index())?;
     let local_start_offset = partition.local_start();

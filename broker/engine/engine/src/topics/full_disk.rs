@@ -194,7 +194,7 @@ impl TopicChanges {
         is_ready
     }
 
-    /// If the disk is full, runs blocking work while no change runs. Also returns the lock.
+    /// Runs blocking work while no change runs, if the disk is full. Returns the result and the lock.
     pub(super) async fn while_full<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> T + Send + 'static,

@@ -28,7 +28,8 @@ pub enum KnownReader {
 }
 
 impl KnownReader {
-    /// Its kind and name, such as `queue mail`. A principal that may not describe the reader gets only the kind.
+    /// Returns the kind and name, such as `queue mail`. A principal that may not describe the reader gets only the
+    /// kind.
     pub fn describe(&self, access: &Access, who: &Principal) -> String {
         let (kind, name, resource) = match self {
             Self::Group(name) => ("group", name.as_str(), Resource::Group(name)),
@@ -45,7 +46,7 @@ impl KnownReader {
     }
 }
 
-/// It asks each coordinator. The shadows of a rebuild are not in the list.
+/// Lists the known readers of a topic by asking each coordinator. The shadows of a rebuild are left out.
 pub(crate) async fn known_readers(
     groups: &Groups,
     image: &Image,

@@ -61,9 +61,9 @@ struct Difference<'a> {
     incarnation: Incarnation,
     config: TopicConfig,
     rules: TopicRules,
-    /// None if the topic is new.
+    /// The running topic with its state, or `None` if the topic is new.
     running: Option<(Arc<Topic>, Arc<TopicState>)>,
-    /// By number; none where it was dropped.
+    /// The partitions by number; `None` for one that was dropped.
     handles: Vec<Option<Arc<PartitionHandle>>>,
 }
 

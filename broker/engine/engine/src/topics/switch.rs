@@ -28,7 +28,7 @@ use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
 const STRETCH_OFFSETS: u64 = 100_000;
 /// The partitions reject records without a key when each has at most this many unchecked offsets.
 const REST_OFFSETS: u64 = 10_000;
-/// After so many rounds they do in any case: producers may write faster than the records are checked.
+/// After this many rounds they reject such records anyway: producers may write faster than the records are checked.
 const ROUNDS_MAX: usize = 5;
 
 /// The offsets below which all records of a topic's partitions have keys.

@@ -52,7 +52,7 @@ pub struct TopicDescription {
     pub internal: bool,
     /// Counts its changes; the ETag.
     pub version: u64,
-    /// Active partitions.
+    /// The number of active partitions.
     pub partition_count: u32,
     /// All partitions, also retiring ones, by number.
     pub partitions: Vec<PartitionDescription>,
@@ -77,7 +77,7 @@ pub struct PartitionDescription {
     /// The leader's term.
     pub leader_epoch: LeaderEpoch,
     pub replicas: Vec<NodeId>,
-    /// Those that are in sync.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     pub log_start_offset: Offset,
     /// The offset before which readers may read.
@@ -106,6 +106,6 @@ pub struct TopicPage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncated {
     pub partition: PartitionIndex,
-    /// Its log start now.
+    /// The partition's log start after the truncation.
     pub log_start_offset: Offset,
 }

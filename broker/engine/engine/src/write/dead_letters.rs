@@ -280,7 +280,7 @@ struct LettersAppend {
     /// The topic of the letters.
     topic: TopicName,
     partition: Arc<PartitionHandle>,
-    /// Their indexes among all letters.
+    /// The indexes of these dead letters among all of them.
     indexes: Vec<usize>,
     append: NewAppend,
 }

@@ -48,7 +48,7 @@ pub struct ExecuteRequest {
     pub key: Option<(String, [u8; 32])>,
     /// The schemas that the records name, by their index.
     pub encodings: BTreeMap<usize, [Option<PartEncoding>; 2]>,
-    /// As [`ProduceRequest::is_erasure`].
+    /// The same flag as [`ProduceRequest::is_erasure`].
     pub is_erasure: bool,
 }
 
@@ -72,7 +72,7 @@ pub struct Executed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutedRecord {
     pub topic: TopicName,
-    /// Its location in the topic.
+    /// The record's location in the topic.
     pub placed: Placed,
 }
 
@@ -213,7 +213,7 @@ impl Executor {
 /// The records of one topic.
 #[derive(Default)]
 struct Part {
-    /// Their indexes in the request.
+    /// The indexes of the records in the whole request.
     indexes: Vec<usize>,
     request: ProduceRequest,
 }
@@ -351,8 +351,8 @@ fn stored_result(bytes: Bytes) -> Result<Executed, TransactionError> {
     Ok(Executed { records, duplicate: true })
 }
 
-/// If nothing knows the transaction any more, or it was aborted for another try, its coordinator has lost it in a
-/// reload.
+/// Maps the error to `Loading` if the transaction is unknown, or was aborted for another attempt: its coordinator has
+/// lost it in a reload.
 fn loading_if_lost(error: TransactionError) -> TransactionError {
     let is_lost = match &error {
         TransactionError::Append { fault, .. } => matches!(&**fault, StoreError::Transaction(error) if is_lost(error)),

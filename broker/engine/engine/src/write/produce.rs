@@ -181,7 +181,7 @@ impl RecordWriter {
         Ok(state.active_count as usize)
     }
 
-    /// As [`begin`](Self::begin), in a topic that exists.
+    /// Works like [`begin`](Self::begin), for a topic that exists.
     async fn begin_in(
         &self,
         who: &Principal,

@@ -37,9 +37,9 @@ impl PeerCall for ReadGroupActivity {
 #[serde(rename_all = "snake_case")]
 pub enum GroupSelection {
     All,
-    /// Those that may be in a sample.
+    /// The groups that may be in a sample.
     Sampled,
-    /// At least those that read a topic.
+    /// At least the groups that read this topic.
     Readers(TopicName),
 }
 

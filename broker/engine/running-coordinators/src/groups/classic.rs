@@ -39,7 +39,7 @@ pub enum AssignorObstacle {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the assignor {assignor} is not used: {obstacle}")]
 pub struct UnusedAssignor {
-    /// Without its config.
+    /// The assignor, without its config.
     pub assignor: String,
     pub obstacle: AssignorObstacle,
 }

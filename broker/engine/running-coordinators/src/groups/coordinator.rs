@@ -42,7 +42,7 @@ pub(crate) const NEWS_WAIT: Duration = Duration::from_secs(3);
 type Offsets = Vec<(TopicPartition, Committed)>;
 /// The result by the rules of Kafka's protocols.
 type KafkaResult<T> = Result<T, KafkaMemberError>;
-/// For each member, the milliseconds since it last fetched, and after how many it is removed.
+/// The milliseconds since each member last fetched, and the milliseconds after which it is removed.
 pub type LastFetches = BTreeMap<MemberId, (u64, u64)>;
 
 coordinator_calls! {
@@ -258,7 +258,7 @@ impl GroupCoordinator {
         Ok(read.await?)
     }
 
-    /// From feature level 8 on.
+    /// Returns the readings of a group. The call needs feature level 8.
     async fn readings(&self, group: GroupName) -> Result<Vec<Reading>, GroupError> {
         Ok(self.read_latest(|machine| machine.readings(&group, self.context().directory.time_range().latest)).await?)
     }
@@ -269,7 +269,7 @@ impl GroupCoordinator {
         Ok(self.read_latest(|machine| machine.uncommitted(&group, &*context.catalog, now)).await?)
     }
 
-    /// For `only_first`, see [`remove_outdated`].
+    /// Commits offsets without a member. For `only_first`, see [`remove_outdated`].
     async fn commit_standalone(
         &self,
         group: GroupName,

@@ -238,7 +238,7 @@ impl MemberFetch<'_> {
         Ok((view, now))
     }
 
-    /// Only the coordinator knows the member's topics, and they change during the fetch.
+    /// Authorizes the fetch by the view: only the coordinator knows the member's topics, and they can change meanwhile.
     fn check_access(&self, view: &MemberView) -> Result<(), Denied> {
         self.context.authorize(self.who, Operation::Read, Resource::Group(self.group))?;
         self.context.authorize_topics(

@@ -48,7 +48,7 @@ pub struct Forecast {
 /// Retention removes records that a reader has not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// At the first maintenance after so many milliseconds.
+    /// The loss happens at the first maintenance after this many milliseconds.
     pub in_ms: u64,
     pub topic: TopicName,
     pub partition: PartitionIndex,
@@ -62,7 +62,7 @@ impl Lag {
 }
 
 impl Forecast {
-    /// Of a reader without lag.
+    /// The forecast of a reader without lag.
     pub const KEEPS_UP: Self =
         Self { state: ForecastState::Known, catch_up_ms: Some(0), loss: None, lacks_start: false };
     /// Nothing is known.
@@ -152,7 +152,7 @@ impl Groups {
         outlooks
     }
 
-    /// Empty if it does not answer.
+    /// Asks a leader for its outlooks. The result is empty if the leader does not answer.
     async fn ask_leader(&self, leader: NodeId, call: ReadOutlooks) -> Vec<Option<Outlook>> {
         if leader == self.context.node() {
             self.serve_outlooks(call).await

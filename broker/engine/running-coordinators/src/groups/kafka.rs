@@ -23,7 +23,7 @@ use crate::shards::ShardError;
 /// Why the request of a Kafka client to a group was refused.
 #[derive(Debug, Error)]
 pub enum KafkaGroupError {
-    /// As for other clients.
+    /// An error that other clients can get too.
     #[error(transparent)]
     Group(#[from] GroupError),
     /// The rules of the group's protocol reject it.

@@ -25,7 +25,7 @@ use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, outc
 /// The kind of the coordinators of groups.
 pub struct GroupKind {
     options: CoordinatorOptions,
-    /// For assignors that are modules.
+    /// The registry of the modules that serve as assignors.
     modules: Arc<Modules>,
     pub(super) waiting: WaitingRequests,
     /// All coordinators of the node share it.

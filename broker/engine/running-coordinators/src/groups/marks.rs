@@ -15,7 +15,7 @@ use super::types::GroupCursor;
 /// How long a request that can do with older marks waits for leaders.
 const OPTIONAL_WAIT: Duration = Duration::from_secs(1);
 
-/// As [`Context::learn_offsets`], for a cursor that another node may have returned.
+/// Runs [`Context::learn_offsets`] for a cursor that another node may have returned.
 pub(super) async fn learn_cursor(context: &Context, cursor: &GroupCursor) -> Result<(), ClusterError> {
     let learned = context.learn_offsets(&cursor.positions, |context, at| {
         Some((context.partition_at(TopicPartition { topic: at.topic, partition: at.partition })?, at.next))
@@ -30,7 +30,7 @@ pub(crate) async fn refresh_soon(mut partitions: Vec<Arc<PartitionHandle>>) -> b
     partitions.is_empty() || matches!(timeout(OPTIONAL_WAIT, refresh_marks(&partitions)).await, Ok(Ok(())))
 }
 
-/// As [`PartitionHandle::surviving_position`]; none unless the leader answers soon.
+/// Returns [`PartitionHandle::surviving_position`], or `None` unless the leader answers soon.
 pub(crate) async fn surviving_soon(partition: &PartitionHandle, next: Offset, epoch: LeaderEpoch) -> Option<Offset> {
     timeout(OPTIONAL_WAIT, partition.surviving_position(next, epoch)).await.ok()?.ok()
 }

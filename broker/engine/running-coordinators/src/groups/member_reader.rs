@@ -116,17 +116,17 @@ impl MemberReader {
         }
     }
 
-    /// As [`PartitionSet::register`].
+    /// See [`PartitionSet::register`].
     pub(super) fn register(&self, woken: &Arc<Notify>) -> Vec<WaitingReader> {
         self.set.register(woken)
     }
 
-    /// As [`PartitionSet::has_news`].
+    /// See [`PartitionSet::has_news`].
     pub(super) fn has_news(&self) -> bool {
         self.set.has_news()
     }
 
-    /// As [`PartitionSet::is_loading`].
+    /// See [`PartitionSet::is_loading`].
     pub(super) fn is_loading(&self) -> bool {
         self.set.is_loading()
     }

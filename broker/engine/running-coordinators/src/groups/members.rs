@@ -190,7 +190,7 @@ type PartitionNames = Vec<(TopicName, PartitionIndex)>;
 struct PartitionCommit {
     topic: TopicName,
     partition: PartitionIndex,
-    /// For the coordinator, or why it is refused already.
+    /// The commit to send to the coordinator, or the reason why it is already rejected.
     commit: Result<MemberCommit, String>,
     /// Why the whole request is refused.
     error: Option<String>,

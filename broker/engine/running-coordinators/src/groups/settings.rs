@@ -19,7 +19,7 @@ const CONSUMER_SESSION_TIMEOUTS_MS: RangeInclusive<u64> =
 /// Why the setting of a group was not changed.
 #[derive(Debug, Error)]
 pub enum GroupSettingError {
-    /// As for other calls to a group.
+    /// An error that other calls to a group can return too.
     #[error(transparent)]
     Group(#[from] GroupError),
     /// The time-out is out of bounds.

@@ -22,7 +22,7 @@ pub(crate) enum EndTransactionError {
     /// The group's coordinator returned no result.
     #[error(transparent)]
     Coordinator(#[from] GroupError),
-    /// It rejected the marker.
+    /// The coordinator rejected the marker.
     #[error(transparent)]
     Marker(#[from] MarkerError),
 }

@@ -43,7 +43,7 @@ impl Default for GroupOptions {
 /// The number of consumer groups in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupStats {
-    /// Without members.
+    /// The number of groups without members.
     pub empty: u64,
     /// A new assignment is being computed.
     pub assigning: u64,
@@ -79,7 +79,7 @@ pub struct CommittedOffset {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCursor {
     pub group: GroupName,
-    /// By topic and partition, each at most once.
+    /// The positions, sorted by topic and partition, with at most one for each partition.
     pub positions: Vec<GroupPosition>,
 }
 
@@ -108,7 +108,7 @@ pub enum AssignorName {
     CooperativeSticky,
     Module {
         module: ModuleRef,
-        /// Its config: JSON text of at most `ASSIGNOR_CONFIG_BYTES_MAX`; none: `{}`.
+        /// The module's config: JSON text of at most `ASSIGNOR_CONFIG_BYTES_MAX`. `None` means `{}`.
         config: Option<Box<str>>,
     },
 }
@@ -142,7 +142,7 @@ pub struct JoinGroup {
     pub max_poll_interval_ms: u64,
     /// Where the group starts in those of its topics that are new to it.
     pub start: Start,
-    /// Its identity over restarts (KIP-345).
+    /// The id of a static member, which survives restarts (KIP-345).
     pub instance_id: Option<InstanceId>,
     /// The name of the client (its user agent); the first `CLIENT_BYTES_MAX` bytes are kept.
     pub client: String,
@@ -189,7 +189,7 @@ pub struct GroupFetched {
 #[derive(Clone, Debug)]
 pub struct GroupPart {
     pub topic: TopicName,
-    /// Its id, as in cursors.
+    /// The topic's id, as in cursors.
     pub topic_id: TopicId,
     pub fetched: Fetched,
 }
@@ -215,7 +215,7 @@ pub enum CommitWhat {
 /// Records that a member cannot process. They are copied to the dead letters of their topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectRecords {
-    /// At least one, at most `REJECT_RECORDS_MAX`.
+    /// The records to reject: at least one, and at most `REJECT_RECORDS_MAX`.
     pub records: Vec<(TopicName, PartitionIndex, Offset)>,
     /// Why; the header `error` of the dead letters.
     pub reason: String,
@@ -254,11 +254,11 @@ pub struct GroupDescription {
     pub assignor_config: Option<Arc<str>>,
     /// Why the assignment is from the built-in assignor, or from a classic leader, instead of the requested assignor.
     pub fallback: Option<AssignorFallback>,
-    /// None unless the members have chosen a classic protocol.
+    /// The state of the classic protocol, or `None` unless the members have chosen one.
     pub classic: Option<ClassicGroup>,
-    /// By id.
+    /// The members, sorted by id.
     pub members: Vec<GroupMember>,
-    /// By topic and partition, without those of deleted topics.
+    /// The offsets, sorted by topic and partition, without those of deleted topics.
     pub offsets: Vec<GroupOffset>,
     /// The partitions that it reads without a committed offset, in the same order.
     pub uncommitted: Vec<UncommittedLag>,
@@ -270,7 +270,7 @@ pub struct GroupDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
     pub member_id: MemberId,
-    /// Its identity over restarts.
+    /// The id of a static member, which survives restarts.
     pub instance_id: Option<InstanceId>,
     /// The name of the client.
     pub client: String,
@@ -283,7 +283,7 @@ pub struct GroupMember {
     pub state: MemberState,
     /// Milliseconds since its last fetch; none if its fetches do not go through the coordinator.
     pub last_fetch_ago_ms: Option<u64>,
-    /// It is removed after this time without a fetch.
+    /// The time without a fetch after which the member is removed.
     pub max_poll_interval_ms: Option<u64>,
 }
 

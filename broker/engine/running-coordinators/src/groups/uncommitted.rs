@@ -32,7 +32,7 @@ pub struct UncommittedLag {
     pub high_watermark: Offset,
     /// Offsets between the start, or else the log start, and the last stable offset.
     pub lag: u64,
-    /// As [`GroupOffset::lag_ms`](super::GroupOffset::lag_ms).
+    /// The lag in time, as in [`GroupOffset::lag_ms`](super::GroupOffset::lag_ms).
     pub lag_ms: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ impl Groups {
         lags
     }
 
-    /// Empty unless the group's coordinator is loaded on this node.
+    /// Returns the partitions without a committed offset. Empty unless the group's coordinator is loaded on this node.
     pub(super) fn uncommitted_here(&self, group: &GroupName) -> Vec<UncommittedPartition> {
         let Some(coordinator) = self.shards.by_key(group.as_str()) else { return Vec::new() };
         let now = self.context.directory.time_range().latest;

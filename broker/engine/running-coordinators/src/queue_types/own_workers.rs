@@ -16,7 +16,7 @@ pub trait OwnWorker: Send + Sync {
     fn resume(&self);
 }
 
-/// Those of this node.
+/// The broker's own workers that run on this node.
 #[derive(Default)]
 pub(crate) struct OwnWorkers(Mutex<BTreeMap<GroupName, Weak<dyn OwnWorker>>>);
 

@@ -45,7 +45,7 @@ impl GroupCoordinator {
         self.replace_config(queue, principal, None, known, config, dry_run).await
     }
 
-    /// For a change that names the topic for dead letters.
+    /// Configures a queue with its owner, for a change that names the dead letter topic.
     pub(crate) async fn configure_owned_queue(
         &self,
         queue: GroupName,

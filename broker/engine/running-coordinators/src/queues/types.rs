@@ -31,7 +31,7 @@ pub struct PutQueue {
 pub struct Receive {
     /// Most records; at least 1.
     pub max_records: usize,
-    /// About the most bytes, as they are stored. The first record is returned whatever its size.
+    /// The approximate limit of stored bytes. The first record is returned whatever its size.
     pub max_bytes: usize,
     /// How long to wait for the first record.
     pub wait: Duration,
@@ -61,7 +61,7 @@ pub struct ReceivedPart {
     pub fetched: Fetched,
     /// One for each of these records, in the same order.
     pub receipts: Vec<QueueReceipt>,
-    /// For each of these records, the epoch in which it was written.
+    /// The leader epoch in which each of these records was written.
     pub leader_epochs: Vec<LeaderEpoch>,
 }
 
@@ -99,7 +99,7 @@ pub struct ShareFetch {
     pub partitions: Vec<TopicPartition>,
     /// Most records; with 0 the request only acknowledges.
     pub max_records: usize,
-    /// About the most bytes. The first batch is returned whatever its size.
+    /// The approximate byte limit. The first batch is returned whatever its size.
     pub max_bytes: usize,
     /// Whether locks may exceed `max_records` up to the end of a batch (KIP-1206).
     pub whole_batches: bool,
@@ -127,7 +127,7 @@ pub struct ShareFetched {
 pub struct SharePartition {
     /// The stored batches with these records, each once and in order. A piece has whole batches.
     pub pieces: Vec<Bytes>,
-    /// In order.
+    /// The acquired ranges, in order.
     pub acquired: Vec<Acquired>,
 }
 
@@ -146,7 +146,7 @@ pub struct Acquired {
 pub struct ShareGroup {
     /// Kafka's group epoch.
     pub epoch: Generation,
-    /// By id, each with its partitions.
+    /// The members, sorted by id, each with its partitions.
     pub members: Vec<(ShareMember, Vec<(TopicName, TopicPartition)>)>,
 }
 

@@ -21,7 +21,7 @@ impl Queues {
         self.receive_in(who, queue, QueueScope::Topic, request).await
     }
 
-    /// As [`receive`](Self::receive), for the records of a scope.
+    /// Works like [`receive`](Self::receive), for the records of a scope.
     #[boxed]
     pub async fn receive_in(
         &self,

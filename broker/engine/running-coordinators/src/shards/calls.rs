@@ -25,17 +25,18 @@ pub(crate) type CallResult<K> = Result<<<K as Kind>::Call as CoordinatorCall<K>>
 /// When a call is sent again that may have run. Its first copy may still arrive later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// At any time: it reads, or its effect is harmless.
+    /// The call may be sent again at any time: it only reads, or its effect is harmless.
     Repeatable,
-    /// As `Repeatable`. A success is also harmless if it comes from a deposed coordinator, so it needs no confirmation.
+    /// Like `Repeatable`, but a success needs no confirmation, because it is harmless even from a deposed coordinator.
     Unconfirmed,
-    /// As `Repeatable`, to all coordinators.
+    /// Like `Repeatable`, but the call goes to all coordinators.
     Gathered,
-    /// At any time: it has its effect once.
+    /// The call may be sent again at any time, and takes effect only once.
     Idempotent,
-    /// Only to the coordinator of a later epoch, which makes the first copy invalid. That copy could undo later calls.
+    /// The call is resent only in a later coordinator epoch, which invalidates the first copy. That could undo later
+    /// calls.
     OncePerEpoch,
-    /// Never: the client's protocol has its own retry. It may wait for a whole rebalance.
+    /// The call is never sent again: the client's protocol has its own retry. It may wait for a whole rebalance.
     Once,
 }
 

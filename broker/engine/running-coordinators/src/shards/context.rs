@@ -45,12 +45,12 @@ impl<K: Kind> ShardContext<'_, K> {
         spawn_task(&self.loaded.runtime, task);
     }
 
-    /// To wait until the step is durable.
+    /// Returns a receipt with which to wait until the step is durable.
     pub(crate) fn receipt(&self) -> Receipt {
         self.loaded.receipt()
     }
 
-    /// For further steps of the same machine.
+    /// Returns a reference with which to run further steps of the same machine.
     pub(crate) fn machine_ref(&self) -> MachineRef<K> {
         MachineRef {
             set: Arc::downgrade(self.set),

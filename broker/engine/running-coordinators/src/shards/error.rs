@@ -11,7 +11,7 @@ use thiserror::Error;
 /// Why a coordinator returned no result. Groups and transactions convert it to their own errors.
 #[derive(Debug, Error)]
 pub enum ShardError {
-    /// It is loading its state again; the change may be stored. Try again.
+    /// The coordinator is loading its state again, and the change may be stored. Try again.
     #[error("the coordinator is loading")]
     Loading,
     /// A leader, replicas or the quorum are missing; the error says whether the change may be stored.
@@ -22,7 +22,7 @@ pub enum ShardError {
     /// The queue of its partition is full, or no file can be opened for it; nothing was changed.
     #[error("the coordinator accepts no changes now")]
     Overloaded,
-    /// Its state cannot be read.
+    /// The coordinator's state cannot be read.
     #[error("the state of the coordinator cannot be read: {0}")]
     Storage(StorageError),
     /// The disk failed or is full.

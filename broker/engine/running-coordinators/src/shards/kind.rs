@@ -26,7 +26,7 @@ pub trait Kind: Send + Sync + Sized + 'static {
     type Call: CoordinatorCall<Self>;
     type Error: CallError;
 
-    /// For log events, and the name of its calls between nodes.
+    /// The name of this kind in log events, and of its calls between nodes.
     const NAME: &'static str;
     /// The partitions of its topic. Their number never changes.
     const PARTITIONS: u32;
@@ -67,7 +67,7 @@ pub trait Kind: Send + Sync + Sized + 'static {
 
 /// The parts of a step's result.
 pub struct StepParts<T, K: Kind> {
-    /// For the caller, when it is durable.
+    /// The result that the caller gets once the step is durable.
     pub(crate) result: T,
     /// Everything that the step changed; none if it changed nothing.
     pub(crate) entry: Option<Entry>,
@@ -82,9 +82,9 @@ pub struct StepParts<T, K: Kind> {
 #[derive(Clone, Copy, Debug)]
 pub enum Stored<'a> {
     Record {
-        /// Its transaction, if it is part of one.
+        /// The record's transaction, if it is part of one.
         transaction: Option<Producer>,
-        /// Empty if it has none.
+        /// The record's key; empty if it has none.
         key: &'a [u8],
         value: Option<&'a [u8]>,
     },
@@ -110,7 +110,7 @@ pub enum Entry {
     Transactional {
         /// The transaction's producer id and epoch.
         producer: Producer,
-        /// At least one.
+        /// At least one record.
         records: Vec<CoordinatorRecord>,
     },
     /// The end of a transaction in this partition.

@@ -25,9 +25,9 @@ const RETRY_WAIT: Duration = Duration::from_millis(100);
 /// Why a coordinator was not loaded.
 #[derive(Clone, Debug)]
 pub(super) enum LoadError {
-    /// Its log cannot be read.
+    /// The coordinator's log cannot be read.
     Storage(Arc<StorageError>),
-    /// Its first records were not stored, or this node does not lead any more.
+    /// The coordinator's first records were not stored, or this node does not lead any more.
     Append(PartitionError),
     /// The engine was closed or dropped.
     Closing,
@@ -54,7 +54,7 @@ pub(super) struct Loading(Arc<WatchedValue<Option<Result<(), LoadError>>>>);
 /// Sends the result of a load.
 pub(super) struct LoadResult(Arc<WatchedValue<Option<Result<(), LoadError>>>>);
 
-/// Both ends of a load that begins now.
+/// Returns the sending and the waiting end of a load that begins now.
 pub(super) fn begin() -> (LoadResult, Loading) {
     let result = Arc::<WatchedValue<_>>::default();
     (LoadResult(result.clone()), Loading(result))
@@ -70,7 +70,7 @@ impl LoadResult {
 }
 
 impl Drop for LoadResult {
-    /// If nothing was sent, the task has panicked or ended with its runtime.
+    /// Fails the load if no result was sent: the task has then panicked, or ended with its runtime.
     fn drop(&mut self) {
         if self.0.read(Option::is_none) {
             self.0.modify(|sent| *sent = Some(Err(LoadError::Closing)));

@@ -21,7 +21,7 @@ use super::error::{CallError, ShardError};
 use super::serving::{ShardCall, Target};
 use super::{CoordinatorHandle, Kind, ShardSet, index_of};
 
-/// After this time a call that can be repeated counts as lost.
+/// The time after which a repeatable call counts as lost.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(5);
 // Otherwise no attempt would wait long enough to abort the transaction of a dead node.
 const _: () = assert!(ATTEMPT_WAIT.as_millis() > limits::EXECUTE_TAKEOVER_MS as u128);

@@ -142,7 +142,7 @@ impl Witnesses<'_> {
         Ok(())
     }
 
-    /// None if the node does not answer.
+    /// Returns the partition's leader epoch at a node, or `None` if the node does not answer.
     async fn epoch_at(&mut self, node: NodeId, index: PartitionIndex) -> Option<LeaderEpoch> {
         if self.answers.iter().all(|(asked, _)| *asked != node) {
             let call = LeaderEpochs(self.topic.clone());

@@ -102,7 +102,7 @@ pub(super) struct LoadedShard<K: Kind> {
     /// The offset of its next batch.
     next_offset: Offset,
     pub(super) progress: Arc<Progress>,
-    /// To the task that waits for the results of the batches, in order.
+    /// The channel to the task that waits for the results of the batches, in order.
     batches: mpsc::UnboundedSender<QueuedBatch>,
     /// The version of the topics at the last tick.
     topics_version: u64,
@@ -116,7 +116,7 @@ pub(super) struct LoadedShard<K: Kind> {
 /// The result of a step.
 pub struct Stepped<T> {
     pub(crate) result: T,
-    /// To wait until everything is durable that the machine knew, except deferred records.
+    /// The receipt with which to wait until all that the machine knew is durable, except deferred records.
     pub(crate) receipt: Receipt,
     /// Whether the step stores something.
     pub(crate) has_entry: bool,
@@ -129,7 +129,7 @@ type AnyStep<'a, K> = dyn FnMut(&mut <K as Kind>::Machine, Now, &Catalog) -> Ste
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storing {
     Now,
-    /// With the next entry, or after a while.
+    /// The records are stored with the next entry, or after a while.
     Later,
 }
 
@@ -546,7 +546,7 @@ impl<K: Kind> LoadedShard<K> {
         Ok(())
     }
 
-    /// To wait until all entries up to now are durable.
+    /// Returns a receipt with which to wait until all entries up to now are durable.
     pub(super) fn receipt(&self) -> Receipt {
         self.progress.receipt(self.next_offset)
     }

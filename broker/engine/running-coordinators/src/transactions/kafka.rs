@@ -16,7 +16,7 @@ use super::{TransactionRoute, Transactions, producer_of};
 use crate::groups::KafkaGroupError;
 
 impl Transactions {
-    /// As [`start_producer`](Self::start_producer). `old` is the pair of a running producer that wants a new epoch.
+    /// Works like [`start_producer`](Self::start_producer). `old` is the pair of a producer that wants a new epoch.
     #[boxed]
     pub async fn start_kafka_producer(
         &self,

@@ -33,9 +33,9 @@ pub trait MarkerSender: Send + Sync + 'static {
 /// The participants, by the result of sending.
 #[derive(Debug, Default)]
 pub struct Sent {
-    /// They have the marker, as durably as the topic promises, or need it no more.
+    /// The participants that have the marker, as durably as the topic promises, or no longer need it.
     pub written: Participants,
-    /// They could not get it now.
+    /// The participants to which the marker could not be written now.
     pub failed: Participants,
 }
 
@@ -44,7 +44,7 @@ pub struct Sent {
 pub struct LeaderMarkers {
     context: Arc<Context>,
     groups: Arc<Groups>,
-    /// For the markers of all transactions that are in the queues of partitions.
+    /// Limits the markers that are in the queues of partitions, across all transactions.
     permits: Arc<Semaphore>,
 }
 

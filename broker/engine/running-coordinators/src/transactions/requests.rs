@@ -39,7 +39,7 @@ pub(super) enum Reply<T> {
 pub(super) enum Durability {
     /// No. That a transaction has begun is only in memory anyway.
     NotNeeded,
-    /// Not after a wait: then the result follows from an outcome and markers that are durable.
+    /// Required, except after a wait: then the result follows from an outcome and markers that are durable.
     AfterWait,
     Required,
 }

@@ -379,7 +379,7 @@ fn stored_partitions(member: &ClassicMemberRecord) -> Partitions {
     consumer_protocol::assigned_partitions(&member.assignment).unwrap_or_default()
 }
 
-/// Those of `partitions` that are among `topics`, which are sorted by name.
+/// Returns the `partitions` that exist in `topics`, which are sorted by name.
 fn existing_partitions(topics: &[AssignorTopic], partitions: Partitions) -> Vec<TopicPartition> {
     let existing = flatten(partitions).filter_map(|(name, partition)| {
         let topic = &topics[topics.binary_search_by(|topic| topic.name.cmp(&name)).ok()?];

@@ -10,8 +10,8 @@ use crate::{
 };
 
 impl TransactionCoordinator {
-    /// As [`init`](Self::init), for a Kafka client. With `old`, a running producer wants a new epoch (KIP-360): it
-    /// fences no newer producer, and a retry returns the same.
+    /// Runs [`init`](Self::init) for a Kafka client. With `old`, a running producer wants a new epoch (KIP-360): it
+    /// fences no newer producer, and a retry returns the same result.
     pub fn init_kafka(
         &mut self,
         now: Now,

@@ -48,7 +48,7 @@ impl PeerCall for CompactionStates {
 }
 
 impl Compaction {
-    /// As [`compact_topic`](Self::compact_topic), on all nodes.
+    /// Runs [`compact_topic`](Self::compact_topic) on all nodes.
     pub(crate) async fn compact_everywhere(
         &self,
         name: &TopicName,
@@ -78,7 +78,7 @@ impl Compaction {
         Ok(all)
     }
 
-    /// As [`states`](Self::states), from the leaders. Partitions whose leaders do not answer are left out.
+    /// Gets the [`states`](Self::states) from the leaders. Partitions whose leaders do not answer are left out.
     pub(crate) async fn states_at_leaders(
         &self,
         name: &TopicName,

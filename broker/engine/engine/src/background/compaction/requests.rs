@@ -9,7 +9,7 @@ use tokio::sync::watch;
 /// Items to process, and the channels for their results.
 pub(super) struct Requests<T, R> {
     order: VecDeque<Arc<T>>,
-    /// By the address of the item in `order`, which keeps it there.
+    /// The result channels, by the address of the item. `order` holds the item, so its address stays valid.
     results: HashMap<usize, watch::Sender<Option<R>>>,
 }
 

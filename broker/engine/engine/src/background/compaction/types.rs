@@ -37,7 +37,7 @@ pub struct CompactedPartition {
 pub struct PartitionCompaction {
     /// Bytes that a pass could compact now.
     pub dirty_bytes: u64,
-    /// Their part of all bytes that are compacted or could be, from 0 to 1.
+    /// The share of the dirty bytes in all bytes that are compacted or could be, from 0 to 1.
     pub dirty_ratio: f64,
     /// Below this offset only each key's newest record is left.
     pub cleaned_to: Offset,
@@ -58,7 +58,7 @@ pub struct CompactionFailure {
 }
 
 impl CompactedPartition {
-    /// Without a pass there was nothing to compact.
+    /// Summarizes a pass. `None` means that there was nothing to compact.
     pub(super) fn new(partition: PartitionIndex, pass: Option<CompactionPass>) -> Self {
         match pass {
             Some(pass) => Self {

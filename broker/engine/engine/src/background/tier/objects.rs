@@ -109,8 +109,8 @@ impl Source {
         Ok(NewObject { batches, facts: self.facts(reader, from, next, now)?, ends_lost })
     }
 
-    /// At least one batch, from the one that holds `from` on. Offsets that no copy has get a batch that marks them as
-    /// lost.
+    /// Reads at least one batch, starting with the one that holds `from`. Offsets that no replica has get a batch that
+    /// marks them as lost.
     fn read_batches(&self, reader: &LogReader, from: Offset, epoch: LeaderEpoch) -> Result<Vec<Batch>, SourceError> {
         let mut gap = Damage { from, to: self.first_stored };
         if from >= self.first_stored {

@@ -26,8 +26,8 @@ use super::objects::{Source, SourceError, bytes_between};
 const SMALL_OBJECT_BYTES: usize = 1 << 20;
 /// How often one step is tried before the upload gives up what it has written.
 const STEP_TRIES: u32 = 3;
-/// After this time an upload publishes what it has. Retention changes the row at each maintenance, so a longer one
-/// could never apply.
+/// The time after which an upload publishes what it has. Retention changes the row at each maintenance, so a longer
+/// upload could never apply.
 const UPLOAD_TIME: Duration = Duration::from_secs(10);
 
 /// Why an upload was not published.
@@ -110,7 +110,7 @@ impl Upload {
                 && (start_has_moved || self.wanted_end.min(self.replica.last_stable_offset()) > self.row.end))
     }
 
-    /// Blocks.
+    /// Decides whether the partition needs an upload now. Blocks the thread.
     pub(super) fn need(&self) -> Result<Need, ReadError> {
         if self.is_wanted() || (self.copies() && self.has_diverged()?) {
             return Ok(Need::Upload);
@@ -170,7 +170,7 @@ impl Upload {
         }
     }
 
-    /// None if it cannot be read from a damaged manifest, which a compacted topic replaces.
+    /// Reads the manifest's last object. Returns `None` for a damaged manifest of a compacted topic, which replaces it.
     async fn last_object(&self, manifest: &str) -> Result<Option<Entry>, StoreError> {
         let mut tries = Tries::default();
         loop {

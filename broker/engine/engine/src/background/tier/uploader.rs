@@ -53,9 +53,9 @@ pub(crate) struct Uploader {
 
 #[derive(Default)]
 struct Schedule {
-    /// Only for looking up: the catalog gives the order.
+    /// The progress of each partition, only for lookups: the catalog gives the order.
     partitions: HashMap<PartitionKey, Progress>,
-    /// Of the store as a whole, so that an outage does not make each partition read its log again and again.
+    /// The backoff for all of object storage, so that an outage does not make each partition reread its log.
     retry: Retry,
     /// Whether the next visit includes all idle topics.
     visits_all: bool,
@@ -239,8 +239,8 @@ impl Uploader {
         if visits_all { catalog.topics().iter().cloned().collect() } else { self.visits.lock().next(catalog) }
     }
 
-    /// None unless the cluster owns a store, the partition has a tier, and this node is its settled leader in this
-    /// image.
+    /// Prepares the upload of a partition. Returns `None` unless the cluster owns a store, the partition has a tier,
+    /// and this node is its settled leader in this image.
     pub(super) fn upload_of(&self, image: &Image, (id, index): PartitionKey) -> Option<(Upload, Store)> {
         let row = image.tier(id, index)?;
         let running = self.context.catalog.topics().by_id(id)?.clone();

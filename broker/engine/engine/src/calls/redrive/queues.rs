@@ -24,7 +24,7 @@ impl Run<'_> {
         Ok(is_queue.then_some((group, source)))
     }
 
-    /// It needs the permissions of a reset, which can deliver the same record again.
+    /// Returns a dead letter to its queue. Needs the permissions of a reset, which can also redeliver a record.
     pub(super) async fn return_to_queue(
         &mut self,
         letter: &Letter,

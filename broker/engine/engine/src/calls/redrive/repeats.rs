@@ -24,7 +24,7 @@ const REPLACES: &str = "where each replaces any newer value of its key";
 #[derive(Default)]
 pub(super) struct Repeats {
     others: BTreeMap<Cause, BTreeSet<KnownReader>>,
-    /// Those whose flaws are stored.
+    /// The repeats whose flaws are already stored.
     marked: BTreeSet<Repeat>,
     /// The topics that get records with keys, which repeat nothing.
     keyed_targets: BTreeSet<TopicName>,
@@ -89,7 +89,7 @@ impl Run<'_> {
         }
     }
 
-    /// None if nothing gets or counts the record twice. What cannot be found out counts as a repeat.
+    /// Returns `None` if no reader gets or counts the record twice. An uncertain case counts as a repeat.
     pub(super) async fn find_repeat(
         &mut self,
         letter: &Letter,

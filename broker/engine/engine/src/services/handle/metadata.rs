@@ -169,7 +169,7 @@ impl EngineHandle {
         self.uploader.failed_anywhere().await
     }
 
-    /// Those of them that this node leads.
+    /// Returns the failed uploads of the partitions that this node leads.
     pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
         self.uploader.failed_here()
     }

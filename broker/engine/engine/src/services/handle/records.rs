@@ -51,7 +51,7 @@ impl EngineHandle {
         self.context.catalog.topics().by_id(id).cloned()
     }
 
-    /// As [`topic_by_id`](Self::topic_by_id). If the topic is not open, it first makes the topics match the image.
+    /// Works like [`topic_by_id`](Self::topic_by_id), but first follows the image if the topic is not open.
     #[boxed]
     pub async fn open_topic(&self, id: TopicId) -> Option<Arc<Topic>> {
         if self.topic_by_id(id).is_none() {

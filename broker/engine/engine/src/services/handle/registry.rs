@@ -16,13 +16,13 @@ use crate::registry::{Registration, Subjects};
 #[derive(Clone, Debug)]
 pub struct PreparedSchemas {
     before: Arc<RegistryImage>,
-    /// With the commands applied.
+    /// The image with the commands applied.
     after: Image,
     commands: Vec<Command>,
 }
 
 impl PreparedSchemas {
-    /// None yet, for these metadata.
+    /// Starts an empty list of registrations against this image.
     pub fn new(image: &Image) -> Self {
         Self { before: image.registry.clone(), after: image.clone(), commands: Vec::new() }
     }

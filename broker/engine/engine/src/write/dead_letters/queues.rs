@@ -29,10 +29,10 @@ use super::target::is_topic_of;
 use super::{DeadLetterError, DeadLetters, PORTION_BYTES};
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-/// After this time, a wait for a quota begins again, because the quota may have changed.
+/// The time after which a wait for a quota begins again, because the quota may have changed.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Only its text is used: each failure gets the same retry.
+/// An error of any kind. Only its text is used, because each failure gets the same retry.
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// One walk over the dead records of a queue.

@@ -53,7 +53,7 @@ pub trait InletDoor<E>: Sync {
 /// A dead letter that is a whole request to an inlet.
 pub struct RequestLetter {
     pub inlet: InletName,
-    /// As [`InletOrigin::request`](levada_model::dead_letter::InletOrigin::request).
+    /// The head of the request, as in [`InletOrigin::request`](levada_model::dead_letter::InletOrigin::request).
     pub head: Bytes,
     pub body: Bytes,
     /// The id to use if the document finds none.
@@ -68,7 +68,7 @@ pub struct RequestLetter {
 
 /// What an inlet has made of a [`RequestLetter`].
 pub enum Passage {
-    /// Its records are stored, if it has any.
+    /// The records of the request are stored, if it has any.
     Stored,
     /// The topic knows its id.
     Repeated,

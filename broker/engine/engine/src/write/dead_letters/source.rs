@@ -39,7 +39,7 @@ pub(super) struct Letter {
     /// The location of the rejected record.
     pub(super) source: RecordLocation,
     pub(super) record: Record,
-    /// Its idempotency key.
+    /// The idempotency key of the dead letter.
     pub(super) key: Vec<u8>,
 }
 

@@ -41,7 +41,7 @@ pub struct KafkaBatch<'a> {
     pub acks: Acks,
     /// Needed for a transactional batch.
     pub transaction: Option<&'a KafkaTransaction>,
-    /// Until when to wait if the partition's queue is full.
+    /// The deadline for waiting if the partition's queue is full.
     pub deadline: Instant,
 }
 

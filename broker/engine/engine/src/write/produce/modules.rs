@@ -27,7 +27,7 @@ use super::types::{Idempotence, ProduceRecord, ProduceRequest};
 
 /// What a partitioner module has chosen.
 struct Choices {
-    /// None for a record on which it fails.
+    /// The partition of each record, or `None` for a record on which the partitioner fails.
     chosen: Vec<Option<PartitionIndex>>,
     /// The first failure.
     fault: Option<ModuleCallError>,

@@ -120,7 +120,7 @@ pub(super) async fn decoded_sections(
     while_logged_in(context, who, decoded).await?
 }
 
-/// Not every caller ends with its login: a commit of a processor, for example, runs to its end.
+/// Runs `work` until the login ends. Not every caller stops then by itself: a processor's commit runs to its end.
 async fn while_logged_in<T>(
     context: &Context,
     who: &Principal,

@@ -20,20 +20,20 @@ pub enum Idempotence {
     /// The request is not idempotent: a retry is stored again.
     #[default]
     No,
-    /// By an `Idempotency-Key` and the SHA-256 of the request's body.
+    /// Retries are recognized by an `Idempotency-Key` and the SHA-256 of the request's body.
     Key {
         /// The key, at most `IDEMPOTENCY_KEY_BYTES_MAX` bytes.
         key: String,
         body_digest: [u8; 32],
     },
-    /// By producer id, epoch and the sequence of the first record; all records name one partition.
+    /// Retries are recognized by producer id, epoch and the first record's sequence. All records name one partition.
     Producer {
         id: ProducerId,
         epoch: ProducerEpoch,
         /// The first record's sequence.
         sequence: Sequence,
     },
-    /// As part of a transaction.
+    /// The records are part of a transaction.
     Transaction {
         transaction: TransactionHandle,
         /// The first record's sequence, counted from 0 in each partition and transaction. Then a retry is recognized,
@@ -67,7 +67,7 @@ pub struct ProduceRecord {
 /// Records to store. If one is wrong, none is stored.
 #[derive(Clone, Debug, Default)]
 pub struct ProduceRequest {
-    /// At least one.
+    /// At least one record.
     pub records: Vec<ProduceRecord>,
     /// When to return.
     pub acks: Acks,
@@ -80,7 +80,7 @@ pub struct ProduceRequest {
     /// The partition for records with neither key nor partition: the one of the client's previous records. Ignored if
     /// the topic has no such partition, or a module as partitioner.
     pub keyless_to: Option<PartitionIndex>,
-    /// As [`NewAppend::waits_for_next`](levada_partition::NewAppend::waits_for_next).
+    /// The same flag as [`NewAppend::waits_for_next`](levada_partition::NewAppend::waits_for_next).
     pub waits_for_next: bool,
     /// Whether invalid records are reported before a reused key. The earlier attempt may have had only the valid
     /// records, with another digest.
@@ -114,7 +114,7 @@ pub struct BatchesRequest {
     pub acks: Acks,
     /// Store the first batch only if this is the partition's next offset.
     pub expected_offset: Option<Offset>,
-    /// Their transaction. Then all batches are transactional, and have its producer id and epoch.
+    /// The transaction of the batches. If set, all batches are transactional, and have its producer id and epoch.
     pub transaction: Option<TransactionHandle>,
 }
 

@@ -150,7 +150,7 @@ impl GroupCoordinator {
         Ok(0)
     }
 
-    /// After a receive without records, whether another round may find some. Waits for the store, and once for the
+    /// Returns whether a retry of an empty receive may find records. Waits for object storage, and once for the
     /// leaders.
     async fn may_find_more(
         &self,
