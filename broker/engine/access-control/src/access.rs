@@ -42,13 +42,13 @@ pub enum LoginMode {
 /// How clients log in at this node.
 #[derive(Clone, Debug, Default)]
 pub struct AccessOptions {
-    /// When they have to.
+    /// When clients have to log in.
     pub mode: LoginMode,
     /// The token of the operator, from [`new_operator_token`]. It is not stored, so only this node accepts it.
     pub operator_token: Option<Token>,
     /// Checks JWTs. Without it, none is accepted.
     pub jwt: Option<Arc<dyn JwtVerifier>>,
-    /// How long after a company login its groups count for the work that its principal owns; none: they do not count.
+    /// How long after an SSO login its groups count for the work that its principal owns. `None` means not at all.
     pub owner_groups_ms: Option<u64>,
 }
 

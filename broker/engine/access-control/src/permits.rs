@@ -66,8 +66,8 @@ struct State {
     taken: usize,
     taken_by: HashMap<Principal, usize>,
     taken_by_subject: HashMap<TicketSubject, usize>,
-    /// The principal whose turn is next comes first. Each waits because no permit is free, or because it has its whole
-    /// share.
+    /// The waiting calls by principal, next one first. Each waits because no permit is free, or because it has its
+    /// whole share.
     waiting: VecDeque<(Principal, VecDeque<oneshot::Sender<Permit>>)>,
 }
 

@@ -45,7 +45,7 @@ pub struct Coordinator {
     pending: usize,
     /// When each group has pending work.
     due: Timers<GroupName>,
-    /// The version of the topics that the groups use; none after a restart.
+    /// The version of the topics that the groups use; `None` after a restart.
     topics_version: Option<u64>,
     /// Groups that have not read this version yet, or the active version of their assignor.
     outdated_groups: BTreeSet<GroupName>,
@@ -79,7 +79,7 @@ impl Coordinator {
         }
     }
 
-    /// The same coordinator, which forgets a producer that has been idle for so long. Its log must have forgotten the
+    /// Makes the coordinator forget a producer that has been idle for this long. Its log must have forgotten the
     /// producer by then.
     #[must_use]
     pub fn with_producer_expiration(self, expiration_ms: u64) -> Self {
@@ -161,8 +161,8 @@ impl Coordinator {
         all
     }
 
-    /// When [`tick`](Self::tick) has pending work; none without timers. A new [`TopicsView::version`] is pending work,
-    /// too.
+    /// When [`tick`](Self::tick) has pending work; `None` without timers. A new [`TopicsView::version`] is pending
+    /// work, too.
     pub fn next_due(&self) -> Option<Tick> {
         if !self.outdated_groups.is_empty() || !self.outdated_queues.is_empty() {
             return Some(Tick(0));
@@ -338,7 +338,7 @@ impl Coordinator {
         })
     }
 
-    /// A number that changes whenever this transaction gets offsets; none before the first. A load may change it too.
+    /// A number that changes whenever this transaction gets offsets; `None` before the first. A load may change it too.
     pub fn last_pending_write(&self, producer: Producer) -> Option<u64> {
         self.producers.last_write(producer)
     }
@@ -421,13 +421,13 @@ impl Coordinator {
         self.groups_after(None, usize::MAX)
     }
 
-    /// One group; none if it does not exist.
+    /// One group; `None` if it does not exist.
     pub fn group(&self, group: &GroupName) -> Option<GroupView> {
         let setting = self.assignor(group);
         self.groups.get(group).filter(|group| group.is_listed()).map(|group| group.describe(setting.as_ref()))
     }
 
-    /// When a member last fetched; none if it does not exist, or uses Kafka's classic protocol.
+    /// When a member last fetched; `None` if it does not exist, or uses Kafka's classic protocol.
     pub fn last_fetch(&self, group: &GroupName, member: &MemberId) -> Option<LastFetch> {
         self.groups.get(group)?.last_fetch(member)
     }
@@ -438,7 +438,7 @@ impl Coordinator {
         self.groups.iter().flat_map(|(name, group)| group.votes().map(move |vote| (name, vote))).chain(set)
     }
 
-    /// The committed offsets of a group by topic and partition, including the ends at which it started; none if the
+    /// The committed offsets of a group by topic and partition, including the ends at which it started; `None` if the
     /// group does not exist.
     pub fn committed(&self, group: &GroupName) -> Option<Vec<(TopicPartition, Committed)>> {
         let group = self.groups.get(group).filter(|group| group.is_listed())?;
@@ -455,7 +455,7 @@ impl Coordinator {
         self.groups.get(group)?.last_commit(at)
     }
 
-    /// The partitions that a member owns, without a heartbeat; none if the member does not exist.
+    /// The partitions that a member owns, without a heartbeat; `None` if the member does not exist.
     pub fn owned_partitions(&self, group: &GroupName, member: &MemberId) -> Option<Vec<OwnedPartition>> {
         self.groups.get(group)?.owned_partitions_of(member)
     }

@@ -16,7 +16,7 @@ pub struct Reading {
     pub at: TopicPartition,
     /// The next offset that it has to read. An offset below the log start stands for the log start.
     pub next: Offset,
-    /// How fast that moves; none if that is not known yet.
+    /// How fast that moves; `None` if that is not known yet.
     pub rate: Option<Rate>,
     /// Nodes send each other only commits, and a leader does not need this.
     #[serde(skip)]
@@ -105,7 +105,7 @@ pub enum CatchUp {
 pub struct Outlook {
     /// The offsets that it has to read.
     pub lag: u64,
-    /// When they are read.
+    /// When the reader will have read these offsets.
     pub catch_up: CatchUp,
     /// When retention may first remove one that it has not read. While measuring: if it reads nothing more.
     pub loss_in_ms: Option<u64>,
@@ -209,8 +209,8 @@ impl<'a> Race<'a> {
         foreseeable(removed_in.max(self.later_loss_in(self.distance(last.end), grows_for)))
     }
 
-    /// The same for the pieces that begin after `begins_in`. They are all alike, so a reader that is at least as fast
-    /// as the producers loses records of the first one, or none.
+    /// Forecasts the loss for the pieces that begin after `begins_in`. They are all alike, so a reader that is at least
+    /// as fast as the producers loses records of the first one, or none.
     fn later_loss_in(&self, lag: f64, begins_in: f64) -> f64 {
         if self.written == 0.0 {
             return f64::INFINITY;

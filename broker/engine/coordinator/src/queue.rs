@@ -52,7 +52,7 @@ pub(crate) struct Queue {
     members: Tracked<MemberId, ShareMemberRecord>,
     sessions: Timers<MemberId>,
     outlines: Outlines,
-    /// The number of the last turn in which each partition delivered records.
+    /// The number of the last round in which each partition delivered records.
     turns: BTreeMap<TopicPartition, u64>,
     last_turn: u64,
     /// Whether waiting workers must check again, although nothing needs to be stored.
@@ -114,7 +114,7 @@ impl Queue {
         self.head.topic.as_ref().ok_or(QueueRefusal::NoTopic)
     }
 
-    /// When it has pending work.
+    /// Returns when the queue next has pending work.
     pub(crate) fn next_due(&self) -> Option<Tick> {
         let first_run = self.runs.first_due().map(|(due, _)| due);
         let committed = self.has_committed_accepts().then_some(Tick(0));

@@ -18,7 +18,7 @@ impl<T> Step<T> {
         }
     }
 
-    /// The same effects with another result.
+    /// Maps the result, and keeps the effects.
     pub fn map<U>(self, map: impl FnOnce(T) -> U) -> Step<U> {
         let Self { result, records, transactional, changed, assign, responses, queues } = self;
         Step { result: map(result), records, transactional, changed, assign, responses, queues }

@@ -72,7 +72,7 @@ pub(crate) fn after_stored(now: Now, since: Timestamp, millis: u64) -> Tick {
     after(now.tick, millis.saturating_sub(passed))
 }
 
-/// When it is certainly `time` or later, unless the clock is set meanwhile.
+/// Returns the tick at which it is certainly `time` or later, unless the clock is set meanwhile.
 pub(crate) fn at_time(now: Now, time: Timestamp) -> Tick {
     after(now.tick, time.0.saturating_sub(now.time.earliest.0).try_into().unwrap_or(0))
 }

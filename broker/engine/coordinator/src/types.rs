@@ -67,7 +67,7 @@ pub struct AssignmentEpoch(pub u32);
 pub trait TopicsView {
     /// Changes when a topic or partition is created or deleted.
     fn version(&self) -> u64;
-    /// The topics that have changed after a version; none if that is not known any more.
+    /// The topics that have changed after a version; `None` if that is not known any more.
     fn changed_since(&self, version: u64) -> Option<Vec<TopicId>>;
     /// The topic with this name, if it exists.
     fn topic(&self, name: &TopicName) -> Option<TopicInfo>;
@@ -118,7 +118,7 @@ pub struct Step<T> {
     pub result: T,
     /// Records to append as one batch.
     pub records: Vec<CoordinatorRecord>,
-    /// A part of a transaction to append; none if there are `records`.
+    /// A part of a transaction to append; `None` if there are `records`.
     pub transactional: Option<TransactionalAppend>,
     /// Members whose partitions have changed: their waiting fetches must check again.
     pub changed: Vec<(GroupName, MemberId)>,
@@ -145,7 +145,7 @@ pub struct AssignTask {
     /// The assignor as members named it: a built-in name or `module:NAME`, which a space and a config may follow.
     pub assignor: Arc<str>,
     /// The principal of a member that has voted for the assignor, or else of the first one, or of a classic group's
-    /// leader; none if members have no principals.
+    /// leader; `None` if members have no principals.
     pub principal: Option<Arc<str>>,
     /// The input. The engine adds the lags from `committed`.
     pub input: AssignorInput,
@@ -195,7 +195,7 @@ pub struct NewMember {
     pub instance_id: Option<InstanceId>,
     /// The client's own name (its user agent).
     pub client: String,
-    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    /// The name of the principal that may use the member. The engine sets it; `None` means any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Arc<str>>,
     /// Topics, at least one, each once.
@@ -219,7 +219,7 @@ pub struct MemberView {
     pub generation: Generation,
     /// The partitions that it owns, including revoked ones, in order.
     pub owned_partitions: Vec<OwnedPartition>,
-    /// When the coordinator takes the revoked partitions; none without any.
+    /// When the coordinator takes the revoked partitions; `None` without any.
     pub revoke_deadline: Option<Tick>,
     pub state: MemberState,
     /// How often a waiting fetch must send a heartbeat, so that the coordinator does not remove the member.
@@ -314,7 +314,7 @@ pub struct GroupSummary {
 pub struct GroupView {
     pub state: GroupState,
     pub generation: Generation,
-    /// The assignor in use; none for a group that never had a member.
+    /// The assignor in use; `None` for a group that never had a member.
     pub assignor: Option<Arc<str>>,
     /// Why the present assignment is from the built-in assignor or from the leader, if it replaced an invalid one.
     pub fallback: Option<AssignorFallback>,

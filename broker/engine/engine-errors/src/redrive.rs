@@ -64,7 +64,7 @@ pub enum RedriveError {
 
 /// A [`RedriveError`] in the terms of the client's protocol, which decides what is worth a retry.
 pub trait RedriveFailure: From<RedriveError> + Send {
-    /// The reason for the report, if a dead letter that failed with this error is refused for good; none if the error
+    /// The reason for the report, if a dead letter that failed with this error is refused for good; `None` if the error
     /// may pass.
     fn refusal(&self) -> Option<String>;
 }

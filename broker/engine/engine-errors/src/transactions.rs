@@ -111,7 +111,7 @@ impl TransactionError {
         }
     }
 
-    /// The same error of a change that may be stored. An error that is itself the result stays.
+    /// Converts this into the error of a change that may be stored. An error that is itself the result is unchanged.
     pub fn unanswered(self) -> Self {
         match self {
             // A transaction is unknown, or its producer fenced, when it ended so long ago that others followed.

@@ -57,10 +57,11 @@ pub struct EngineOptions {
     pub producer_expiration: Duration,
     /// The interval of retention, age rolls, checkpoints and compaction.
     pub maintenance_interval: Duration,
-    /// Most memory for the keys of the log that is being compacted. If there are more keys, it takes further passes.
+    /// The limit on memory for the keys of the log that is being compacted. If there are more keys, it takes further
+    /// passes.
     pub compaction_memory_bytes: usize,
-    /// Most files that the logs keep open; working threads may exceed it for a moment. The least recently used logs are
-    /// closed first.
+    /// The maximum number of files that the logs keep open; working threads may exceed it for a moment. The least
+    /// recently used logs are closed first.
     pub log_files_max: usize,
     /// The largest file that the process may write, if that is limited: no segment grows beyond it.
     pub file_bytes_max: Option<u64>,

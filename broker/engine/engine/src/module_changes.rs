@@ -108,7 +108,7 @@ struct Change {
     wasm: Option<Bytes>,
     /// The new chunks of the version in the cluster.
     upload: Option<Upload>,
-    /// How long its trial is, if it is only activated.
+    /// The length of the version's trial, if it is only activated.
     trial_ms: Option<u64>,
 }
 

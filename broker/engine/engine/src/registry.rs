@@ -243,7 +243,7 @@ impl<'a> Subjects<'a> {
         compared.await
     }
 
-    /// The same for a client, as a registration would do it now.
+    /// Works like `compare` for a client, as a registration would do it now.
     pub(crate) async fn check_schema(
         self,
         who: &Principal,

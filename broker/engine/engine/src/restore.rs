@@ -29,7 +29,7 @@ use thiserror::Error;
 pub use self::topic::RestoredLogs;
 use crate::start;
 
-/// Most records of groups in one batch. Each may have the metadata of a consumer.
+/// The maximum number of records of groups in one batch. Each may have the metadata of a consumer.
 const BATCH_RECORDS_MAX: usize = 100;
 
 /// A data directory that no engine has opened. It has no metadata before [`finish`](Self::finish). All calls block.

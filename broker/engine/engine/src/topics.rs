@@ -39,7 +39,7 @@ pub(crate) use reconcile::Reconciler;
 pub(crate) use retention::apply_retention;
 pub use types::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
 
-/// Most partitions for which one change waits at the same time.
+/// The maximum number of partitions for which one change waits at the same time.
 const PARTITIONS_AT_ONCE: usize = 128;
 /// How long a change of a topic waits until the other nodes have it.
 const OTHER_NODES_WAIT: Duration = Duration::from_secs(2);

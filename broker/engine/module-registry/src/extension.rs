@@ -24,7 +24,7 @@ pub trait FromModule: Send + Sync + 'static {
     /// Creates the extension from a version of a module. Blocks.
     fn create(version: &dyn ModuleVersion, module: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError>;
 
-    /// The extension that repeats failed calls; none if calls of this kind are not repeated.
+    /// The extension that repeats failed calls; `None` if calls of this kind are not repeated.
     fn repeating(_: OnTrial<Self>) -> Option<Arc<Self>> {
         None
     }
@@ -94,13 +94,13 @@ impl<E: FromModule + ?Sized> Extension<E> {
         }
     }
 
-    /// The same for a transform whose caller takes other records. A trial must know which results are failures.
+    /// Sets which records the caller of a transform accepts. A trial must know which results are failures.
     #[must_use]
     pub fn emitting(self, emits: Emits) -> Self {
         Self { emits, ..self }
     }
 
-    /// What its caller takes.
+    /// Returns which records the caller accepts.
     pub fn emits(&self) -> &Emits {
         &self.emits
     }
@@ -127,7 +127,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
         self.check_version(modules, modules.version(&self.module).await?, who, work).await
     }
 
-    /// The same for a version that is loaded.
+    /// Works like `check`, for a version that is loaded.
     #[boxed]
     pub async fn check_version(
         self: &Arc<Self>,

@@ -84,7 +84,7 @@ pub struct NewScript {
 struct VersionSlot {
     /// The loaded version. It is never called itself: calls go to `copies`.
     version: RwLock<Option<Arc<dyn ModuleVersion>>>,
-    /// One for each module with these bytes, so that modules share no instances, logs, statistics or limits.
+    /// A copy for each module with these bytes, so that modules share no instances, logs, statistics or limits.
     copies: Mutex<HashMap<ModuleName, Arc<dyn ModuleVersion>>>,
     /// Held during a load. Why the last load failed, and when.
     failed: Mutex<Option<(ModuleLoadError, Tick)>>,
@@ -212,7 +212,7 @@ impl Modules {
         self.closing.store(true, Ordering::Release);
     }
 
-    /// What all modules use now; none without a host.
+    /// What all modules use now; `None` without a host.
     pub fn usage(&self) -> Option<HostUsage> {
         self.host.as_ref().map(|host| host.usage())
     }
@@ -354,7 +354,7 @@ impl Modules {
         })
     }
 
-    /// Loads a text with the interpreter of this program, and stores nothing.
+    /// Loads a script with the interpreter of this binary, and stores nothing.
     #[boxed]
     pub async fn load_new_script(&self, text: String) -> Result<NewScript, ModuleError> {
         if text.len() > limits::SCRIPT_BYTES_MAX {

@@ -69,7 +69,7 @@ impl Modules {
         ModuleUser { modules: self.clone(), who: who.clone(), topics: None, by: None, use_id: 0 }
     }
 
-    /// The topics whose records a line of a version's log may contain; none if they are not known any more.
+    /// The topics whose records a line of a version's log may contain; `None` if they are not known any more.
     pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
         let log = self.traces.find(version);
         let mut log = log.lock();
@@ -88,13 +88,13 @@ impl Default for ModuleSchedulers {
 }
 
 impl ModuleUser {
-    /// The same for a processor or a validator. Only their failed calls can end a trial.
+    /// Attributes the calls to a processor or a validator. Only their failed calls can end a trial.
     #[must_use]
     pub fn of_use(self, by: ModuleUse) -> Self {
         Self { use_id: hash(by.to_string()), by: Some(by), ..self }
     }
 
-    /// The same for one config, whose jobs then do not wait for those of other configs.
+    /// Returns a user for one config, whose jobs then do not wait for those of other configs.
     pub(crate) fn of_config(&self, config_hash: u64) -> Self {
         Self { use_id: self.use_id ^ config_hash, ..self.clone() }
     }

@@ -63,10 +63,10 @@ fn judge_halves(transform: &dyn Transform, batch: &CallBatch) -> Result<WithExce
 
 /// Verdicts on the first records of a batch.
 pub struct JudgedFront {
-    /// One for each of these records, in order.
+    /// The verdict on each of these records, in order.
     pub verdicts: Vec<Verdict>,
-    /// Why the module fails on the next record; none if all records have a verdict, or the time or memory of the job is
-    /// used up.
+    /// Why the module fails on the next record; `None` if all records have a verdict, or the time or memory of the job
+    /// is used up.
     pub fault: Option<ModuleCallError>,
     /// The records for the next job.
     pub rest: Option<CallBatch>,
@@ -156,7 +156,7 @@ pub fn in_parts<R>(
 pub struct TimeSlice<'a> {
     /// The CPU time of this thread.
     cpu: &'a dyn Fn() -> Duration,
-    /// The CPU time at the beginning; none until it is needed.
+    /// The CPU time at the beginning; `None` until it is needed.
     began: Option<Duration>,
     /// The records of the first call.
     first_records: usize,

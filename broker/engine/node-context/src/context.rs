@@ -224,7 +224,7 @@ impl Context {
         }
     }
 
-    /// The same among the topics that this node knows now.
+    /// Works like `topic_to_read`, among the topics that this node knows now.
     pub fn known_topic_to_read(&self, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
         if self.is_closing() {
             return Err(FetchError::Closing);

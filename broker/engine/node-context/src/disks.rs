@@ -45,7 +45,7 @@ pub struct DiskReport {
     pub free_bytes: u64,
     /// The size of the file system.
     pub total_bytes: u64,
-    /// The first watermark.
+    /// The watermark below which the node warns.
     pub warn_free_bytes: u64,
     /// The second watermark.
     pub min_free_bytes: u64,
@@ -116,7 +116,7 @@ impl Disks {
         Ok(())
     }
 
-    /// The same for all partitions that a record without a named partition can go to.
+    /// Runs `check` for all partitions that a record without a named partition can go to.
     pub fn check_topic(&self, topic: &TopicState) -> Result<(), ProduceError> {
         self.check(topic, &mut (0..topic.active_count).map(PartitionIndex))
     }

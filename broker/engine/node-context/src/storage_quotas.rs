@@ -25,7 +25,7 @@ const REUSE_FOR_EACH_PARTITION: Duration = Duration::from_micros(50);
 /// How often a node asks for the sizes of the partitions that other nodes lead.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the bytes of this node's state file for a partition of a change log. Does not block.
+/// Returns the bytes of this node's state file for a partition of a changelog. Does not block.
 type FileSizes = Box<dyn Fn(PartitionKey) -> u64 + Send + Sync>;
 
 /// Compares the sizes of topics with their quotas.

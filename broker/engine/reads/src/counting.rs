@@ -47,7 +47,7 @@ pub fn unpacking_bytes(batch: &Batch) -> usize {
     }
 }
 
-/// The same for those batches whose records may have to be counted one by one.
+/// Sums `unpacking_bytes` over the batches whose records may have to be counted one by one.
 fn to_unpack_bytes(batches: &[Batch], from: Offset, max_records: usize) -> usize {
     let mut left = max_records as u64;
     let mut bytes = 0_usize;
@@ -89,7 +89,7 @@ fn keep(batches: Vec<Batch>, from: Offset, max_records: usize, end: Offset) -> (
 
 /// Whether all records of a batch are wanted.
 enum Counted {
-    /// All from the first offset on that counts; their number.
+    /// All records that count from the first offset on are wanted; holds their number.
     Whole(u64),
     /// Only some of these records are wanted; holds the next offset.
     Cut(Offset),

@@ -34,14 +34,14 @@ pub struct Fetched {
     /// The batches in a mapped file, which replace `batches`. Only [`ReadForm::Mapped`](super::ReadForm::Mapped) has
     /// them.
     pub mapped: Option<MappedBatches>,
-    /// The records that passed the filter, or that a queue has locked; none for other reads.
+    /// The records that passed the filter, or that a queue has locked; `None` for other reads.
     pub filtered: Option<Filtered>,
     /// The aborted transactions in these offsets, by their first offsets, as in the response to Kafka's fetch. Empty
     /// with [`ReadUncommitted`](levada_partition::Isolation::ReadUncommitted).
     pub aborted: Vec<AbortedTransaction>,
     /// First offset that counts.
     pub from: Offset,
-    /// Most records that count.
+    /// The maximum number of records that count.
     pub max_records: usize,
     /// Gaps in these offsets.
     pub gaps: Vec<Damage>,
@@ -59,8 +59,8 @@ pub struct Fetched {
     pub decoder: Option<Box<Decoder>>,
 }
 
-/// The first batch of a read, unpacked up to the first record that counts; none if that is the batch's first record. A
-/// clone unpacks it again.
+/// The first batch of a read, unpacked up to the first record that counts; `None` if that is the batch's first record.
+/// A clone unpacks it again.
 #[derive(Debug, Default)]
 pub struct UnpackedStart(Option<Box<Records>>);
 
@@ -118,9 +118,9 @@ impl Fetched {
         }
     }
 
-    /// The same, unpacked up to its first record, so that the caller gets this record at once. If a packed batch begins
-    /// long before it, much has to be unpacked. This is done in pieces on threads that may block, so that other
-    /// requests run in between.
+    /// Unpacks up to the first record, so that the caller gets this record at once. If a compressed batch begins long
+    /// before it, much has to be unpacked. This is done in pieces on threads that may block, so that other requests run
+    /// in between.
     #[boxed]
     pub async fn unpack_to_start(mut self) -> Self {
         self.compile_schemas().await;

@@ -137,7 +137,7 @@ impl Room {
 #[derive(Clone, Default)]
 struct Gathered {
     sections: Vec<CallSection>,
-    /// The same as they are stored, if some are decoded.
+    /// The sections as they are stored, if some are decoded.
     stored: Vec<CallSection>,
     /// The pieces of each read, in order.
     reads: Vec<Vec<Source>>,

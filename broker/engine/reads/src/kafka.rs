@@ -29,7 +29,7 @@ pub struct KafkaFetch {
     pub partitions: Vec<KafkaFetchPartition>,
     /// The read waits until it has so many bytes, reaches a limit, or a partition has an error that is not the store's.
     pub min_bytes: usize,
-    /// Most bytes of all batches, including omitted ones. The first batch is returned whatever its size.
+    /// The byte limit of all batches, including omitted ones. The first batch is returned whatever its size.
     pub max_bytes: usize,
     /// The longest wait. A read without a batch waits longer for records that come from the store.
     pub wait: Duration,
@@ -44,7 +44,7 @@ pub struct KafkaFetch {
 pub struct KafkaFetchPartition {
     pub address: PartitionAddress,
     pub from: Offset,
-    /// Most bytes of its batches; its first batch may be larger.
+    /// The byte limit of the partition's batches. Its first batch may be larger.
     pub max_bytes: usize,
 }
 

@@ -49,7 +49,7 @@ pub use volume::{VolumeRequest, volume};
 
 /// How many reads without a visible record one response may take, even if the client does not wait.
 pub const IDLE_READS_MIN: u32 = 64;
-/// The same for reads through a filter.
+/// Like [`IDLE_READS_MIN`], for reads through a filter.
 const IDLE_FILTERED_READS_MIN: u32 = 8;
 /// How often a reader asks the leaders after its deadline, if notifications or failed reads come in between.
 const CONFIRMATIONS_MAX: u32 = 8;
@@ -63,8 +63,8 @@ pub struct FetchRequest {
     pub from: StartPosition,
     /// The maximum number of records.
     pub max_records: usize,
-    /// Most bytes, of stored batches or, if one batch is larger, of its records. The first record is returned whatever
-    /// its size.
+    /// The byte limit, of stored batches or, if one batch is larger, of its records. The first record is returned
+    /// whatever its size.
     pub max_bytes: usize,
     /// How long to wait for the first record.
     pub wait: Duration,
@@ -84,7 +84,7 @@ pub enum ReadForm {
     Records,
     /// The reader takes the batches as they are stored. So the read may end with control batches alone.
     Stored,
-    /// The same, for a socket without TLS. So the read may return them [mapped](Fetched::mapped).
+    /// Like `Stored`, for a socket without TLS. So the read may return the batches [mapped](Fetched::mapped).
     Mapped,
 }
 

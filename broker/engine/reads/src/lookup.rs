@@ -41,7 +41,7 @@ pub enum OffsetQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     pub offset: Offset,
-    /// The timestamp of the record; none for the ends of the log.
+    /// The timestamp of the record; `None` for the ends of the log.
     pub timestamp: Option<Timestamp>,
     /// The leader epoch at the offset, if it is known.
     pub leader_epoch: Option<LeaderEpoch>,
@@ -95,7 +95,7 @@ impl LeaderPartition {
         Ok(Some(FoundOffset { offset, timestamp, leader_epoch: self.epoch_at(offset).await }))
     }
 
-    /// The newest epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
+    /// The newest epoch up to `epoch`, and the offset after its records; `None` if `epoch` has not begun.
     #[boxed]
     pub async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, FetchError> {
         self.partition.refresh().await?;

@@ -30,13 +30,13 @@ pub struct ReadOutline {
     pub partition: TopicPartition,
     /// The sender knows that offsets after this one are committed.
     pub from: Offset,
-    /// Most bytes of the batches to read.
+    /// The maximum number of bytes of the batches to read.
     pub max_bytes: usize,
-    /// Most spans in the outline.
+    /// The maximum number of spans in the outline.
     pub spans_max: usize,
     /// What the outline says about the records.
     pub form: OutlineForm,
-    /// Whose work it is. Nodes without `Feature::WorkOwners` neither send nor read it.
+    /// The owner of the work. Nodes without `Feature::WorkOwners` neither send nor read it.
     #[serde(default = "Principal::broker")]
     pub owner: Principal,
 }
@@ -61,7 +61,7 @@ impl ReadOutline {
         self.read(partition).await
     }
 
-    /// The response to another node; none if that node must read the records itself.
+    /// The response to another node; `None` if that node must read the records itself.
     #[boxed]
     pub async fn serve(self, partition: Option<Arc<PartitionHandle>>) -> Option<Outline> {
         self.read(&*partition.filter(|partition| partition.is_fresh())?).await.ok()

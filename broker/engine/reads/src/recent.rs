@@ -20,7 +20,7 @@ use super::counting;
 
 /// A new part replaces those of this age, so that the parts of finished or deleted topics do not fill the budget.
 const AGE_MAX: Duration = Duration::from_secs(30);
-/// Most offsets that are unpacked together. A batch can have millions of empty records.
+/// The maximum number of offsets that are unpacked together. A batch can have millions of empty records.
 const PART_OFFSETS_MAX: u64 = 16_384;
 /// A part counts as large if it has this many times the wanted offsets.
 const LARGE_PART_FACTOR: u64 = 4;

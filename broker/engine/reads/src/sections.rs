@@ -7,7 +7,7 @@ use levada_extension::CallSection;
 use levada_log::{Batch, BatchHeader, RecordSection};
 use levada_model::{Compression, Offset, PartitionIndex, TimestampType, TopicName, limits};
 
-/// Most bytes that are unpacked from compressed batches for one call, in addition to the first record.
+/// The maximum number of bytes that are unpacked from compressed batches for one call, in addition to the first record.
 pub(super) const SECTIONS_BYTES_MAX: usize = limits::MODULE_CALL_BYTES_MAX / 2;
 
 /// Creates sections of stored batches, until the unpacked records of compressed batches reach the limit.

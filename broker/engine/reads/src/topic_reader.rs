@@ -115,21 +115,21 @@ impl TopicReader {
         Ok(Self(reader))
     }
 
-    /// The same reader with a filter. Positions move over records that do not pass.
+    /// Adds a filter to the reader. Positions move over records that do not pass.
     #[must_use]
     pub fn filtered(self, filter: RecordFilter) -> Self {
         Self(self.0.filtered(filter))
     }
 
-    /// The same reader for a request, whose `max_bytes` also [cuts a batch](PartitionSet::cutting_batches).
+    /// Adapts the reader to a request, whose `max_bytes` also [cuts a batch](PartitionSet::cutting_batches).
     #[must_use]
     pub fn cutting_batches(mut self) -> Self {
         self.0.set = self.0.set.cutting_batches();
         self
     }
 
-    /// The same reader for a stream. If the filter is busy, or a leader or the store is missing, it returns without
-    /// records after a while, instead of an error.
+    /// Adapts the reader to a stream. If the filter is busy, or a leader or object storage is missing, it returns
+    /// without records after a while, instead of an error.
     #[must_use]
     pub fn patient(self) -> Self {
         Self(self.0.patient())

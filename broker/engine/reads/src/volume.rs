@@ -140,7 +140,7 @@ impl Tally {
         self.first.1.0.abs_diff(self.from.0) / self.bucket_ms
     }
 
-    /// The end of the current bucket; none after the last one.
+    /// The end of the current bucket; `None` after the last one.
     fn bucket_end(&self) -> Option<Timestamp> {
         let end = self.from.0.saturating_add_unsigned((self.bucket() + 1).saturating_mul(self.bucket_ms));
         (self.first.1 < self.to).then_some(Timestamp(end).min(self.to))

@@ -61,7 +61,7 @@ pub use types::{
 };
 pub use uncommitted::UncommittedLag;
 
-/// Most logs whose segments are read for forecasts at the same time.
+/// The maximum number of logs whose segments are read for forecasts at the same time.
 const RETENTION_READS_MAX: usize = 2;
 
 /// A handle to the coordinator of some groups on this node.
@@ -98,7 +98,7 @@ impl Groups {
         &self.shards
     }
 
-    /// The coordinator of a group; none if `__consumer_offsets` does not exist.
+    /// The coordinator of a group; `None` if `__consumer_offsets` does not exist.
     async fn coordinator(&self, group: &GroupName) -> Result<Option<GroupRoute>, GroupError> {
         Ok(self.shards.route(group.as_str()).await?)
     }

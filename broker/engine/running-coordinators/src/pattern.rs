@@ -8,7 +8,7 @@ use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Most memory of a compiled expression. It also bounds the time for each character of a name.
+/// The maximum memory of a compiled expression. It also bounds the time for each character of a name.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// A regular expression is invalid or too large.

@@ -26,11 +26,11 @@ pub(crate) type QueueResult<T> = Result<T, QueueRefusal>;
 pub struct QueueReport {
     /// The state of the queue.
     pub view: QueueView,
-    /// Why its dead letters cannot be stored.
+    /// Why the queue's dead letters cannot be stored.
     pub(crate) letters_error: Option<String>,
     /// A partition that cannot be read, and why.
     pub(crate) read_error: Option<(TopicPartition, String)>,
-    /// Why its worker inside the broker waits.
+    /// Why the queue's worker inside the broker waits.
     pub(crate) worker_wait: Option<String>,
 }
 

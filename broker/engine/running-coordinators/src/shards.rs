@@ -280,7 +280,7 @@ impl<K: Kind> CoordinatorHandle<K> {
         }
     }
 
-    /// Reads the latest state, durable or not; none if it is not loaded.
+    /// Reads the latest state, durable or not; `None` if it is not loaded.
     pub fn read_loaded<T>(&self, read: impl FnOnce(&K::Machine) -> T) -> Option<T> {
         self.shard.read_loaded(read)
     }

@@ -183,7 +183,7 @@ impl Transactions {
         self.coordinator_of(transaction).await?.id_of_producer(transaction.producer_id).await
     }
 
-    /// The same for a producer.
+    /// Works like `id_of`, for a producer.
     #[boxed]
     pub async fn id_of_producer(&self, producer: ProducerId) -> Result<TransactionalId, TransactionError> {
         self.coordinator_of_producer(producer).await?.ok_or(TransactionError::NotFound)?.id_of_producer(producer).await

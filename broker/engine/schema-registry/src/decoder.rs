@@ -16,11 +16,11 @@ use levada_model::{
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
 
-/// Most schemas of one part that a decoder keeps at hand.
+/// The maximum number of schemas of one part that a decoder keeps at hand.
 const FOUND_MAX: usize = 8;
 /// The size up to which the text of schemas compiles quickly.
 const CHEAP_TEXT_BYTES: usize = 4 << 10;
-/// Most schemas that a decoder looks up to find out whether they are compiled.
+/// The maximum number of schemas that a decoder looks up to find out whether they are compiled.
 const LOOKED_UP_MAX: usize = 64;
 
 /// Decodes the records of one topic, with the registry of one moment. Its work needs `run_schema_work`.
@@ -32,7 +32,7 @@ pub struct Decoder {
     scopes: [Scope; 2],
     found: [Vec<Found>; 2],
     pub(crate) wire_format: WireFormat,
-    /// The form of Connect's logical types in values; none for the stored one.
+    /// The form of Connect's logical types in values; `None` for the stored one.
     wanted: Option<Arc<Wanted>>,
     /// The bytes of text that it has written, also for parts that then failed.
     pub(crate) work_bytes: usize,
@@ -81,7 +81,7 @@ pub(crate) enum SchemaRules {
 }
 
 impl Schemas {
-    /// The decoder of a topic with this `schema.decode`; none if the topic has no schemas. It knows what this node
+    /// The decoder of a topic with this `schema.decode`; `None` if the topic has no schemas. It knows what this node
     /// knows now.
     pub fn decoder(self: &Arc<Self>, topic: &TopicName, setting: DecodedSchemas) -> Option<Decoder> {
         let registry = self.registry();
@@ -114,14 +114,14 @@ impl Decoder {
         Self { schemas, registry, topic, scopes, found: Default::default(), wire_format, wanted: None, work_bytes: 0 }
     }
 
-    /// The same for a reader that wants the logical types of Kafka Connect in this form. Keys keep their form, because
-    /// states and indexes have their text.
+    /// Sets the form in which a reader wants the logical types of Kafka Connect. Keys keep their form, because states
+    /// and indexes have their text.
     #[must_use]
     pub fn with_wanted(self, wanted: Option<Arc<Wanted>>) -> Self {
         Self { wanted, ..self }
     }
 
-    /// The same for only these parts: the key and the value. None if it then decodes nothing.
+    /// Restricts the decoder to these parts: the key and the value. Returns `None` if it then decodes nothing.
     pub fn only(mut self, parts: [bool; 2]) -> Option<Self> {
         for (scope, is_wanted) in self.scopes.iter_mut().zip(parts) {
             if !is_wanted {

@@ -160,7 +160,7 @@ impl Encoding {
         self.all[part as usize].is_some() || self.records.values().any(|own| own[part as usize].is_some())
     }
 
-    /// The encoding for a request; none if it asks for no schema.
+    /// The encoding for a request; `None` if it asks for no schema.
     pub fn shared(self) -> Option<Arc<Self>> {
         (self != Self::default()).then(|| Arc::new(self))
     }

@@ -39,7 +39,7 @@ pub enum SchemaCause {
     #[error("does not fit schema {id}: {mismatch}")]
     Mismatch {
         id: SchemaId,
-        /// Where, and how.
+        /// Where and how the data differs from the schema.
         mismatch: Mismatch,
     },
     /// A record that was read has been changed in only one of its forms.

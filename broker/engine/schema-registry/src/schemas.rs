@@ -20,7 +20,7 @@ use crate::cache::Cache;
 
 /// How long a schema that was still missing after a catch-up causes no further catch-up.
 const MISSING_PERIOD: Duration = Duration::from_secs(60);
-/// Most such schemas that a node remembers.
+/// The maximum number of missing schemas that a node remembers.
 const MISSING_MAX: usize = 10_000;
 
 /// How long a rejection waits for a catch-up that may prevent it.

@@ -12,7 +12,7 @@ use levada_model::{
 
 use crate::schemas::Schemas;
 
-/// Most fields that a warning names.
+/// The maximum number of fields that a warning names.
 const WARNINGS_MAX: usize = 5;
 
 /// The columns of a table with `iceberg.columns=subject`.

@@ -40,9 +40,9 @@ pub struct Catalog {
     version: AtomicU64,
     /// The topics of the last changes, oldest first. Locked while the version is increased.
     last_changes: parking_lot::Mutex<VecDeque<TopicId>>,
-    /// Notified of them.
+    /// Notified of each such change.
     changed: Arc<Notify>,
-    /// Where long passes over partitions wait for their turn.
+    /// The queue in which long passes over partitions wait.
     pub passes: PassQueue,
 }
 
@@ -177,7 +177,7 @@ impl TopicsView for Catalog {
 }
 
 impl Topics {
-    /// All, by name.
+    /// Returns all topics, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.values()
     }

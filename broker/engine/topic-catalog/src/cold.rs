@@ -26,7 +26,7 @@ use crate::handle::{Load, PartitionHandle, RETRY_BACKOFF};
 pub const STORE_WAIT: Duration = Duration::from_secs(10);
 /// How long the result of a load is kept after a reader has got it, so that all readers that waited for it get it.
 const RESULT_KEEP: Duration = Duration::from_secs(1);
-/// Most loads of one partition. A further reader waits for the store in its read.
+/// The maximum number of loads of one partition. A further reader waits for the store in its read.
 const LOADS_MAX: usize = 256;
 
 /// The objects of a partition, as one image has them.

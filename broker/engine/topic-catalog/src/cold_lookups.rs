@@ -121,7 +121,7 @@ impl PartitionHandle {
         Ok(next.min(found.map_or_else(|| self.log_start(), |(_, end)| end)))
     }
 
-    /// Objects with all records from the log start up to `end`; none if the log start has reached `end`.
+    /// Objects with all records from the log start up to `end`; `None` if the log start has reached `end`.
     async fn objects_below(&self, end: Offset) -> Result<Option<Objects>, ColdReadError> {
         let mut row_wait = RowWait::new();
         loop {

@@ -235,7 +235,7 @@ impl PartitionHandle {
         self.view.read().row.clone()
     }
 
-    /// The leader in that row; none while the partition has no leader.
+    /// The leader in that row; `None` while the partition has no leader.
     pub fn leader(&self) -> Option<NodeId> {
         self.view.read().row.leader
     }

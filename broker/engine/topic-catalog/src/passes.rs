@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 
 /// A pass over fewer partitions begins at once.
 const LONG_PASS_PARTITIONS_MIN: usize = 1_000;
-/// Most long passes that begin between two checks of the sockets.
+/// The maximum number of long passes that begin between two checks of the sockets.
 const LONG_PASSES_TOGETHER_MAX: usize = 2;
 
 /// The long passes that wait. They wait here, and not in the queues of the runtime.

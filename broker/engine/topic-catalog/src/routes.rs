@@ -23,9 +23,9 @@ use tokio::time::{Instant, timeout};
 use crate::messages::{PartitionCalls, QueueKind, Reply, Request};
 use crate::turns::Turns;
 
-/// Most calls of one queue that wait for their responses.
+/// The maximum number of calls of one queue that wait for their responses.
 const QUEUE_CALLS_MAX: usize = 8;
-/// Most requests in one call.
+/// The maximum number of requests in one call.
 const CALL_REQUESTS_MAX: usize = 1_024;
 /// How long a node that stops waits for the appends that it has accepted for other nodes.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);

@@ -23,7 +23,7 @@ use crate::messages::{
 use crate::outbox::check_compared;
 use crate::queries::reaches_soon;
 
-/// Most queries of one call that block threads at the same time.
+/// The maximum number of queries of one call that block threads at the same time.
 const CALL_THREADS_MAX: usize = 4;
 /// The time after which a leader accepts keyless records again: the node that changed the topic may have died.
 pub const KEY_HOLD: Duration = Duration::from_mins(2);

@@ -83,8 +83,8 @@ impl Topic {
         }
     }
 
-    /// The same topic under another name, which decides its permissions, quotas and schemas. Only the counters are its
-    /// own.
+    /// Returns this topic under another name, which decides its permissions, quotas and schemas. Only the counters are
+    /// its own.
     #[must_use]
     pub fn with_name(&self, name: TopicName) -> Self {
         Self {
@@ -109,7 +109,7 @@ impl Topic {
         &self.name
     }
 
-    /// No other topic ever has this id.
+    /// Returns the topic's id, which no other topic ever has.
     pub fn id(&self) -> TopicId {
         self.id
     }

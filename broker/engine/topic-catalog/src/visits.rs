@@ -10,9 +10,9 @@ use crate::{Catalog, Topic};
 /// The place of one task among the topics.
 #[derive(Default)]
 pub struct Visits {
-    /// The topic that had the last turn; none if the first one is next.
+    /// The topic that was visited last, or `None` if the first one is next.
     last: Option<TopicName>,
-    /// The partitions that earlier turns had above their limit, because topics are visited as a whole.
+    /// The partitions that earlier rounds had above their limit, because topics are visited as a whole.
     ahead: usize,
 }
 
@@ -38,7 +38,7 @@ impl Visits {
         topics
     }
 
-    /// Whether the last topic has had its turn, so that the first one is next.
+    /// Whether the last topic has been visited, so that the first one is next.
     pub fn is_at_start(&self) -> bool {
         self.last.is_none()
     }

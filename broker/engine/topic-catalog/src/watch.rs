@@ -19,7 +19,7 @@ use crate::routes::Routes;
 
 /// How long the leader waits for a mark to move.
 const POLL_WAIT: Duration = Duration::from_secs(1);
-/// The same while its image or the caller's is behind.
+/// Replaces `POLL_WAIT` while the leader's image or the caller's is behind.
 const LAGGING_POLL_WAIT: Duration = Duration::from_millis(50);
 /// The time after which a poll counts as lost.
 const CALL_WAIT: Duration = Duration::from_secs(3);

@@ -26,7 +26,7 @@ pub enum Presented<'a> {
     External(&'a ExternalIdentity),
 }
 
-/// Whose a credential is.
+/// The identity to which a credential belongs.
 enum Found {
     /// The name and the login of a credential that the broker has made.
     Own(String, Login),

@@ -214,7 +214,7 @@ impl Account {
         Some(apply(&mut self.usage.balances.lock().0, limit, self.usage.clock.tick()))
     }
 
-    /// The same for the reserve of the quota.
+    /// Works like `with_balances`, for the reserve of the quota.
     fn with_reserve<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
         let limit = self.quotas.reserve().get(quota)?;
         Some(apply(&mut self.usage.reserve.lock(), limit, self.usage.clock.tick()))

@@ -32,7 +32,7 @@ pub(super) struct PendingLogin {
 }
 
 impl Access {
-    /// Whether owners have the groups of their last company login.
+    /// Whether owners have the groups of their last SSO login.
     pub fn remembers_groups(&self) -> bool {
         self.owner_groups_ms.is_some() && self.metadata.image().nodes.has(Feature::OwnerGroups)
     }
@@ -126,7 +126,7 @@ impl Access {
         });
     }
 
-    /// Says why the groups of an owner's company login have not helped.
+    /// Says why the groups of an owner's SSO login have not helped.
     pub(super) fn explain_for_owner(&self, denied: Denied) -> Denied {
         let who = &denied.principal;
         let is_owner = Subject::is_of_jwt(who.as_str()) && who.read_login(Login::is_name_alone);

@@ -170,7 +170,7 @@ impl Coordinator {
         listed.map(|(name, group)| (name.clone(), group.kafka_group())).collect()
     }
 
-    /// One group with its members; none if it does not exist.
+    /// One group with its members; `None` if it does not exist.
     pub fn kafka_group(&self, group: &GroupName) -> Option<(KafkaGroup, Vec<KafkaMember>)> {
         let group = self.groups.get(group).filter(|group| group.is_listed())?;
         Some((group.kafka_group(), group.kafka_members()))

@@ -28,7 +28,7 @@ type QueueStep<T> = Step<Result<T, QueueRefusal>>;
 
 /// Changes by operators.
 impl Coordinator {
-    /// The same coordinator, whose queues count their memory in `budget`. Call it before the replay.
+    /// Makes the coordinator's queues count their memory in `budget`. Call it before the replay.
     #[must_use]
     pub fn with_queue_memory(self, budget: ByteBudget) -> Self {
         Self { queue_memory: budget, ..self }
@@ -250,13 +250,13 @@ impl Coordinator {
         self.at_existing(now, name, |queue| queue.truncate(partition, since, end, leader_epoch))
     }
 
-    /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; none if there
+    /// Up to `most` dead records of each partition, so that an unreadable one does not stop the others; `None` if there
     /// are none. Store their letters only when the steps so far are durable.
     pub fn dead_records(&self, name: &GroupName, most: u64) -> Option<DeadRecords> {
         self.dead_records_from(name, &BTreeMap::new(), most)
     }
 
-    /// The same without the records before these offsets.
+    /// Works like `dead_records`, without the records before these offsets.
     pub fn dead_records_from(
         &self,
         name: &GroupName,
@@ -285,7 +285,7 @@ impl Coordinator {
         self.existing_queue(name).is_some()
     }
 
-    /// One queue; none if it does not exist.
+    /// One queue; `None` if it does not exist.
     pub fn queue(&self, name: &GroupName) -> Option<QueueView> {
         self.queues.get(name)?.view()
     }
@@ -304,7 +304,7 @@ impl Coordinator {
         self.existing_queue(name).ok_or(QueueRefusal::NotFound)?.own_topic()
     }
 
-    /// The settings of a name; none if it has neither a queue nor settings.
+    /// The settings of a name; `None` if it has neither a queue nor settings.
     pub fn queue_config(&self, name: &GroupName) -> Option<&QueueConfig> {
         self.queues.get(name).map(Queue::config)
     }

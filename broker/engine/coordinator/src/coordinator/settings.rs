@@ -9,7 +9,7 @@ use super::Coordinator;
 use crate::records::{Key, SettingsRecord};
 use crate::{CoordinatorRecord, Now, Step, TopicsView};
 
-/// Most groups with settings at one coordinator. Settings never expire.
+/// The maximum number of groups with settings at one coordinator. Settings never expire.
 pub const CONFIGURED_GROUPS_MAX: usize = 1_000;
 
 impl Coordinator {

@@ -179,7 +179,7 @@ impl Group {
             .any(|(_, member)| self.topics_of(member).is_some_and(|topics| topics.contains(topic)))
     }
 
-    /// The topics to which classic members subscribe; none if those of a member are not known.
+    /// The topics to which classic members subscribe; `None` if those of a member are not known.
     pub(super) fn classic_topics(&self) -> Option<BTreeSet<TopicName>> {
         let mut topics = BTreeSet::new();
         for (_, member) in self.classic.members.iter() {

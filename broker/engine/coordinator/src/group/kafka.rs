@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl KafkaCommit {
-    /// The offset to store; none if it is deleted.
+    /// The offset to store; `None` if it is deleted.
     pub(crate) fn committed(self, committed_at: Timestamp) -> Option<(TopicPartition, Committed)> {
         let Self { partition, offset, leader_epoch, metadata } = self;
         Some((partition, Committed { offset: offset?, leader_epoch, committed_at, metadata }))

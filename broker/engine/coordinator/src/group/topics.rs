@@ -173,7 +173,7 @@ impl Group {
         self.starts.get(&topic).is_some()
     }
 
-    /// Where the group starts in a partition; none before this is fixed.
+    /// Where the group starts in a partition; `None` before this is fixed.
     pub(super) fn start_in(&self, at: TopicPartition) -> Option<PartitionStart> {
         self.starts.get(&at.topic)?.in_partition(at.partition)
     }

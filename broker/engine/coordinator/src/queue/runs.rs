@@ -17,7 +17,7 @@ use crate::QueueScope;
 use crate::records::{RunRecord, RunState};
 use ready::ReadyIndex;
 
-/// Most records of a run with keys. A change of one record stores the keys of all others again.
+/// The record limit of a run with keys. A change of one record stores the keys of all others again.
 const KEYED_RUN_RECORDS_MAX: usize = 128;
 /// The approximate memory of a run, and of a record with a key, including their entries in the indexes.
 const RUN_BYTES: usize = 640;
@@ -29,7 +29,7 @@ pub(super) type Place = (TopicPartition, Offset);
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) record: RunRecord,
-    /// When its lock or its delay ends.
+    /// When the run's lock or delay ends.
     pub(super) due: Option<Tick>,
     /// The open transaction that has accepted it. Then it is neither ready nor due.
     pub(super) accepted_by: Option<ProducerId>,

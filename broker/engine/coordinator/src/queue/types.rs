@@ -55,8 +55,8 @@ pub enum QueueScope {
     /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature
     /// level 15.
     Untried,
-    /// One of these records, which is seldom the oldest. It shows whether a worker fails only because of the oldest
-    /// records.
+    /// One of the untried records, which is seldom the oldest. It shows whether a worker fails only because of the
+    /// oldest records.
     Probe,
     /// The records of that topic whose delivery has failed. Those with the fewest failures are the first.
     Retries,
@@ -104,19 +104,19 @@ pub enum Acknowledgement {
     Accept,
     /// The worker gives the records back after a failed delivery.
     Release {
-        /// How long they wait; none for the backoff of the settings.
+        /// How long the records wait. `None` uses the backoff of the settings.
         delay_ms: Option<u64>,
         /// Is added to the backoff. The caller draws it at random.
         jitter_percent: i8,
     },
     /// The worker gives the records back, and the delivery does not count.
     ReleaseUncounted {
-        /// How long they wait.
+        /// How long the records wait.
         delay_ms: u64,
     },
     /// The worker restarts the locks of the records.
     Extend {
-        /// The new duration; none for the duration that each lock has.
+        /// The new duration; `None` for the duration that each lock has.
         lock_ms: Option<u64>,
     },
     /// The worker rejects the records, which become dead.
@@ -152,7 +152,7 @@ pub struct OutlineRequest {
     pub partition: TopicPartition,
     /// The outline must start here.
     pub from: Offset,
-    /// The partition's leader epoch when the queue reached `from`; none if it has never read the partition.
+    /// The partition's leader epoch when the queue reached `from`; `None` if it has never read the partition.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The queue keeps at most so many spans of the outline. With 0 it wants none.
     pub spans_max: u64,
@@ -199,7 +199,7 @@ pub struct OutlineSpan {
     /// The hash of their key, if they have one and the form asks for it. It is stored, so the function must never
     /// change.
     pub key: Option<u64>,
-    /// When they can be delivered.
+    /// When the records can be delivered.
     pub due: Due,
 }
 
@@ -236,7 +236,7 @@ pub struct DeadRecords {
 pub struct DeadRun {
     pub partition: TopicPartition,
     pub offsets: Range<Offset>,
-    /// How often they were delivered.
+    /// How often the records were delivered.
     pub delivery_count: u16,
     /// How often the records have returned from the dead letters, as in [`ReturnedRecord`]; 0 if never.
     pub redrives: u32,
@@ -252,7 +252,7 @@ pub struct ReturnedRecord {
     pub size_bytes: u32,
     /// The record's key, in the same form as in [`OutlineSpan`].
     pub key: Option<u64>,
-    /// How often it was sent back, from 1. Its next dead letter differs from the earlier ones by this number.
+    /// How often the record was sent back, from 1. Its next dead letter differs from the earlier ones by this number.
     pub redrives: u32,
 }
 
@@ -266,7 +266,7 @@ pub struct ShareHeartbeat {
     /// The client's own name.
     pub client: String,
     pub host: String,
-    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    /// The name of the principal that may use the member. The engine sets it; `None` means any principal.
     pub principal: Option<Arc<str>>,
     /// The member's topics, which need not exist. `None` if they have not changed.
     pub topics: Option<Vec<TopicName>>,
@@ -279,7 +279,7 @@ pub struct ShareAssignment {
     pub epoch: Generation,
     /// When the member must send its next heartbeat.
     pub heartbeat_interval_ms: u64,
-    /// All partitions of its topics; none if the member has them already.
+    /// All partitions of its topics; `None` if the member has them already.
     pub partitions: Option<BTreeSet<TopicPartition>>,
 }
 
@@ -299,7 +299,7 @@ pub struct ShareMember {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueView {
     pub name: GroupName,
-    /// The topic of its HTTP workers; none if only Kafka clients use it.
+    /// The topic of its HTTP workers; `None` if only Kafka clients use it.
     pub topic: Option<TopicName>,
     pub config: QueueConfig,
     /// The owner. `None` without a dead letter topic, and if that topic was set before queues had owners.

@@ -78,7 +78,7 @@ impl ClassicMemberRecord {
         })
     }
 
-    /// The metadata for a protocol; none if the member does not support it.
+    /// The metadata for a protocol; `None` if the member does not support it.
     pub(crate) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|known| known.name == protocol).map(|known| &known.metadata)
     }

@@ -22,7 +22,7 @@ pub(crate) struct GroupRecord {
     pub(crate) generation: Generation,
     /// Whether the group has changed since its last assignment.
     pub(crate) rebalance_due: bool,
-    /// When its last member left; none while it has members, and if it never had any.
+    /// When the group's last member left. `None` while it has members, and if it never had any.
     pub(crate) empty_since: Option<Timestamp>,
     /// The assignor of the present assignment.
     pub(crate) assignor: Option<Arc<str>>,
@@ -30,7 +30,7 @@ pub(crate) struct GroupRecord {
     pub(crate) assignor_version: Option<u32>,
     /// Why another assignor computed the present assignment.
     pub(crate) fallback: Option<AssignorFallback>,
-    /// What the members of Kafka's classic protocol have in common; none for the other protocol.
+    /// What the members of Kafka's classic protocol have in common; `None` for the other protocol.
     pub(crate) classic: Option<ClassicState>,
 }
 

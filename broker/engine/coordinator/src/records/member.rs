@@ -79,7 +79,7 @@ pub(crate) enum Ownership {
 }
 
 impl Ownership {
-    /// The generation in which the member became the owner; none if it is not the owner yet.
+    /// The generation in which the member became the owner; `None` if it is not the owner yet.
     pub(crate) fn epoch(self) -> Option<AssignmentEpoch> {
         match self {
             Self::Owned(epoch) | Self::Revoking(epoch) => Some(epoch),

@@ -12,7 +12,7 @@ const VERSION: u8 = 1;
 /// A group's start in a topic, fixed when the group began to read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StartRecord {
-    /// The start that the first member requested; none if the group never had a member.
+    /// The start that the first member requested; `None` if the group never had a member.
     pub(crate) start: Option<Start>,
     pub(crate) fixed_at: Timestamp,
     /// The end of each partition at that time, in order. Partitions that were added later are read from their start.
@@ -21,7 +21,7 @@ pub(crate) struct StartRecord {
 }
 
 impl StartRecord {
-    /// Where the group starts in a partition without a committed offset; none before a member has set the start.
+    /// Where the group starts in a partition without a committed offset; `None` before a member has set the start.
     pub(crate) fn in_partition(&self, partition: PartitionIndex) -> Option<PartitionStart> {
         let end = self.ends.binary_search_by_key(&partition, |(partition, _)| *partition);
         Some(match (self.start?, end) {

@@ -117,7 +117,7 @@ impl TransactionCoordinator {
         all
     }
 
-    /// When [`tick`](Self::tick) has pending work; none without timers.
+    /// When [`tick`](Self::tick) has pending work; `None` without timers.
     pub fn next_due(&self) -> Option<Tick> {
         self.due.next()
     }

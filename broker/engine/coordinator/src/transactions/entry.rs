@@ -321,7 +321,7 @@ impl Entry {
         last.into_iter().chain([self.record.producer.id]).collect()
     }
 
-    /// When its record was written.
+    /// Returns when the entry's record was written.
     pub(super) fn written_at(&self) -> Timestamp {
         self.record.written_at
     }

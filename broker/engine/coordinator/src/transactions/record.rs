@@ -13,7 +13,7 @@ pub(super) const LAST_EPOCH: i16 = i16::MAX - 1;
 
 const KEY_VERSION: u8 = 1;
 const VERSION: u8 = 1;
-/// The same, with elections at its end. All flags are in use.
+/// The version that adds elections at the end of the record. All flags are in use.
 const VERSION_WITH_ELECTIONS: u8 = 2;
 
 const IDLE: u8 = 0;
@@ -50,7 +50,7 @@ pub(super) struct TransactionRecord {
     pub(super) response: Option<Box<StoredResponse>>,
     /// The producer ids and epochs of a Kafka client. `None` unless such a client started the producer.
     pub(super) pairs: Option<Box<ClientPairs>>,
-    /// What its transactions may add without a record.
+    /// The participants that the id's transactions may add without a record.
     pub(super) reserved: Participants,
     /// The unclean elections that came before their partitions were added.
     pub(super) elections: UncleanElections,
@@ -59,7 +59,7 @@ pub(super) struct TransactionRecord {
 /// The pairs of producer id and epoch that a Kafka client knows. At least one is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ClientPairs {
-    /// The pair that its start returned; none while the start waits.
+    /// The pair that its start returned; `None` while the start waits.
     pub(super) client: Option<Producer>,
     /// The pair that it had before this start (KIP-360).
     pub(super) replaced: Option<Producer>,
@@ -85,7 +85,7 @@ pub(super) enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) started_at: Timestamp,
-    /// The request that is the whole transaction; none after the outcome is decided.
+    /// The request that is the whole transaction; `None` after the outcome is decided.
     pub(super) body: Option<BodyDigest>,
     pub(super) participants: Participants,
 }
@@ -95,7 +95,7 @@ pub(super) struct Contents {
 pub(super) struct Ended {
     pub(super) transaction: Producer,
     pub(super) outcome: TransactionOutcome,
-    /// The next producer, as returned to the client; none if the producer was fenced.
+    /// The next producer, as returned to the client; `None` if the producer was fenced.
     pub(super) next: Option<Producer>,
 }
 

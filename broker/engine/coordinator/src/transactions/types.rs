@@ -146,7 +146,7 @@ pub struct TransactionView {
     pub participants: Participants,
     /// The number of its partitions.
     pub partition_count: usize,
-    /// How many participants have no marker yet, as far as the coordinator knows; none while the transaction is open.
+    /// How many participants have no marker yet, as far as the coordinator knows; `None` while the transaction is open.
     pub markers_missing: Option<usize>,
 }
 
@@ -194,7 +194,7 @@ pub struct TransactionalIdView {
 }
 
 impl<T> TransactionStep<T> {
-    /// The same effects with another result.
+    /// Maps the result, and keeps the effects.
     pub fn map<U>(self, map: impl FnOnce(T) -> U) -> TransactionStep<U> {
         let Self { result, records, markers, completed, counts } = self;
         TransactionStep { result: map(result), records, markers, completed, counts }

@@ -25,7 +25,7 @@ pub struct ClassicJoin {
     /// The client's own name.
     pub client: String,
     pub host: String,
-    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    /// The name of the principal that may use the member. The engine sets it; `None` means any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Arc<str>>,
     /// Whether the client may not describe one of its [topics](Self::topics). The engine sets it.
@@ -137,10 +137,10 @@ pub struct ConsumerHeartbeat {
     /// The client's own name.
     pub client: String,
     pub host: String,
-    /// The name of the principal that may use the member. The engine sets it; none: any principal.
+    /// The name of the principal that may use the member. The engine sets it; `None` means any principal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Arc<str>>,
-    /// How long it may take to release partitions.
+    /// How long the member may take to release partitions.
     pub rebalance_timeout_ms: Option<u64>,
     /// The topics that it names. They need not exist.
     pub topics: Option<Vec<TopicName>>,
@@ -178,7 +178,7 @@ pub struct ConsumerAssignment {
     /// The member epoch: the last generation in which the member had nothing to release.
     pub epoch: Generation,
     pub state: MemberState,
-    /// The partitions that it may read; none if it knows them.
+    /// The partitions that it may read; `None` if it knows them.
     pub partitions: Option<BTreeSet<TopicPartition>>,
 }
 

@@ -26,7 +26,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// How long the maintenance and the close wait for the audit topic.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(2);
-/// Most entries in one batch.
+/// The maximum number of entries in one batch.
 const BATCH_ENTRIES_MAX: usize = 1_000;
 
 pub(crate) struct AuditTopic {

@@ -36,7 +36,7 @@ pub use types::{CompactedPartition, CompactedTopic, CompactionFailure, Partition
 const RETRY_SEARCH_MIN: Duration = Duration::from_secs(1);
 /// The log of a coordinator rolls early from this size on. A roll and its passes cost some dozens of syncs.
 const EARLY_ROLL_BYTES: u64 = 1 << 20;
-/// The same for one log in each interval. So a quiet node keeps these logs smaller, at a fixed price.
+/// Like `EARLY_ROLL_BYTES`, for one log in each interval. So a quiet node keeps these logs smaller, at a fixed price.
 const FIRST_EARLY_ROLL_BYTES: u64 = 64 << 10;
 
 /// The result of a requested pass.
@@ -157,7 +157,7 @@ impl Compaction {
         self.cleaner.stop();
     }
 
-    /// The error for a requested pass that failed; none if the partition was dropped from the topic, which is no
+    /// The error for a requested pass that failed; `None` if the partition was dropped from the topic, which is no
     /// failure.
     fn topic_error(&self, topic: &Topic, partition: &Arc<Partition>, error: CompactError) -> Option<TopicError> {
         Some(match error {
@@ -270,7 +270,7 @@ async fn compact_until_stopped(cleaner: Arc<Cleaner>, interval: Duration) {
     }
 }
 
-/// The result of a requested pass; none if it is not known at the deadline, or the caller does not wait.
+/// The result of a requested pass; `None` if it is not known at the deadline, or the caller does not wait.
 async fn result_until(deadline: Instant, result: Option<watch::Receiver<Option<PassResult>>>) -> Option<PassResult> {
     let mut result = result?;
     let received = timeout_at(deadline, result.wait_for(Option::is_some)).await.ok()?;

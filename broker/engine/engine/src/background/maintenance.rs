@@ -16,7 +16,7 @@ use crate::topics::{TopicChanges, apply_retention, remove_old_aside};
 
 /// How often the broker checks a full disk for space.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
-/// One of so many runs is a full one.
+/// One in this many runs is a full run.
 const FULL_RUN_PERIOD: u32 = 30;
 
 /// Which logs a maintenance run fsyncs.

@@ -30,11 +30,11 @@ pub struct OwnAccess {
     /// The principal's grants, each with the subject that has it.
     pub grants: Vec<(Subject, Grant)>,
     pub quotas: Quotas,
-    /// When its login ends by itself.
+    /// When the login expires.
     pub expires: Option<Timestamp>,
     /// Whether it may change principals, grants and quotas.
     pub may_manage: bool,
-    /// When the groups of its last company login stop counting for the work that it owns.
+    /// When the groups of the principal's last SSO login stop counting for the work that it owns.
     pub owner_groups_expiry: Option<Timestamp>,
 }
 

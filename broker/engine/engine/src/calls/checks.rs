@@ -30,7 +30,7 @@ impl Engine {
         self.allows(who, Operation::Describe, Resource::Topic(topic))
     }
 
-    /// The same by its id. The id of a deleted topic says nothing.
+    /// Works like `sees_topic`, by the topic's id. The id of a deleted topic reveals nothing.
     pub(super) fn sees_topic_id(&self, who: &Principal, id: TopicId) -> bool {
         self.parts.context.catalog.topics().by_id(id).is_none_or(|topic| self.sees_topic(who, topic.name()))
     }
@@ -55,7 +55,7 @@ impl Engine {
         Err(self.parts.context.access.reject(denied).into())
     }
 
-    /// The same for a request of a Kafka client, with or without a member.
+    /// Works like `authorize_member`, for a request of a Kafka client, with or without a member.
     pub(super) async fn authorize_kafka_member(
         &self,
         who: &Principal,

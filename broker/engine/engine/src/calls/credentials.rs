@@ -18,9 +18,9 @@ use crate::engine::Engine;
 pub struct NewToken {
     /// The token's principal; created if it does not exist.
     pub principal: Subject,
-    /// How long it is valid; none: for ever.
+    /// How long the token is valid. `None` means for ever.
     pub lifetime_ms: Option<u64>,
-    /// What it is for.
+    /// What the token is for.
     pub description: String,
     /// If set, replaces all groups of the principal.
     pub groups: Option<BTreeSet<Subject>>,
@@ -32,10 +32,10 @@ pub struct TokenInfo {
     pub id: CredentialId,
     /// The name of its principal.
     pub principal: String,
-    /// What it is for.
+    /// What the token is for.
     pub description: String,
     pub created_at: Timestamp,
-    /// When it ends; none: never.
+    /// When the token expires. `None` means never.
     pub expires: Option<Timestamp>,
 }
 
@@ -44,7 +44,7 @@ pub struct TokenInfo {
 pub struct Issued {
     /// What the client sends.
     pub secret: Secret,
-    /// When it ends.
+    /// The expiry time.
     pub expires: Timestamp,
 }
 

@@ -48,7 +48,7 @@ impl Engine {
         }
     }
 
-    /// Waits briefly until the groups of a new company login count for the work that its principal owns.
+    /// Waits briefly until the groups of a new SSO login count for the work that its principal owns.
     #[boxed]
     pub async fn finish_login(&self, who: &Principal) {
         self.parts.context.access.until_remembered(who).await;
@@ -113,7 +113,7 @@ impl Engine {
         self.parts.context.access.check_login(who)
     }
 
-    /// The time until a login ends by itself; none: it does not.
+    /// The time until a login ends by itself; `None` means it does not.
     pub fn login_time_left(&self, who: &Principal) -> Option<Duration> {
         self.parts.context.access.time_left(who)
     }

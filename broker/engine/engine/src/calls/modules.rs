@@ -31,7 +31,7 @@ impl Engine {
         self.put_code(who, name, ModuleCode::Wasm(wasm), activate).await
     }
 
-    /// The same for a text in JavaScript. Its version keeps the interpreter that this program has now.
+    /// Works like `put_module`, for JavaScript source. The version keeps the interpreter that this binary has now.
     #[boxed]
     pub async fn put_script(
         &self,
@@ -181,7 +181,7 @@ impl Engine {
         warnings
     }
 
-    /// What all modules together use now; none if this broker runs none.
+    /// What all modules together use now; `None` if this broker runs none.
     pub fn module_usage(&self) -> Option<HostUsage> {
         self.parts.context.modules.usage()
     }

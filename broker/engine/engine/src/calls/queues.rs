@@ -90,7 +90,7 @@ impl Engine {
         self.parts.queues.expire_locks(queue, lock).await;
     }
 
-    /// The same in a task of its own.
+    /// Runs `expire_locks` in a task of its own.
     pub fn expire_locks_later(&self, queue: &GroupName, lock: LockId) {
         let queues = self.parts.queues.clone();
         let queue = queue.clone();

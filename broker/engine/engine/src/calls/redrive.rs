@@ -37,7 +37,7 @@ use crate::topics::{KnownReader, TopicDescription, known_readers};
 use crate::write::dead_letters::{InletDoor, Origins, Redrive, original_record};
 use crate::write::produce::{Idempotence, ProduceRequest};
 
-/// Most dead letters of one read.
+/// The maximum number of dead letters of one read.
 const READ_RECORDS: usize = 100;
 /// The key of a dead letter needs no digest, because the record at an offset never changes.
 const NO_DIGEST: [u8; 32] = [0; 32];

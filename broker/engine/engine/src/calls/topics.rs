@@ -158,7 +158,7 @@ impl Engine {
         context.schemas.notes(who, name, &topic.state_full().config).await
     }
 
-    /// The name of a topic; none if it does not exist, was deleted, or `who` may not see it.
+    /// The name of a topic; `None` if it does not exist, was deleted, or `who` may not see it.
     pub fn topic_name(&self, who: &Principal, id: TopicId) -> Option<TopicName> {
         let topic = self.parts.context.catalog.topics().by_id(id).cloned()?;
         self.sees_topic(who, topic.name()).then(|| topic.name().clone())
@@ -196,7 +196,7 @@ impl Engine {
         self.delete_topic_if(who, name, None).await
     }
 
-    /// The same, but with `if_version` only while the topic has this id and version.
+    /// Works like `delete_topic`, but with `if_version` only while the topic has this id and version.
     #[boxed]
     pub async fn delete_topic_if(
         &self,

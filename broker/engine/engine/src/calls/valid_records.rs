@@ -26,7 +26,8 @@ use crate::engine::Engine;
 use crate::write::dead_letters::DeadLetterError;
 use crate::write::produce::{Accepted, Idempotence, Placed, ProduceRecord, ProduceRequest};
 
-/// Most records that are checked together. After a record on which a validator fails, the others are checked again.
+/// The limit on records that are checked together. After a record on which a validator fails, the others are checked
+/// again.
 const CHECKED_RECORDS_MAX: usize = 1_024;
 
 /// Decides the steps that store a request.
@@ -88,7 +89,7 @@ pub enum InvalidCause {
 pub struct AppendedRecord {
     /// The record's index in the request, as in [`PendingRecord::position`].
     pub position: usize,
-    /// Where it is, or why its partition has failed.
+    /// Where the record is stored, or why its partition has failed.
     pub result: Result<Placed, Arc<StoreError>>,
     /// Whether all records of its append were stored before.
     pub duplicate: bool,

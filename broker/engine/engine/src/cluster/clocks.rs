@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A later response counts as none. Half of this is the largest error of a measurement.
 const ANSWER_WAIT_MS: u64 = 2_000;
-/// A far node ignores smaller changes of the majority's time, so that errors of measurement do not move its time back
-/// and forth.
+/// A node with clock skew ignores smaller changes of the majority's time, so that errors of measurement do not move its
+/// time back and forth.
 const NOISE_MS: u64 = 250;
 
 /// Compares this node's clock with those of the voters, and answers the comparisons of other nodes.
@@ -102,8 +102,8 @@ impl Clocks {
         }
     }
 
-    /// The first comparison, after the registration. A far clock needs all responses of a small cluster, so one lost
-    /// call must not decide. The retries end before the node's session does, because it sends no heartbeats yet.
+    /// Runs the first comparison, after the registration. A skewed clock needs all responses of a small cluster, so one
+    /// lost call must not decide. The retries end before the node's session does, because it sends no heartbeats yet.
     pub(crate) async fn compare_at_start(&self) {
         let timing = self.context.cluster.timing;
         let deadline = Instant::now() + Duration::from_millis(timing.session_ms / 2);
@@ -199,8 +199,8 @@ impl Clocks {
         *self.skews.lock() = others.chain(skew.map(|skew| (node, skew))).collect();
     }
 
-    /// The past of a far node may come from its wrong clock, so it is no reason to doubt a time that the majority
-    /// trusts. One voter alone is no better than this node.
+    /// The past of a node with clock skew may come from its wrong clock, so it is no reason to doubt a time that the
+    /// majority trusts. One voter alone is no better than this node.
     fn end_doubt(&self, origin: i64, voters: &[NodeId], readings: &BTreeMap<NodeId, Reading>) {
         let trusting =
             of_voters(voters, readings).filter(|voter| voter.report.is_trusted && is_near(voter.origin, origin));

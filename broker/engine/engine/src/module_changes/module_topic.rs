@@ -25,7 +25,7 @@ use crate::topics::{CreateTopic, TopicChanges};
 
 /// The size of a chunk, except the last one of a module.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Most tombstones in one batch.
+/// The maximum number of tombstones in one batch.
 const TOMBSTONES_MAX: usize = 1_000;
 
 /// Writes, reads and deletes the chunks of modules.

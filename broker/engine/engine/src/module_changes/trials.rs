@@ -25,11 +25,11 @@ pub struct TrialInfo {
     pub version: u32,
     /// The version that repeats its failed calls.
     pub previous: u32,
-    /// When it ends or ended.
+    /// When the trial ends or ended.
     pub ends_at: Timestamp,
     /// Whether it has not ended.
     pub is_running: bool,
-    /// Why it was rolled back, if it was, as far as the caller may know that.
+    /// Why the trial was rolled back, if it was, as far as the caller may know that.
     pub reason: Option<String>,
     /// The whole cause, which may quote records.
     pub(crate) rollback: Option<Rollback>,
@@ -147,7 +147,7 @@ fn find_obstacle(new: &ModuleDescription, (old, number): (&ModuleDescription, u3
     }
 }
 
-/// The same for a use whose calls are not repeated. The caller may not be allowed to see its name.
+/// Works like `find_obstacle`, for a use whose calls are not repeated. The caller may not be allowed to see its name.
 fn unprotected_use<'a>(mut followers: impl Iterator<Item = &'a Follower>) -> Option<String> {
     let world = followers.find(|follower| !REPEATED.contains(&follower.world))?.world;
     Some(format!("the module is in use as {world}, whose calls are not repeated; pin the version of that use"))

@@ -36,7 +36,7 @@ pub(crate) fn versions_of<'a>(
     })
 }
 
-/// One of them; the latest without a number.
+/// Returns one version of a subject, or the latest if no number is given.
 pub(crate) fn version_of(
     registry: &RegistryImage,
     subject: &Subject,

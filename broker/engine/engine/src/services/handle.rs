@@ -109,7 +109,7 @@ impl EngineHandle {
         self.context.directory.time_range().earliest
     }
 
-    /// The same for work that deletes by age. It is in 1970 while this node must delete nothing.
+    /// Works like `earliest_time`, for work that deletes by age. Returns 1970 while this node must delete nothing.
     pub fn deletion_time(&self) -> Timestamp {
         self.context.directory.deletion_range().earliest
     }
@@ -120,7 +120,7 @@ impl EngineHandle {
             || self.context.disks.report_of(self.node()).is_some_and(DiskReport::is_critical)
     }
 
-    /// The bytes that a node can store before its disk is below the second watermark; none if its disk is not known.
+    /// The bytes that a node can store before its disk is below the second watermark; `None` if its disk is not known.
     pub fn disk_room(&self, node: NodeId) -> Option<u64> {
         self.context.disks.report_of(node).map(|disk| disk.free_bytes.saturating_sub(disk.min_free_bytes))
     }

@@ -23,7 +23,7 @@ pub type HeldProcessors = BTreeMap<ProcessorName, BTreeSet<NodeId>>;
 pub enum BackupStep {
     /// The tasks commit, and wait. Until the end, they delete nothing, and compaction leaves out all later records.
     Hold {
-        /// The same in all steps of a backup.
+        /// The id of the backup, which is the same in all its steps.
         id: Uuid,
         /// The time after which the node takes the last step by itself.
         keep: Duration,

@@ -37,7 +37,7 @@ pub(crate) struct Reconciler {
     checked: Mutex<Checked>,
     /// Held while a topic is changed; found by the hash of its name.
     locks: [Mutex<()>; LOCKS],
-    /// The same by its id, because the end of a rebuild gives topics other names. Taken after the lock of the name.
+    /// Locks by topic id, because the end of a rebuild renames topics. Taken after the lock of the name.
     id_locks: [Mutex<()>; LOCKS],
     hasher: RandomState,
 }

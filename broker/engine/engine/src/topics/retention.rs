@@ -19,9 +19,9 @@ use super::TopicChanges;
 
 /// How long one maintenance waits for manifests. Those that arrive later are in the cache for the next one.
 const MANIFESTS_WAIT: Duration = Duration::from_secs(5);
-/// Most partitions that are judged at the same time.
+/// The maximum number of partitions that are judged at the same time.
 const PARTITIONS_AT_ONCE: usize = 16;
-/// Most entries of one command.
+/// The maximum number of entries of one command.
 const COMMAND_ENTRIES_MAX: usize = 1_000;
 
 /// A partition that this node leads, as one image has it.

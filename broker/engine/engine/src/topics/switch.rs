@@ -63,7 +63,7 @@ impl Switch {
 }
 
 impl TopicChanges {
-    /// Waits for the turn to check the topic, if the change needs that. The turn ends when the guard is dropped.
+    /// Takes the lock for checking the topic's keys, if the change needs that check.
     pub(super) async fn switch_turn(&self, name: &TopicName, change: &AlterTopic) -> Option<OwnedMutexGuard<()>> {
         let topic = self.context.catalog.get(name)?;
         if !needs_key_check(&self.context, &topic, change).unwrap_or(false) {

@@ -56,13 +56,13 @@ pub struct TopicDescription {
     pub partition_count: u32,
     /// All partitions, also retiring ones, by number.
     pub partitions: Vec<PartitionDescription>,
-    /// What was set.
+    /// The settings that were set explicitly.
     pub config: BTreeMap<String, Value>,
-    /// All that holds.
+    /// All settings that are in effect.
     pub effective_config: BTreeMap<String, Value>,
     /// How often since the start murmur2 stood in for the module that is the partitioner.
     pub partitioner_fallbacks: u64,
-    /// Why it did the last time.
+    /// The reason for the last such fallback.
     pub partitioner_fault: Option<String>,
     /// The records since the start whose partitions Kafka's producers have chosen instead of that module.
     pub placed_by_kafka: u64,
@@ -88,9 +88,9 @@ pub struct PartitionDescription {
     pub size_bytes: u64,
     /// Whether it takes writes.
     pub state: PartitionState,
-    /// Why it can neither be read nor written; none if it can.
+    /// Why the partition can neither be read nor written, or `None` if it can.
     pub unavailable: Option<Arc<str>>,
-    /// What it has in the object store, if its topic has a tier.
+    /// What the partition has in object storage, if its topic uses tiered storage.
     pub tier: Option<Tier>,
 }
 

@@ -81,7 +81,7 @@ impl RecordWriter {
         }
     }
 
-    /// The same for a topic that this node does not know yet, or that the request creates.
+    /// Works like `begin`, for a topic that this node does not know yet, or that the request creates.
     async fn begin_in_unknown(
         &self,
         who: &Principal,
@@ -229,7 +229,7 @@ impl RecordWriter {
         }
     }
 
-    /// The topic, unless its modules have no time left for `who`; none if this node does not know it.
+    /// The topic, unless its modules have no time left for `who`; `None` if this node does not know it.
     fn known_writable_topic(&self, who: &Principal, name: &TopicName) -> Result<Option<Arc<Topic>>, ProduceError> {
         if name.is_internal() {
             return Err(ProduceError::Internal(name.clone()));
@@ -278,7 +278,7 @@ impl RecordWriter {
         Ok(topic)
     }
 
-    /// All checks before those of the partitions.
+    /// Runs all checks that come before those of the partitions.
     fn check(
         &self,
         topic: &TopicName,

@@ -73,7 +73,7 @@ fn decode_reads(reads: &mut Reads, gathered: &mut Gathered) -> usize {
     reads.len()
 }
 
-/// The stored records of a decoded section, in order; none if no section was decoded.
+/// The stored records of a decoded section, in order; `None` if no section was decoded.
 pub(super) fn stored_records(stored: Option<&CallSection>) -> impl Iterator<Item = CallRecord<'_>> {
     stored.into_iter().flat_map(CallSection::read).flatten()
 }

@@ -52,7 +52,7 @@ impl PeerCall for GroupSelection {
 #[derive(Default)]
 pub(super) struct Ranking {
     highest: Vec<GroupName>,
-    /// The coordinator whose groups have the next turn, and the last of them that had one.
+    /// The coordinator whose groups are visited next, and the last of its groups that was visited.
     turn: (u32, Option<GroupName>),
 }
 
@@ -135,7 +135,7 @@ impl Groups {
         ranking.highest.extend(lags.into_iter().take(limits::SAMPLE_ENTRIES_MAX).map(|(_, name)| name));
     }
 
-    /// The groups after `turn`; all, if there are few.
+    /// Returns the groups after the cursor, or all if there are few.
     fn take_turn(&self, (index, last): &mut (u32, Option<GroupName>)) -> BTreeSet<GroupName> {
         let mut names = BTreeSet::new();
         // The first coordinator comes twice: its turn may have begun in the middle.

@@ -73,7 +73,7 @@ impl Groups {
         self.shards.votes().await?.concat().await
     }
 
-    /// The same for the coordinators that are loaded on this node now.
+    /// Works like `votes`, for the coordinators that are loaded on this node now.
     pub fn known_votes(&self) -> Vec<AssignorVote> {
         self.shards.read_loaded(votes_of).flatten().collect()
     }

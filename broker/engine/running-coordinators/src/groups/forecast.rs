@@ -19,7 +19,7 @@ use super::outlooks::ReadOutlooks;
 
 /// How long a forecast waits for the coordinator, and then for the leaders.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
-/// Most readings in one call to a leader.
+/// The maximum number of readings in one call to a leader.
 const CALL_READINGS_MAX: usize = 10_000;
 
 /// The lag of a group or a processor.
@@ -106,7 +106,7 @@ impl Groups {
         names.into_iter().zip(self.lags(&readers).await).collect()
     }
 
-    /// The readings of a group's commits; none unless its coordinator is loaded on this node.
+    /// The readings of a group's commits; `None` unless its coordinator is loaded on this node.
     pub fn readings_here(&self, group: &GroupName) -> Option<Vec<Reading>> {
         let now = self.context.directory.time_range().latest;
         self.shards.by_key(group.as_str())?.read_loaded(|machine| machine.readings(group, now))
@@ -129,7 +129,7 @@ impl Groups {
         Some(readings)
     }
 
-    /// One for each reading.
+    /// Returns the outlook of each reading.
     async fn outlooks(&self, readings: &[Reading]) -> Vec<Option<Outlook>> {
         let mut by_leader: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
         for (index, reading) in readings.iter().enumerate() {

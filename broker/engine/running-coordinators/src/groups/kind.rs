@@ -28,7 +28,7 @@ pub struct GroupKind {
     /// The registry of the modules that serve as assignors.
     modules: Arc<Modules>,
     pub(super) waiting: WaitingRequests,
-    /// All coordinators of the node share it.
+    /// The memory budget of queues, which all coordinators of the node share.
     queue_memory: ByteBudget,
     producer_expiration_ms: u64,
     /// One request at a time reads the outlines of a queue.

@@ -246,7 +246,7 @@ impl MemberReader {
     }
 }
 
-/// A round begins after this partition. It depends on a hash of the positions, so that all partitions get their turn.
+/// A round begins after this partition. It depends on a hash of the positions, so that no partition starves.
 fn last_partition(set: &PartitionSet) -> Option<PartitionKey> {
     let mut bytes = Vec::new();
     let mut count = 0;

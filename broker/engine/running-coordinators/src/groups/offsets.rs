@@ -105,7 +105,7 @@ impl Groups {
         self.shards.ensure_route(group.as_str()).await?.commit_standalone(group.clone(), commits, false).await
     }
 
-    /// The same for those of the partitions that have no position of this reset epoch, so that a late node moves no
+    /// Commits positions only in the partitions that have none of this reset epoch, so that a late node moves no
     /// position back.
     #[boxed]
     pub async fn commit_first_positions(

@@ -29,7 +29,7 @@ pub struct ReadOutlooks(pub(super) Vec<Reading>);
 
 impl PeerCall for ReadOutlooks {
     const NAME: &'static str = "read-outlooks";
-    /// One for each reading; none if the node is not the settled leader, or its disk or the store does not answer.
+    /// One for each reading; `None` if the node is not the settled leader, or its disk or the store does not answer.
     type Response = Vec<Option<Outlook>>;
 }
 

@@ -25,7 +25,7 @@ pub struct GroupOptions {
     pub rebalance_interval: Duration,
     /// How long committed offsets are kept after the group became empty.
     pub offsets_retention: Duration,
-    /// Most memory for the open records of the queues that this node coordinates.
+    /// The maximum memory for the open records of the queues that this node coordinates.
     pub queue_memory_bytes: usize,
 }
 
@@ -59,7 +59,7 @@ pub struct GroupStats {
 pub struct OffsetCommit {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// Next to read.
+    /// The next offset to read.
     pub offset: StartPosition,
 }
 
@@ -67,7 +67,7 @@ pub struct OffsetCommit {
 pub struct CommittedOffset {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// Next to read.
+    /// The next offset to read.
     pub committed: Offset,
     pub high_watermark: Offset,
     /// Offsets between the committed one, or the log start if that is higher, and the last stable one.
@@ -90,7 +90,7 @@ pub struct GroupPosition {
     pub partition: PartitionIndex,
     /// The holding in which the records before `next` were delivered.
     pub epoch: AssignmentEpoch,
-    /// Next to read.
+    /// The next offset to read.
     pub next: Offset,
 }
 
@@ -136,7 +136,7 @@ pub struct JoinGroup {
     pub assignor: AssignorName,
     /// The member is removed after this time without a heartbeat.
     pub session_timeout_ms: u64,
-    /// How long it may take to give up partitions.
+    /// How long the member may take to give up partitions.
     pub rebalance_timeout_ms: u64,
     /// The member is removed after this time without a fetch.
     pub max_poll_interval_ms: u64,
@@ -157,18 +157,18 @@ pub struct Membership {
     pub assignment: Vec<(TopicName, PartitionIndex)>,
     /// The partitions that it must give up, likewise.
     pub revoked: Vec<(TopicName, PartitionIndex)>,
-    /// When it loses the partitions that it has not given up; none without such partitions.
+    /// When the member loses the partitions that it has not given up. `None` if there are no such partitions.
     pub revoke_deadline: Option<Timestamp>,
     pub state: MemberState,
 }
 
 #[derive(Clone, Debug)]
 pub struct GroupFetch {
-    /// The member's positions; none: the committed offsets, or where the group started.
+    /// The member's positions; `None` means the committed offsets, or where the group started.
     pub cursor: Option<GroupCursor>,
-    /// Most records, of all partitions together.
+    /// The maximum number of records, of all partitions together.
     pub max_records: usize,
-    /// Most bytes, likewise. The first record is returned whatever its size.
+    /// The byte limit of all partitions together. The first record is returned whatever its size.
     pub max_bytes: usize,
     /// How long to wait for records or another assignment.
     pub wait: Duration,
@@ -227,8 +227,8 @@ pub struct RejectRecords {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOffsets {
     pub group: GroupName,
-    /// The member that read the records; none for a consumer that only stores its offsets here, which is refused while
-    /// the group has members.
+    /// The member that read the records; `None` for a consumer that only stores its offsets here, which is refused
+    /// while the group has members.
     pub member_id: Option<MemberId>,
     /// Each partition at most once.
     pub offsets: Vec<TransactionOffset>,
@@ -239,7 +239,7 @@ pub struct TransactionOffsets {
 pub struct TransactionOffset {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// Next to read.
+    /// The next offset to read.
     pub offset: Offset,
 }
 
@@ -248,7 +248,7 @@ pub struct GroupDescription {
     pub group: GroupName,
     pub state: GroupState,
     pub generation: u32,
-    /// The assignor in use; none for a group that never had a member.
+    /// The assignor in use; `None` for a group that never had a member.
     pub assignor: Option<Arc<str>>,
     /// The assignor's config, as JSON text, if it has one.
     pub assignor_config: Option<Arc<str>>,
@@ -281,7 +281,7 @@ pub struct GroupMember {
     /// The partitions that it must give up.
     pub revoked: Vec<(TopicName, PartitionIndex)>,
     pub state: MemberState,
-    /// Milliseconds since its last fetch; none if its fetches do not go through the coordinator.
+    /// Milliseconds since its last fetch; `None` if its fetches do not go through the coordinator.
     pub last_fetch_ago_ms: Option<u64>,
     /// The time without a fetch after which the member is removed.
     pub max_poll_interval_ms: Option<u64>,

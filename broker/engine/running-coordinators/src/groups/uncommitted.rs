@@ -27,7 +27,7 @@ const SEARCH_WAIT: Duration = Duration::from_secs(1);
 pub struct UncommittedLag {
     pub topic: TopicName,
     pub partition: PartitionIndex,
-    /// The group's first offset to read; none if it is not known.
+    /// The group's first offset to read; `None` if it is not known.
     pub start: Option<Offset>,
     pub high_watermark: Offset,
     /// Offsets between the start, or else the log start, and the last stable offset.
@@ -106,7 +106,7 @@ impl Groups {
         readings
     }
 
-    /// The first offset of a time or later; none if the log cannot be searched now.
+    /// The first offset of a time or later; `None` if the log cannot be searched now.
     async fn find_time(&self, at: TopicPartition, time: Timestamp) -> Option<Offset> {
         let topic = self.context.catalog.topics().by_id(at.topic).cloned()?;
         let partition = self.context.partition_at(at)?;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 /// The worker of a queue inside the broker. Its methods must not block.
 pub trait OwnWorker: Send + Sync {
-    /// Why it takes no records now, and until when, for the field `waiting` of its queue.
+    /// Why the worker takes no records now, and until when, for the field `waiting` of its queue.
     fn waiting(&self) -> Option<String>;
 
     /// A user has resumed its queue, which ends its waits.

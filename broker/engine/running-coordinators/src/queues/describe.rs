@@ -46,7 +46,7 @@ impl Queues {
         page.await
     }
 
-    /// The same with their lags, and without their partitions.
+    /// Works like `page`, with the queues' lags and without their partitions.
     #[boxed]
     pub async fn list(
         &self,

@@ -58,7 +58,7 @@ pub(super) struct TakenPart {
     pub(super) topic: Arc<Topic>,
     pub(super) partition: Arc<PartitionHandle>,
     pub(super) epoch: QueueEpoch,
-    /// One for each range of `read`.
+    /// The run of each range of `read`.
     pub(super) runs: Vec<DeliveredRun>,
     pub(super) read: Spans,
 }
@@ -125,8 +125,8 @@ impl Queues {
         }
     }
 
-    /// Returns when it is the worker's turn and records are ready. The worker keeps its turn, unless it leaves records
-    /// to the next one: so it stays first if another node takes the records, and a crowd of workers shares its syncs.
+    /// Waits until the worker is first in line and records are ready. It keeps its permit, unless it leaves records to
+    /// the next worker: so it stays first if another node takes the records, and a crowd of workers shares its fsyncs.
     async fn wait_in_line(&self, worker: &Worker<'_>, turn: &mut Option<Permit>) -> Result<(), GroupError> {
         let Worker { queue, route, request: QueueReceive { scope, max_records, .. }, .. } = worker;
         if turn.is_none() {

@@ -29,15 +29,15 @@ pub struct PutQueue {
 /// A worker's request for records.
 #[derive(Clone, Debug)]
 pub struct Receive {
-    /// Most records; at least 1.
+    /// The maximum number of records; at least 1.
     pub max_records: usize,
     /// The approximate limit of stored bytes. The first record is returned whatever its size.
     pub max_bytes: usize,
     /// How long to wait for the first record.
     pub wait: Duration,
-    /// The duration of the locks; none: that of the queue.
+    /// The duration of the locks; `None` means that of the queue.
     pub lock_ms: Option<u64>,
-    /// The id for all locks of a subscription, so that they can expire together; none: a new one.
+    /// The id for all locks of a subscription, so that they can expire together; `None` means a new one.
     pub lock: Option<LockId>,
     /// Records to accept first.
     pub accept: Vec<QueueReceipt>,
@@ -46,7 +46,7 @@ pub struct Receive {
 /// The result of a [`Receive`].
 #[derive(Clone, Debug, Default)]
 pub struct Received {
-    /// One for each partition with records.
+    /// A part for each partition with records.
     pub parts: Vec<ReceivedPart>,
     /// The receipts of `accept` that were refused.
     pub refused: Vec<RefusedReceipt>,
@@ -59,7 +59,7 @@ pub struct ReceivedPart {
     pub topic_id: TopicId,
     /// Exactly the locked records, by offset: see [`Fetched::take_records`].
     pub fetched: Fetched,
-    /// One for each of these records, in the same order.
+    /// The receipt of each of these records, in the same order.
     pub receipts: Vec<QueueReceipt>,
     /// The leader epoch in which each of these records was written.
     pub leader_epochs: Vec<LeaderEpoch>,
@@ -72,7 +72,7 @@ pub struct Acknowledge {
     pub accept: Vec<QueueReceipt>,
     /// Records to deliver again.
     pub release: Vec<QueueReceipt>,
-    /// The delay of released records; none: the backoff of the queue.
+    /// The delay of released records; `None` means the backoff of the queue.
     pub delay_ms: Option<u64>,
     /// Is added to that backoff.
     pub jitter_percent: i8,
@@ -80,7 +80,7 @@ pub struct Acknowledge {
     pub is_uncounted: bool,
     /// Records whose locks begin again.
     pub extend: Vec<QueueReceipt>,
-    /// The new duration of these locks; none: the duration that each one has.
+    /// The new duration of these locks; `None` means the duration that each one has.
     pub lock_ms: Option<u64>,
     /// Records that become dead letters.
     pub reject: Vec<QueueReceipt>,
@@ -97,7 +97,7 @@ pub struct ShareFetch {
     pub acknowledgements: Vec<RangeAcknowledgements>,
     /// The partitions to fetch, each once; none for a request that only acknowledges.
     pub partitions: Vec<TopicPartition>,
-    /// Most records; with 0 the request only acknowledges.
+    /// The maximum number of records; with 0 the request only acknowledges.
     pub max_records: usize,
     /// The approximate byte limit. The first batch is returned whatever its size.
     pub max_bytes: usize,
@@ -112,7 +112,7 @@ pub struct ShareFetch {
 /// The result of a [`ShareFetch`].
 #[derive(Debug)]
 pub struct ShareFetched {
-    /// One for each partition of the acknowledgements, in their order.
+    /// The result for each partition of the acknowledgements, in their order.
     pub acknowledged: Vec<Result<(), SharePartitionError>>,
     /// The partitions with records or an error.
     pub partitions: Vec<(TopicPartition, Result<SharePartition, SharePartitionError>)>,

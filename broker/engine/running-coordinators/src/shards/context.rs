@@ -67,7 +67,7 @@ impl<K: Kind> MachineRef<K> {
         self.step_storing(Storing::Now, step).await
     }
 
-    /// The same for a step whose records may be stored later: the machine gets the same state after a load without
+    /// Works like `step`, for records that may be stored later: the machine gets the same state after a load without
     /// them, from records that are durable already.
     pub(crate) async fn step_deferred<T>(
         &self,

@@ -69,7 +69,7 @@ pub trait Kind: Send + Sync + Sized + 'static {
 pub struct StepParts<T, K: Kind> {
     /// The result that the caller gets once the step is durable.
     pub(crate) result: T,
-    /// Everything that the step changed; none if it changed nothing.
+    /// Everything that the step changed; `None` if it changed nothing.
     pub(crate) entry: Option<Entry>,
     /// The producer whose commit waits for the entry, if any.
     pub(crate) producer: Option<ProducerId>,

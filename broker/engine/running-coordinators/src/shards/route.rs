@@ -42,7 +42,7 @@ pub struct Gathered<K: Kind, T> {
 }
 
 impl<K: Kind> ShardSet<K> {
-    /// The coordinator for this name; none if the topic does not exist.
+    /// The coordinator for this name; `None` if the topic does not exist.
     #[boxed]
     pub async fn route(self: &Arc<Self>, key: &str) -> Result<Option<Route<K>>, ShardError> {
         self.route_to(index_of::<K>(key)).await

@@ -71,7 +71,7 @@ impl<K: Kind> State<K> {
         matches!(self, Self::Loaded(loaded) if Arc::ptr_eq(&loaded.progress, progress))
     }
 
-    /// Whether a step of a request may run; none if the machine is not loaded.
+    /// Whether a step of a request may run; `None` if the machine is not loaded.
     fn accept_step(&mut self, set: &ShardSet<K>) -> Option<Result<(), ShardError>> {
         let Self::Loaded(loaded) = &*self else { return None };
         if let Some(refusal) = set.refusal() {

@@ -27,7 +27,7 @@ pub(super) struct Progress(WatchedValue<ProgressState>);
 struct ProgressState {
     /// Everything before this offset is durable.
     durable: Offset,
-    /// Why the first batch failed; none after it is stored.
+    /// Why the first batch failed; `None` after it is stored.
     failed: Option<PartitionError>,
     /// The results of all batches are known, and there will be no more.
     has_ended: bool,

@@ -180,7 +180,7 @@ impl Group {
         }
     }
 
-    /// No module is responsible for the group's assignment.
+    /// Forgets the module, which is no longer responsible for the group's assignment.
     pub(super) fn forget_module(&mut self) {
         self.head.assignor = None;
         self.head.assignor_version = None;

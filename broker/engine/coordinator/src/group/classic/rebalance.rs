@@ -292,7 +292,7 @@ impl Group {
         late.map(|(id, _)| id.clone()).collect()
     }
 
-    /// All expected members have joined.
+    /// Begins a generation, once all expected members have joined.
     fn begin_generation(&mut self, ctx: &mut Context<'_>) {
         self.head.generation = self.head.generation.next(ctx.now.time.latest);
         let protocol = self.choose_protocol();

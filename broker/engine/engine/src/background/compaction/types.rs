@@ -22,11 +22,11 @@ pub struct CompactedPartition {
     pub partition: PartitionIndex,
     /// Bytes of the segments of the pass: all except those that `min.compaction.lag.ms` excludes.
     pub before_bytes: u64,
-    /// The same after.
+    /// The bytes after the pass.
     pub after_bytes: u64,
     /// Records in them before.
     pub before_records: u64,
-    /// The same after.
+    /// The number of records after the pass.
     pub after_records: u64,
     /// Offsets whose damaged records were replaced by a gap.
     pub lost: Vec<Damage>,
@@ -53,7 +53,7 @@ pub struct CompactionFailure {
     pub reason: Arc<str>,
     /// When the first pass failed, without a successful one since.
     pub since: Timestamp,
-    /// When it is retried.
+    /// When the compaction is retried.
     pub retry_at: Timestamp,
 }
 

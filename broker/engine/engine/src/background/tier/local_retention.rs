@@ -20,7 +20,7 @@ use super::{Repair, Uploader};
 
 /// How long one maintenance waits for a round. On a slow link the round continues without it.
 const ROUND_WAIT: Duration = Duration::from_secs(5);
-/// Most partitions that are checked at the same time.
+/// The maximum number of partitions that are checked at the same time.
 const PARTITIONS_AT_ONCE: usize = 16;
 
 /// The local retention of the partitions that this node leads.

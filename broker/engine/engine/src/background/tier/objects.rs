@@ -53,7 +53,7 @@ pub(super) struct NewObject {
 }
 
 impl Source {
-    /// The part of a log that is in an object; none unless the replica has all of it, and knows that it is stable.
+    /// The part of a log that is in an object; `None` unless the replica has all of it, and knows that it is stable.
     pub(super) fn of_object(replica: Arc<Partition>, object: &Entry) -> Option<Self> {
         let start = object.base;
         let end = object.end;

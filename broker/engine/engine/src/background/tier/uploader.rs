@@ -25,7 +25,7 @@ use super::upload::{Need, Upload, UploadError};
 use super::upload_targets::UploadTo;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
-/// Most partitions of a node that upload at the same time.
+/// The maximum number of partitions of a node that upload at the same time.
 const UPLOADS_AT_ONCE: usize = 32;
 
 /// Asks a node for its failed uploads.
@@ -70,7 +70,7 @@ struct Progress {
     /// No object is full while the leader's epoch and the topic's version are these, and its appended bytes are below
     /// this count.
     idle_until: Option<(LeaderEpoch, u64, u64)>,
-    /// Why its last upload failed.
+    /// Why the partition's last upload failed.
     error: Option<String>,
     retry: Retry,
 }

@@ -19,7 +19,7 @@ impl EngineHandle {
         self.context.modules.resolve(module)
     }
 
-    /// The same, also for a version that another node has just stored.
+    /// Works like `resolve_module`, but also finds a version that another node has just stored.
     #[boxed]
     pub async fn find_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         self.context.modules.find(module).await
@@ -45,7 +45,7 @@ impl EngineHandle {
         }
     }
 
-    /// The same for a version that the metadata need not name yet.
+    /// Works like `load_module`, for a version that the metadata need not name yet.
     #[boxed]
     pub async fn load_version(
         &self,
@@ -103,7 +103,7 @@ impl EngineHandle {
         self.context.modules.dry_run_user(who)
     }
 
-    /// The topics whose records a line of a version's log may contain; none if they are not known.
+    /// The topics whose records a line of a version's log may contain; `None` if they are not known.
     pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
         self.context.modules.topics_of_line(version, number)
     }

@@ -26,7 +26,7 @@ impl EngineHandle {
         self.groups.forecast(group, complete).await
     }
 
-    /// The positions of a group with their rates; none unless this node coordinates it.
+    /// The positions of a group with their rates; `None` unless this node coordinates it.
     pub fn readings_here(&self, group: &GroupName) -> Option<Vec<Reading>> {
         self.groups.readings_here(group)
     }
@@ -43,7 +43,7 @@ impl EngineHandle {
         self.groups.shards().saved().await?.concat().await
     }
 
-    /// All that has a stored position in a topic.
+    /// Returns all readers that have a stored position in a topic.
     #[boxed]
     pub async fn known_readers(&self, topic: &TopicName) -> Result<BTreeSet<KnownReader>, GroupError> {
         known_readers(&self.groups, &self.image(), topic).await
@@ -59,8 +59,8 @@ impl EngineHandle {
         self.groups.commit_positions(group, positions).await
     }
 
-    /// The same for the partitions that have no position of this reset epoch, so that a late node moves no position
-    /// back.
+    /// Commits positions only in the partitions that have none of this reset epoch, so that a late node moves no
+    /// position back.
     #[boxed]
     pub async fn commit_first_positions(
         &self,

@@ -151,7 +151,7 @@ impl EngineHandle {
         self.context.storage_quotas.room_for_state(processor)
     }
 
-    /// Makes the storage quotas count state files. `bytes_of` gets a partition of a change log, and must not block.
+    /// Makes the storage quotas count state files. `bytes_of` gets a partition of a changelog, and must not block.
     pub fn count_state_files(&self, bytes_of: impl Fn(PartitionKey) -> u64 + Send + Sync + 'static) {
         self.context.storage_quotas.state_files.get_or_init(|| Box::new(bytes_of));
     }

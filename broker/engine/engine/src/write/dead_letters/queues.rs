@@ -40,7 +40,7 @@ struct Pass<'a> {
     queues: &'a Queues,
     coordinator: CoordinatorHandle<GroupKind>,
     queue: &'a GroupName,
-    /// Where it continues in the partitions in which it has left dead records.
+    /// Where the pass continues in the partitions in which it has left dead records.
     from: BTreeMap<TopicPartition, Offset>,
 }
 

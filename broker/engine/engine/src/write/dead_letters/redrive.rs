@@ -24,9 +24,9 @@ const OF_REBUILD: &str = "__processor.__rebuild.";
 /// Which dead letters to send back, and how fast.
 #[derive(Clone, Debug)]
 pub struct Redrive {
-    /// Most dead letters to send.
+    /// The maximum number of dead letters to send.
     pub max: u64,
-    /// Most dead letters to send in a second.
+    /// The maximum number of dead letters to send in a second.
     pub rate: Option<NonZeroU32>,
     /// A dead letter that was sent back this many times is skipped.
     pub max_redrives: u32,
@@ -60,7 +60,7 @@ pub struct RequestLetter {
     pub id: String,
     /// What tells this dead letter from all others.
     pub letter_key: String,
-    /// How often it was sent back, including this time.
+    /// How often the request was sent back, including this time.
     pub redrive_count: u32,
     /// The only topic that may get its records.
     pub to: TopicName,

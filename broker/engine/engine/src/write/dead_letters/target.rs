@@ -20,7 +20,7 @@ pub(super) struct Target {
     topic: Arc<Topic>,
     owner: Owner,
     accepts_all: bool,
-    /// Most bytes of the record in a letter, if the topic does not accept all.
+    /// The maximum number of bytes of the record in a letter, if the topic does not accept all.
     bytes_max: usize,
 }
 

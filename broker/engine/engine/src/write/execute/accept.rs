@@ -12,7 +12,7 @@ use super::Executor;
 #[derive(Clone, Debug)]
 pub struct TransactionAccept {
     pub queue: GroupName,
-    /// One that is refused, or whose record is finished, aborts the transaction.
+    /// The receipts to accept. A receipt that is rejected, or whose record is finished, aborts the transaction.
     pub receipts: Vec<QueueReceipt>,
 }
 

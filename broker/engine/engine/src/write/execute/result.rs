@@ -66,7 +66,7 @@ pub(super) fn encode(records: &[ExecutedRecord]) -> Bytes {
     bytes.freeze()
 }
 
-/// Reads a stored result; none if it has another version.
+/// Reads a stored result; `None` if it has another version.
 pub(super) fn decode(mut bytes: Bytes) -> Option<Vec<ExecutedRecord>> {
     if bytes.try_get_u8().ok()? != VERSION {
         return None;

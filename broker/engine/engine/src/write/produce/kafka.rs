@@ -24,7 +24,7 @@ use super::checks::{check_record, check_replicas};
 use super::types::Acks;
 use super::{RecordWriter, repeats, transaction};
 
-/// Most invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
+/// The limit on invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
 pub const KAFKA_RECORD_ERRORS_MAX: usize = 10_000;
 /// The waits of a producer while its partition's queue is full.
 const FULL_QUEUE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
@@ -37,7 +37,7 @@ pub struct KafkaBatch<'a> {
     pub partition: PartitionIndex,
     /// Exactly one v2 batch.
     pub bytes: BytesMut,
-    /// When it counts as stored.
+    /// When the batch counts as stored.
     pub acks: Acks,
     /// Needed for a transactional batch.
     pub transaction: Option<&'a KafkaTransaction>,

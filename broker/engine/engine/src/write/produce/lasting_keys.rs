@@ -19,7 +19,7 @@ pub(crate) async fn has_lasting_key(topic: &Topic, key: &str) -> Result<bool, Cl
     has_key(&Principal::broker(), topic, key, LASTING_DIGEST).await
 }
 
-/// The same for any idempotency key.
+/// Works like `has_lasting_key`, for any idempotency key.
 pub(crate) async fn has_key(who: &Principal, topic: &Topic, key: &str, digest: [u8; 32]) -> Result<bool, ClusterError> {
     Ok(find_appends(who, topic, key, digest).await?.iter().any(Result::is_ok))
 }

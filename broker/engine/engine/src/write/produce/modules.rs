@@ -54,7 +54,7 @@ pub(super) async fn place(
     Ok((request, partitions))
 }
 
-/// The same after a module has `chosen`. The built-in partitioner places the records without a choice.
+/// Works like `place`, after a module has `chosen`. The built-in partitioner places the records without a choice.
 pub(super) fn complete_choices(
     topic: &Topic,
     state: &TopicState,
@@ -143,7 +143,7 @@ pub(super) async fn validate(
     Err(ProduceError::Records(rejected))
 }
 
-/// The same for batches that clients build.
+/// Works like `validate`, for batches that clients build.
 pub(super) async fn validate_batches(
     context: &Context,
     who: &Principal,

@@ -42,7 +42,7 @@ pub(super) enum Refusal {
 /// A request whose records have their partitions.
 pub(super) struct Placement {
     pub(super) request: ProduceRequest,
-    /// One for each record.
+    /// The partition of each record.
     partitions: Vec<PartitionIndex>,
     stored: StoredParts,
 }

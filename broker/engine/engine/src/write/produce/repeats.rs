@@ -45,7 +45,7 @@ pub(super) enum SearchError {
     Cluster(ClusterError),
 }
 
-/// The numbers by which a partition recognizes a repeated append; none if the request is stored each time.
+/// The numbers by which a partition recognizes a repeated append; `None` if the request is stored each time.
 pub(super) fn numbers((producer, check): Producer, record_count: usize) -> Option<AppendNumbers> {
     let (producer_id, producer_epoch, base_sequence) = producer?;
     let is_numbered = match check {
@@ -244,7 +244,7 @@ impl StoredParts {
     }
 
     /// The number of records that each partition has stored, by the headers of their batches, which compaction does not
-    /// change; none if that is not the whole request, or a batch was removed.
+    /// change; `None` if that is not the whole request, or a batch was removed.
     async fn count_records(&self, state: &TopicState, record_count: usize) -> Option<BTreeMap<PartitionIndex, usize>> {
         let mut counts = BTreeMap::new();
         for (index, result) in &self.parts {
@@ -254,7 +254,7 @@ impl StoredParts {
         (counts.values().sum::<usize>() == record_count).then_some(counts)
     }
 
-    /// The stored batches of all parts; none if one is not complete any more.
+    /// The stored batches of all parts; `None` if one is not complete any more.
     async fn read_batches(&self, state: &TopicState) -> Option<Vec<(PartitionIndex, Batch)>> {
         let mut stored = Vec::with_capacity(self.parts.len());
         for (index, result) in &self.parts {
@@ -392,7 +392,7 @@ pub(super) async fn first_times(
     times.await.filter(|times| times.len() == record_count)
 }
 
-/// The batch of a first result; none if it was compacted or removed, or cannot be read.
+/// The batch of a first result; `None` if it was compacted or removed, or cannot be read.
 async fn stored_batch(partition: &Arc<PartitionHandle>, result: AppendResult) -> Option<Batch> {
     let bound = partition.high_watermark();
     if result.base_offset >= bound {
@@ -405,7 +405,7 @@ async fn stored_batch(partition: &Arc<PartitionHandle>, result: AppendResult) ->
     (header.base_offset == result.base_offset && is_whole).then_some(batch)
 }
 
-/// The indexes in the request of the stored records, and their partitions; none if a stored record is not in the
+/// The indexes in the request of the stored records, and their partitions; `None` if a stored record is not in the
 /// request. Of equal records without a partition, any one may be the stored one.
 fn find_records(records: &[ProduceRecord], stored: &[(PartitionIndex, Batch)]) -> Option<Vec<(usize, PartitionIndex)>> {
     let mut stored_records = Vec::new();

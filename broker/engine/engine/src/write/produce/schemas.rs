@@ -100,7 +100,7 @@ pub(super) async fn decoded_records(
     while_logged_in(context, who, decoded).await?
 }
 
-/// The same for the batches of a client.
+/// Works like `decoded_records`, for the batches of a client.
 pub(super) async fn decoded_sections(
     context: &Context,
     who: &Principal,

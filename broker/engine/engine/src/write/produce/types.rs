@@ -58,9 +58,9 @@ impl Idempotence {
 #[derive(Clone, Debug, Default)]
 pub struct ProduceRecord {
     pub record: Record,
-    /// The producer's timestamp; none: the time now.
+    /// The producer's timestamp; `None` means the time now.
     pub timestamp: Option<Timestamp>,
-    /// The record's partition; none: the partitioner chooses one.
+    /// The record's partition; `None` means the partitioner chooses one.
     pub partition: Option<PartitionIndex>,
 }
 

@@ -18,7 +18,7 @@ use crate::groups::{GroupCoordinator, surviving_soon};
 const ROUND_BYTES: usize = 2 << 20;
 /// The least that it reads of one partition.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
-/// Most partitions of a queue that are read at the same time.
+/// The maximum number of partitions of a queue that are read at the same time.
 const READS_AT_ONCE_MAX: usize = 8;
 
 /// What a queue wants to know of a partition.
@@ -56,7 +56,7 @@ impl WantedOutline {
 }
 
 impl GroupCoordinator {
-    /// One for each partition of the scope.
+    /// Returns an entry for each partition of the scope.
     pub(super) fn wanted_outlines(
         &self,
         machine: &Coordinator,
@@ -107,8 +107,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The partitions to read now. Each one gets an outline, so that all have their turn. A longer one is read only if
-    /// too few records are ready.
+    /// The partitions to read now. Each one gets an outline, so that none starves. A longer one is read only if too few
+    /// records are ready.
     async fn due_outlines(
         &self,
         queue: &GroupName,
