@@ -135,7 +135,7 @@ impl PermitPool {
     }
 
     /// The next waiting call that may have a permit, with that permit.
-    fn next_turn(&self, state: &mut State) -> Option<(oneshot::Sender<Permit>, Permit)> {
+    fn next_grant(&self, state: &mut State) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let mut index = 0;
         while let Some((who, calls)) = state.waiting.get_mut(index) {
             while calls.pop_front_if(|call| call.is_closed()).is_some() {}
@@ -186,9 +186,9 @@ impl Drop for Permit {
         if let Some(subject) = self.who.subject() {
             count_down(&mut state.taken_by_subject, subject);
         }
-        let turns: Vec<_> = std::iter::from_fn(|| self.permits.next_turn(&mut state)).collect();
+        let grants: Vec<_> = std::iter::from_fn(|| self.permits.next_grant(&mut state)).collect();
         drop(state);
-        for (call, permit) in turns {
+        for (call, permit) in grants {
             // If the call was just dropped, the permit goes to the next one.
             drop(call.send(permit));
         }

@@ -1,7 +1,7 @@
 //! One queue: a group whose workers acknowledge single records (Kafka's share group, KIP-932).
 //!
 //! Each partition has a `next` offset. Below it, a record is finished, or open and in a run. `head`, `positions`,
-//! `runs`, `accepts` and `members` are stored. Outlines, turns and deadlines start again when the queue is loaded.
+//! `runs`, `accepts` and `members` are stored. Outlines, rounds and deadlines start again when the queue is loaded.
 //!
 //! Here: its settings, its timers and its description. See `broker/docs/internals/design/queues.md` for the reasons.
 
@@ -53,8 +53,8 @@ pub(crate) struct Queue {
     sessions: Timers<MemberId>,
     outlines: Outlines,
     /// The number of the last round in which each partition delivered records.
-    turns: BTreeMap<TopicPartition, u64>,
-    last_turn: u64,
+    rounds: BTreeMap<TopicPartition, u64>,
+    last_round: u64,
     /// Whether waiting workers must check again, although nothing needs to be stored.
     has_news: bool,
     memory: Memory,
@@ -85,8 +85,8 @@ impl Queue {
             members: Tracked::default(),
             sessions: Timers::default(),
             outlines: Outlines::default(),
-            turns: BTreeMap::new(),
-            last_turn: 0,
+            rounds: BTreeMap::new(),
+            last_round: 0,
             has_news: false,
             memory: Memory(memory.join()),
         }

@@ -270,12 +270,12 @@ impl TopicChanges {
             *reset = self.context.default_retention_ms.map(Value::from);
         }
         self.context.catch_up().await?;
-        let turn = self.switch_turn(name, &change).await;
+        let switch_lock = self.lock_for_switch(name, &change).await;
         let changes = self.clone();
         let who = who.clone();
         let name = name.clone();
         let altered = run_to_completion(async move {
-            let _turn = turn;
+            let _switch_lock = switch_lock;
             changes.alter(&who, &name, &change).await
         });
         altered.await

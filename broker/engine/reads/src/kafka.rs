@@ -96,7 +96,7 @@ pub async fn kafka_fetch(
 ) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
     let KafkaFetch { partitions, min_bytes, max_bytes, wait, isolation, may_map } = request;
     let bytes_left = context.access.meter(who).limit_read(max_bytes);
-    context.catalog.passes.wait_for_turn(partitions.len()).await;
+    context.catalog.passes.yield_before_pass(partitions.len()).await;
     let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
     let held = context.directory.reads().of(who).join();
     let mut progress = Progress {
@@ -115,7 +115,7 @@ pub async fn kafka_fetch(
     let mut is_confirmed = false;
     let check = &|| check_all(context, who, &partitions);
     loop {
-        context.catalog.passes.wait_for_turn(reads.len()).await;
+        context.catalog.passes.yield_before_pass(reads.len()).await;
         advance_all(&mut reads, &mut progress).await;
         let waits_for_store = progress.is_loading && progress.held.bytes() == 0;
         let continues = if progress.has_enough(min_bytes) || (deadline.is_over() && !waits_for_store) {
@@ -133,7 +133,7 @@ pub async fn kafka_fetch(
             break;
         }
     }
-    context.catalog.passes.wait_for_turn(reads.len()).await;
+    context.catalog.passes.yield_before_pass(reads.len()).await;
     let mut results = Vec::with_capacity(reads.len());
     for (read, wanted) in reads.into_iter().zip(&partitions) {
         // The permission may have ended since.

@@ -200,7 +200,7 @@ impl PartitionSet {
     /// [`finish_round`](Self::finish_round), so a round that fails or is withheld skips nothing.
     #[boxed]
     pub async fn read_round(&self, max_records: usize, max_bytes: usize) -> Result<Round, RoundError> {
-        self.wait_for_turn().await;
+        self.yield_before_pass().await;
         // Also while other partitions always have records, so that the reader never waits.
         self.watch();
         let room = Room { records: max_records, bytes: max_bytes };
@@ -228,8 +228,8 @@ impl PartitionSet {
     }
 
     /// Lets other requests go first, before a pass over very many partitions.
-    pub(super) async fn wait_for_turn(&self) {
-        self.context.catalog.passes.wait_for_turn(self.positions.len()).await;
+    pub(super) async fn yield_before_pass(&self) {
+        self.context.catalog.passes.yield_before_pass(self.positions.len()).await;
     }
 
     fn count_dropped(&mut self, reads: &[(PartitionKey, Fetched)]) {
@@ -360,7 +360,7 @@ impl PartitionSet {
         if deadline.wait_for_news(woken, self.is_loading()).await {
             return Ok(true);
         }
-        self.wait_for_turn().await;
+        self.yield_before_pass().await;
         let stalled = self
             .partitions()
             .find(|(partition, next)| partition.is_stalled_at(*next, self.isolation) && !partition.is_fresh());

@@ -98,9 +98,9 @@ impl PartitionReader<'_> {
         // One more, because the expected sizes are rounded down.
         let record_bytes = expected_bytes / offset_count.max(1) as usize + 1;
         let epoch = self.partition.leader_epoch();
-        let _turn = match ranges.first() {
+        let _permit = match ranges.first() {
             Some(first) if offset_count <= SMALL_READ_OFFSETS => {
-                Some(recent.wait_for_turn(self.partition, first.start).await)
+                Some(recent.wait_for_permit(self.partition, first.start).await)
             }
             _ => None,
         };

@@ -33,7 +33,7 @@ type Log = (TopicId, PartitionIndex, LeaderEpoch);
 /// The recent batches of a node.
 pub struct RecentBatches {
     kept: Mutex<KeptParts>,
-    turns: PermitPoolsByKey<(Log, u64)>,
+    permits: PermitPoolsByKey<(Log, u64)>,
 }
 
 #[derive(Default)]
@@ -65,14 +65,14 @@ pub(super) struct Unpacked {
 
 impl Default for RecentBatches {
     fn default() -> Self {
-        Self { kept: Mutex::default(), turns: PermitPoolsByKey::new(1, "reads of a batch") }
+        Self { kept: Mutex::default(), permits: PermitPoolsByKey::new(1, "reads of a batch") }
     }
 }
 
 impl RecentBatches {
     /// Waits for other reads near this offset, so that only the first one reads and unpacks their batch.
-    pub(super) async fn wait_for_turn(&self, partition: &PartitionHandle, offset: Offset) -> Permit {
-        self.turns.of((log_of(partition), offset.0 / NEAR_OFFSETS)).take(&Principal::broker()).await
+    pub(super) async fn wait_for_permit(&self, partition: &PartitionHandle, offset: Offset) -> Permit {
+        self.permits.of((log_of(partition), offset.0 / NEAR_OFFSETS)).take(&Principal::broker()).await
     }
 
     pub(super) fn find(&self, partition: &PartitionHandle, offset: Offset) -> Option<Arc<BatchPart>> {

@@ -182,7 +182,7 @@ impl TopicsReader {
         let mut reader = Self::empty(context, who, isolation);
         for topic in topics {
             let partition_count = topic.state().partitions.len();
-            context.catalog.passes.wait_for_turn(partition_count).await;
+            context.catalog.passes.yield_before_pass(partition_count).await;
             if let TopicsStart::Places(places) = &start
                 && let Some(last) = places.iter().filter(|place| place.0 == *topic.name()).map(|place| place.1).max()
             {
@@ -233,7 +233,7 @@ impl TopicsReader {
 
     async fn add(&mut self, context: &Context, topic: Arc<Topic>, start: TopicStart) -> Result<(), FetchError> {
         let partition_count = topic.state().partitions.len();
-        context.catalog.passes.wait_for_turn(partition_count).await;
+        context.catalog.passes.yield_before_pass(partition_count).await;
         let next = match start {
             TopicStart::From(from) => self.set.resolve_all(&topic, from).await?,
             TopicStart::Positions(positions) if positions.topic_id != topic.id() => {
@@ -265,7 +265,7 @@ impl TopicsReader {
             self.set.set_position((topic.id(), partition), requested);
         }
         self.topics.push(topic);
-        self.set.wait_for_turn().await;
+        self.set.yield_before_pass().await;
         self.follow_partitions();
         Ok(())
     }

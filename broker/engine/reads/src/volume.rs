@@ -33,7 +33,7 @@ pub struct VolumeRequest {
 }
 
 /// The offset and the time of a record.
-type Found = (Offset, Timestamp);
+type TimedOffset = (Offset, Timestamp);
 
 /// Counts the offsets of a topic below the last stable ones.
 #[boxed]
@@ -79,7 +79,7 @@ async fn first_since(
     who: &Principal,
     partition: &Arc<PartitionHandle>,
     time: Option<Timestamp>,
-) -> Result<Option<Found>, FetchError> {
+) -> Result<Option<TimedOffset>, FetchError> {
     let end = partition.last_stable_offset();
     if end <= partition.log_start() {
         return Ok(None);
@@ -130,7 +130,7 @@ struct Tally {
     /// The offset at which the count ends.
     end: Offset,
     /// The first record of the current bucket.
-    first: Found,
+    first: TimedOffset,
     /// The index and the count of each earlier bucket.
     counts: Vec<(usize, u64)>,
 }
@@ -147,7 +147,7 @@ impl Tally {
     }
 
     /// Ends the current bucket at the first record of a later one.
-    fn begin_bucket(&mut self, next: Found) {
+    fn begin_bucket(&mut self, next: TimedOffset) {
         self.counts.push((self.bucket() as usize, next.0.0.saturating_sub(self.first.0.0)));
         self.first = next;
     }

@@ -30,7 +30,7 @@ pub struct Decoder {
     pub(crate) registry: Arc<RegistryImage>,
     pub(crate) topic: TopicName,
     scopes: [Scope; 2],
-    found: [Vec<Found>; 2],
+    found: [Vec<ResolvedSchema>; 2],
     pub(crate) wire_format: WireFormat,
     /// The form of Connect's logical types in values; `None` for the stored one.
     wanted: Option<Arc<Wanted>>,
@@ -49,7 +49,7 @@ enum Scope {
 }
 
 #[derive(Clone)]
-pub(crate) struct Found {
+pub(crate) struct ResolvedSchema {
     key: SchemaKey,
     pub(crate) id: SchemaId,
     pub(crate) schema: Arc<Schema>,
@@ -210,7 +210,7 @@ impl Decoder {
         cancellation_point();
         for part in RecordPart::BOTH {
             if let Some(framed) = record.part(part).and_then(|bytes| Framed::of(bytes, record.frame_header(part)))
-                && let Ok(Found { id, schema, .. }) = self.schema(part, framed.key)
+                && let Ok(ResolvedSchema { id, schema, .. }) = self.schema(part, framed.key)
             {
                 sizes.entry(*id).or_insert_with(|| schema.size_bytes());
             }
@@ -236,7 +236,7 @@ impl Decoder {
         }
         match self.read(part, framed, SchemaRules::Ignored, out) {
             Ok((index, message)) => {
-                let Found { id, schema, .. } = &self.found[part as usize][index];
+                let ResolvedSchema { id, schema, .. } = &self.found[part as usize][index];
                 Ok(Some(Decoded { id: *id, message: schema.message_name(message) }))
             }
             // Copies of topics often have Java's numbers as keys, and these look like frames.
@@ -275,7 +275,9 @@ impl Decoder {
         text: &[u8],
     ) -> Result<Option<Bytes>, SchemaFault> {
         cancellation_point();
-        let Some((Found { id, schema, .. }, message, payload)) = self.open(part, stored) else { return Ok(None) };
+        let Some((ResolvedSchema { id, schema, .. }, message, payload)) = self.open(part, stored) else {
+            return Ok(None);
+        };
         let origin = Origin::Rearranged(&schema, message, payload);
         let mut out = Vec::new();
         let encoded = match part {
@@ -299,7 +301,7 @@ impl Decoder {
     ) -> Result<(usize, Message), SchemaCause> {
         cancellation_point();
         let index = self.find(part, framed.key)?;
-        let Found { id, schema, .. } = &self.found[part as usize][index];
+        let ResolvedSchema { id, schema, .. } = &self.found[part as usize][index];
         let start = out.len();
         let mut rest = framed.rest;
         let read = schema.read_message(&mut rest).and_then(|message| {
@@ -347,7 +349,7 @@ impl Decoder {
     }
 
     fn reframed(&mut self, part: RecordPart, record: &Record, to: WireFormat) -> Option<Vec<u8>> {
-        let (Found { schema, .. }, _, payload) = self.open(part, record)?;
+        let (ResolvedSchema { schema, .. }, _, payload) = self.open(part, record)?;
         let new = match to {
             WireFormat::Confluent => schema.without_length(payload)?.to_vec(),
             WireFormat::Legacy => schema.with_length(payload)?,
@@ -357,7 +359,11 @@ impl Decoder {
     }
 
     /// The schema, the message and the payload of a part that has a frame.
-    pub(crate) fn open<'a>(&mut self, part: RecordPart, record: &'a Record) -> Option<(Found, Message, &'a [u8])> {
+    pub(crate) fn open<'a>(
+        &mut self,
+        part: RecordPart,
+        record: &'a Record,
+    ) -> Option<(ResolvedSchema, Message, &'a [u8])> {
         let Framed { key, mut rest, payload } = Framed::of(record.part(part)?, record.frame_header(part))?;
         let found = self.schema(part, key).ok()?.clone();
         let message = found.schema.read_message(&mut rest).ok()?;
@@ -365,7 +371,7 @@ impl Decoder {
     }
 
     /// The compiled schema, if the part may have it.
-    pub(crate) fn schema(&mut self, part: RecordPart, key: SchemaKey) -> Result<&Found, SchemaCause> {
+    pub(crate) fn schema(&mut self, part: RecordPart, key: SchemaKey) -> Result<&ResolvedSchema, SchemaCause> {
         let index = self.find(part, key)?;
         Ok(&self.found[part as usize][index])
     }
@@ -385,7 +391,7 @@ impl Decoder {
         if found.len() == FOUND_MAX {
             found.remove(0);
         }
-        found.push(Found { key, id, schema });
+        found.push(ResolvedSchema { key, id, schema });
         Ok(found.len() - 1)
     }
 

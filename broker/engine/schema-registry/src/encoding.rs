@@ -14,7 +14,7 @@ use levada_model::{
 };
 use levada_threads::run_schema_work;
 
-use crate::decoder::{Decoder, Found, Framed, SchemaRules};
+use crate::decoder::{Decoder, Framed, ResolvedSchema, SchemaRules};
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
 
@@ -282,7 +282,7 @@ impl Encoder {
         }
         let key = key.ok_or_else(|| SchemaCause::NoVersion(self.decoder.subject(part)))?;
         let is_bare = self.decoder.wire_format == WireFormat::Confluent;
-        let Found { id, schema, .. } = self.decoder.schema(part, key)?;
+        let ResolvedSchema { id, schema, .. } = self.decoder.schema(part, key)?;
         let id = *id;
         let stored = match origins {
             // A key can be made of the old value, which then knows its branches.

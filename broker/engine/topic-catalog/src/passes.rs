@@ -25,16 +25,16 @@ impl PassQueue {
 
     /// Waits before a pass over so many partitions, until the runtime has checked the sockets and run the other tasks.
     #[boxed]
-    pub async fn wait_for_turn(&self, partition_count: usize) {
+    pub async fn yield_before_pass(&self, partition_count: usize) {
         if partition_count < LONG_PASS_PARTITIONS_MIN {
             return;
         }
         let permits = self.0.clone();
         // A task, because the future of a stream whose client does not read would keep its permit.
-        let turn = run_to_completion(async move {
+        let yielded = run_to_completion(async move {
             let _permit = permits.acquire().await.expect("it is never closed");
             yield_now().await;
         });
-        turn.await;
+        yielded.await;
     }
 }

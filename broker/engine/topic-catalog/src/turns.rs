@@ -26,19 +26,19 @@ const CALL_WAIT: Duration = Duration::from_secs(10);
 pub struct Turns {
     peers: Arc<PeerClient>,
     runtime: Handle,
-    /// The statements of this node queue here first. So a node that dies leaves at most one place for a key at another
+    /// The statements of this node queue here first. So a node that dies leaves at most one entry for a key at another
     /// node.
     own: Arc<WatchedValue<Queue>>,
     /// The cluster-wide queue of the topics for which this node is the keeper.
     common: Arc<WatchedValue<Queue>>,
-    /// The places of other nodes in `common`.
-    lent: Mutex<BTreeMap<Uuid, Place>>,
+    /// The entries of other nodes in `common`.
+    lent: Mutex<BTreeMap<Uuid, QueueEntry>>,
 }
 
 /// A turn, which ends when it is dropped.
 pub struct Turn {
     turns: Arc<Turns>,
-    places: Vec<Place>,
+    entries: Vec<QueueEntry>,
     borrowed: Option<(NodeId, Uuid)>,
 }
 
@@ -59,13 +59,13 @@ impl PeerCall for TurnCall {
 
 #[derive(Default)]
 struct Queue {
-    /// A key with the number of each place that wants it.
+    /// A key with the number of each entry that wants it.
     waiting: BTreeSet<(TopicId, u64, u64)>,
     last_number: u64,
 }
 
-/// A place in a queue, until it is dropped. It waits only for earlier places, so none waits in a cycle.
-struct Place {
+/// An entry in a queue, until it is dropped. It waits only for earlier entries, so none waits in a cycle.
+struct QueueEntry {
     queue: Arc<WatchedValue<Queue>>,
     topic: TopicId,
     keys: Arc<[u64]>,
@@ -82,13 +82,13 @@ impl Turns {
     /// node.
     #[boxed]
     pub async fn take(self: &Arc<Self>, topic: TopicId, keys: Vec<u64>, keeper: Option<NodeId>) -> Turn {
-        let own = Place::new(&self.own, topic, &keys);
+        let own = QueueEntry::new(&self.own, topic, &keys);
         own.until_first().await;
-        let mut turn = Turn { turns: self.clone(), places: vec![own], borrowed: None };
+        let mut turn = Turn { turns: self.clone(), entries: vec![own], borrowed: None };
         let Some(keeper) = keeper else {
-            let common = Place::new(&self.common, topic, &keys);
+            let common = QueueEntry::new(&self.common, topic, &keys);
             common.until_first().await;
-            turn.places.push(common);
+            turn.entries.push(common);
             return turn;
         };
         let id = random_id();
@@ -102,10 +102,10 @@ impl Turns {
     pub async fn serve(self: &Arc<Self>, call: TurnCall) {
         match call {
             TurnCall::Take(id, topic, keys) => {
-                let place = Place::new(&self.common, topic, &keys);
-                let begun = place.until_first();
-                let begun_for_task = place.until_first();
-                self.lent.lock().insert(id, place);
+                let entry = QueueEntry::new(&self.common, topic, &keys);
+                let begun = entry.until_first();
+                let begun_for_task = entry.until_first();
+                self.lent.lock().insert(id, entry);
                 let turns = self.clone();
                 spawn_task(&self.runtime, async move {
                     begun_for_task.await;
@@ -134,7 +134,7 @@ impl Drop for Turn {
     }
 }
 
-impl Place {
+impl QueueEntry {
     fn new(queue: &Arc<WatchedValue<Queue>>, topic: TopicId, keys: &[u64]) -> Self {
         let number = queue.modify(|queue| {
             queue.last_number += 1;
@@ -145,7 +145,7 @@ impl Place {
         Self { queue: queue.clone(), topic, keys: keys.into(), number }
     }
 
-    /// Returns when no earlier place wants one of its keys.
+    /// Returns when no earlier entry wants one of its keys.
     fn until_first(&self) -> impl Future<Output = ()> + use<> {
         let Self { topic, number, .. } = *self;
         let queue = self.queue.clone();
@@ -161,7 +161,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         self.queue.modify(|queue| {
             for key in self.keys.iter() {

@@ -27,7 +27,7 @@ pub enum Presented<'a> {
 }
 
 /// The identity to which a credential belongs.
-enum Found {
+enum CredentialOwner {
     /// The name and the login of a credential that the broker has made.
     Own(String, Login),
     External(ExternalIdentity),
@@ -55,7 +55,7 @@ impl Access {
         let found = proven.and_then(|keys| {
             let (id, credential) = self.scram_credential(user, mechanism)?;
             let is_unchanged = credential.scram_keys(mechanism) == Some(keys);
-            is_unchanged.then(|| Found::Own(credential.principal.clone(), self.login_of(id, &credential)))
+            is_unchanged.then(|| CredentialOwner::Own(credential.principal.clone(), self.login_of(id, &credential)))
         });
         self.log_in(found.ok_or_else(|| self.wrong_password(user, mechanism)), source)
     }
@@ -132,7 +132,7 @@ impl Access {
         if is_unstored { self.operator.as_ref().map(|(id, _)| *id) } else { None }
     }
 
-    fn find(&self, presented: Presented<'_>) -> Result<Found, LoginError> {
+    fn find(&self, presented: Presented<'_>) -> Result<CredentialOwner, LoginError> {
         match presented {
             Presented::Bearer(text) | Presented::Ticket(text) if text.len() > CREDENTIAL_BYTES_MAX => {
                 Err(LoginError::TooLong)
@@ -142,15 +142,19 @@ impl Access {
             Presented::Ticket(text) => self.find_ticket(text),
             Presented::Session(text) => self.find_secret(SecretKind::Session, text),
             Presented::LoginCode(text) => self.take_login_code(text),
-            Presented::External(identity) => Ok(Found::External(identity.clone())),
+            Presented::External(identity) => Ok(CredentialOwner::External(identity.clone())),
         }
     }
 
     /// Checks that the login of a found credential has not ended, and notes the attempt for the audit topic.
-    fn log_in(&self, found: Result<Found, LoginError>, source: RequestSource) -> Result<Principal, LoginError> {
+    fn log_in(
+        &self,
+        found: Result<CredentialOwner, LoginError>,
+        source: RequestSource,
+    ) -> Result<Principal, LoginError> {
         let (who, identity) = match found {
-            Ok(Found::Own(name, login)) => (Principal::new(&name, login, source), None),
-            Ok(Found::External(identity)) => (external(&identity, source), Some(identity)),
+            Ok(CredentialOwner::Own(name, login)) => (Principal::new(&name, login, source), None),
+            Ok(CredentialOwner::External(identity)) => (external(&identity, source), Some(identity)),
             Err(error) => return Err(self.note_failed_login(source, error)),
         };
         let image = &self.metadata.image().access;
@@ -185,41 +189,41 @@ impl Access {
         self.operator.as_ref().is_some_and(|(own, _)| *own == id)
     }
 
-    fn find_bearer(&self, text: &str) -> Result<Found, LoginError> {
+    fn find_bearer(&self, text: &str) -> Result<CredentialOwner, LoginError> {
         if text.starts_with("lvd_") {
             return self.find_secret(SecretKind::Token, text);
         }
         if is_jwt(text) { self.find_jwt(text) } else { Err(LoginError::NoToken) }
     }
 
-    fn find_secret(&self, kind: SecretKind, text: &str) -> Result<Found, LoginError> {
+    fn find_secret(&self, kind: SecretKind, text: &str) -> Result<CredentialOwner, LoginError> {
         let found = kind.id_in(text).and_then(|id| Some((id, self.credential(id)?)));
         let (id, credential) = found.filter(|(_, found)| found.matches(text)).ok_or_else(|| kind.error_for(text))?;
-        Ok(Found::Own(credential.principal.clone(), self.login_of(id, &credential)))
+        Ok(CredentialOwner::Own(credential.principal.clone(), self.login_of(id, &credential)))
     }
 
-    fn find_jwt(&self, text: &str) -> Result<Found, LoginError> {
+    fn find_jwt(&self, text: &str) -> Result<CredentialOwner, LoginError> {
         let unset = || LoginError::InvalidJwt("this broker accepts none; its operator can set --jwt-keys".to_owned());
-        Ok(Found::External(self.jwt.as_ref().ok_or_else(unset)?.verify(text, self.now())?))
+        Ok(CredentialOwner::External(self.jwt.as_ref().ok_or_else(unset)?.verify(text, self.now())?))
     }
 
-    fn find_ticket(&self, text: &str) -> Result<Found, LoginError> {
+    fn find_ticket(&self, text: &str) -> Result<CredentialOwner, LoginError> {
         let image = self.image();
         let ticket = image.settings.ticket_key.as_ref().and_then(|key| key.verify(text));
         match ticket.ok_or(LoginError::InvalidTicket)? {
             Ticket { operator_token: Some(id), .. } if !self.is_operator_token(id) => Err(LoginError::Revoked),
-            Ticket { principal, login, .. } => Ok(Found::Own(principal, login)),
+            Ticket { principal, login, .. } => Ok(CredentialOwner::Own(principal, login)),
         }
     }
 
-    fn take_login_code(&self, text: &str) -> Result<Found, LoginError> {
+    fn take_login_code(&self, text: &str) -> Result<CredentialOwner, LoginError> {
         let code = self.remove_login_code(text);
         let code = code.filter(|code| code.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > self.now().0);
         match code.as_deref() {
             Some(Credential { principal, expires, verifier: Verifier::Session { parent, groups, .. }, .. }) => {
                 let login =
                     Login { credential: *parent, expires: *expires, groups: groups.clone(), ..Login::default() };
-                Ok(Found::Own(principal.clone(), login))
+                Ok(CredentialOwner::Own(principal.clone(), login))
             }
             _ => Err(LoginError::UnknownCode),
         }

@@ -11,7 +11,7 @@ use levada_extension::TopicPartition;
 use levada_model::{LockId, Offset, QueueConfig, QueueEpoch, QueueReceipt, Timestamp, limits};
 
 use super::Queue;
-use super::runs::{Place, Run};
+use super::runs::{RecordLocation, Run};
 use crate::records::{AcceptedRun, RunRecord, RunState};
 use crate::timers::after;
 use crate::{
@@ -238,7 +238,7 @@ impl Queue {
         }
     }
 
-    fn expire(&mut self, place: Place) {
+    fn expire(&mut self, place: RecordLocation) {
         let deliveries = self.runs.get(place).record.deliveries;
         if deliveries >= self.config().deliveries_max {
             self.kill(place, format!("delivery {deliveries} was the last one, and its lock expired").into());
@@ -248,7 +248,7 @@ impl Queue {
     }
 
     /// Makes a run dead. Its keys continue when its letters are stored.
-    fn kill(&mut self, place: Place, reason: Arc<str>) {
+    fn kill(&mut self, place: RecordLocation, reason: Arc<str>) {
         if self.config().dead_letter_topic.is_none() {
             self.head.counts.discarded += self.runs.finish(place);
         } else {

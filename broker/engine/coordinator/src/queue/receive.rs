@@ -104,8 +104,8 @@ impl Queue {
             }
             filling.runs[before..].sort_by_key(|run| run.offsets.start);
             if filling.runs.len() > before {
-                self.last_turn += 1;
-                self.turns.insert(partition, self.last_turn);
+                self.last_round += 1;
+                self.rounds.insert(partition, self.last_round);
             }
             if filling.records_left == 0 {
                 break;
@@ -170,8 +170,8 @@ impl Queue {
             _ => own_topic == Some(partition.topic),
         });
         let existing = in_scope.filter(|partition| self.position(*partition).is_some());
-        let by_turn: BTreeSet<_> = existing.map(|partition| (self.turns.get(&partition), partition)).collect();
-        let mut partitions: Vec<_> = by_turn.into_iter().map(|(_, partition)| partition).collect();
+        let by_round: BTreeSet<_> = existing.map(|partition| (self.rounds.get(&partition), partition)).collect();
+        let mut partitions: Vec<_> = by_round.into_iter().map(|(_, partition)| partition).collect();
         if *scope == QueueScope::Probe {
             // A record that has just come differs most from those that have failed.
             partitions.sort_by_key(|partition| self.openable(*partition) == 0);

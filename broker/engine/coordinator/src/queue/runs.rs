@@ -24,7 +24,7 @@ const RUN_BYTES: usize = 640;
 const KEY_BYTES: usize = 128;
 
 /// A record, or the run that starts with it.
-pub(super) type Place = (TopicPartition, Offset);
+pub(super) type RecordLocation = (TopicPartition, Offset);
 
 #[derive(Clone, Debug)]
 pub(super) struct Run {
@@ -50,19 +50,19 @@ pub(super) struct OpenCounts {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Runs {
-    runs: BTreeMap<Place, Run>,
+    runs: BTreeMap<RecordLocation, Run>,
     counts: BTreeMap<TopicPartition, OpenCounts>,
     /// The open records of all partitions.
     open_count: u64,
     ready: ReadyIndex,
     /// All records with keys.
     by_key: BTreeSet<(TopicPartition, u64, Offset)>,
-    by_due: BTreeSet<(Tick, Place)>,
-    by_lock: BTreeMap<LockId, BTreeSet<Place>>,
-    dead: BTreeSet<Place>,
+    by_due: BTreeSet<(Tick, RecordLocation)>,
+    by_lock: BTreeMap<LockId, BTreeSet<RecordLocation>>,
+    dead: BTreeSet<RecordLocation>,
     reason_bytes: usize,
     /// The runs without slots.
-    unstored: BTreeSet<Place>,
+    unstored: BTreeSet<RecordLocation>,
     /// Slots whose stored runs are outdated.
     outdated_slots: BTreeSet<u32>,
     /// The slots below `slot_count` that have no run, including the outdated ones.
@@ -75,7 +75,7 @@ impl Run {
         Self { record, due, accepted_by: None, delayed_releases: 0, slot: None }
     }
 
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> RecordLocation {
         (self.record.partition, self.record.offsets.start)
     }
 
@@ -126,7 +126,7 @@ impl Runs {
     }
 
     /// The run that contains a record.
-    pub(super) fn containing(&self, (partition, offset): Place) -> Option<&Run> {
+    pub(super) fn containing(&self, (partition, offset): RecordLocation) -> Option<&Run> {
         let (_, run) = self.runs.range(..=(partition, offset)).next_back()?;
         (run.record.partition == partition && offset < run.record.offsets.end).then_some(run)
     }
@@ -177,12 +177,12 @@ impl Runs {
     }
 
     /// The run whose lock or delay ends first.
-    pub(super) fn first_due(&self) -> Option<(Tick, Place)> {
+    pub(super) fn first_due(&self) -> Option<(Tick, RecordLocation)> {
         self.by_due.first().copied()
     }
 
     /// The runs that a holder has locked, except those in transactions.
-    pub(super) fn locked_by(&self, lock: LockId) -> Vec<Place> {
+    pub(super) fn locked_by(&self, lock: LockId) -> Vec<RecordLocation> {
         self.by_lock.get(&lock).into_iter().flatten().copied().collect()
     }
 
@@ -194,7 +194,7 @@ impl Runs {
         self.dead.range(places_of(partition)).map(|place| &self.runs[place])
     }
 
-    pub(super) fn get(&self, place: Place) -> &Run {
+    pub(super) fn get(&self, place: RecordLocation) -> &Run {
         &self.runs[&place]
     }
 
@@ -203,7 +203,7 @@ impl Runs {
     }
 
     /// The records of an entry of the index.
-    fn ready_from(&self, place: Place) -> (Range<Offset>, &RunRecord) {
+    fn ready_from(&self, place: RecordLocation) -> (Range<Offset>, &RunRecord) {
         let record = &self.containing(place).expect("the index has only open records").record;
         (place.1..if record.keys.is_empty() { record.offsets.end } else { place.1.advance(1) }, record)
     }
@@ -264,7 +264,7 @@ impl Runs {
     }
 
     /// Splits runs at both ends of a range. Returns the runs within it.
-    pub(super) fn isolate(&mut self, partition: TopicPartition, offsets: &Range<Offset>) -> Vec<Place> {
+    pub(super) fn isolate(&mut self, partition: TopicPartition, offsets: &Range<Offset>) -> Vec<RecordLocation> {
         if !offsets.is_empty() {
             self.split((partition, offsets.start));
             self.split((partition, offsets.end));
@@ -273,7 +273,7 @@ impl Runs {
     }
 
     /// Changes anything of a run but its records.
-    pub(super) fn change(&mut self, place: Place, change: impl FnOnce(&mut Run)) {
+    pub(super) fn change(&mut self, place: RecordLocation, change: impl FnOnce(&mut Run)) {
         let mut run = self.unlink(place);
         if run.is_ready() {
             run.record.keyed().for_each(|(_, offset)| self.ready.remove((place.0, offset), run.failures()));
@@ -289,7 +289,7 @@ impl Runs {
     }
 
     /// Removes a run, so that the next records of its keys can be delivered. Returns the number of its records.
-    pub(super) fn finish(&mut self, place: Place) -> u64 {
+    pub(super) fn finish(&mut self, place: RecordLocation) -> u64 {
         let run = self.unlink(place);
         let record = &run.record;
         for (key, offset) in record.keyed() {
@@ -307,7 +307,7 @@ impl Runs {
     }
 
     /// Lets a run start at this record, if it is open.
-    fn split(&mut self, place: Place) {
+    fn split(&mut self, place: RecordLocation) {
         let Some(first) = self.containing(place).map(Run::place).filter(|first| *first != place) else { return };
         let mut head = self.unlink(first);
         let mut tail = head.clone();
@@ -363,7 +363,7 @@ impl Runs {
     }
 
     /// The opposite of [`link`](Self::link). The run loses its slot.
-    fn unlink(&mut self, place: Place) -> Run {
+    fn unlink(&mut self, place: RecordLocation) -> Run {
         let mut run = self.runs.remove(&place).expect("the caller has found it");
         self.count(&run.record, u64::strict_sub);
         match run.slot.take() {
@@ -451,12 +451,12 @@ impl Runs {
     }
 }
 
-fn places_of(partition: TopicPartition) -> RangeInclusive<Place> {
+fn places_of(partition: TopicPartition) -> RangeInclusive<RecordLocation> {
     (partition, Offset(0))..=(partition, Offset(u64::MAX))
 }
 
 /// The partitions of an index, with one search for each.
-fn partitions_of(places: &BTreeSet<Place>) -> impl Iterator<Item = TopicPartition> {
+fn partitions_of(places: &BTreeSet<RecordLocation>) -> impl Iterator<Item = TopicPartition> {
     let firsts =
         std::iter::successors(places.first(), |(partition, _)| places.range((*partition, Offset(u64::MAX))..).next());
     firsts.map(|(partition, _)| *partition)

@@ -117,7 +117,7 @@ impl Queue {
             open += self.runs.finish_from(*partition, Offset(0));
             self.positions.remove(partition);
             self.outlines.remove(*partition);
-            self.turns.remove(partition);
+            self.rounds.remove(partition);
         }
         if !removed.is_empty() {
             self.index_topics();

@@ -9,7 +9,7 @@ use levada_model::{ProducerId, QueueReceipt, TransactionOutcome};
 
 use super::Queue;
 use super::acknowledge::joined;
-use super::runs::Place;
+use super::runs::RecordLocation;
 use crate::records::{AcceptRecord, AcceptedRun, QueueKey};
 use crate::{CoordinatorRecord, LockRefusal, QueueRefusal};
 
@@ -82,7 +82,7 @@ impl Queue {
     }
 
     /// The runs of an accept. After an unclean election, its offsets can belong to other records.
-    fn accepted_runs(&mut self, record: &AcceptRecord) -> Vec<Place> {
+    fn accepted_runs(&mut self, record: &AcceptRecord) -> Vec<RecordLocation> {
         let mut places = Vec::new();
         for AcceptedRun { partition, offsets, deliveries, holder } in &record.0 {
             let within = self.runs.isolate(*partition, offsets);

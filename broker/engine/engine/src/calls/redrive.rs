@@ -362,7 +362,7 @@ impl<'a> Run<'a> {
             self.note_stored(letter, to, repeat);
             return Ok(RedriveOutcome::WouldBeSent);
         }
-        self.wait_for_turn().await?;
+        self.throttle().await?;
         // Producing to a deleted topic would create it again, without its consumers.
         self.engine.describe_topic(self.who, to)?;
         let target = self.engine.parts.context.catalog.get(to);
@@ -386,7 +386,7 @@ impl<'a> Run<'a> {
     }
 
     /// Keeps the rate, and then checks that the caller may still read the dead letter.
-    async fn wait_for_turn(&mut self) -> Result<(), RedriveError> {
+    async fn throttle(&mut self) -> Result<(), RedriveError> {
         if let Some(ticks) = &mut self.ticks {
             ticks.tick().await;
         }

@@ -3,7 +3,7 @@
 //!
 //! Most records are checked while the partitions still accept all records. Then the partitions reject records without a
 //! key with an error that can be retried. The records that were stored meanwhile are checked, and the change is made or
-//! rejected. Records with keys are always accepted. One change at a time checks a topic; others wait for their turn
+//! rejected. Records with keys are always accepted. One change at a time checks a topic; others wait for the lock
 //! without blocking a thread.
 //!
 //! In a cluster the leaders reject the records. The change is made only if they still lead, and else checked again.
@@ -64,7 +64,7 @@ impl Switch {
 
 impl TopicChanges {
     /// Takes the lock for checking the topic's keys, if the change needs that check.
-    pub(super) async fn switch_turn(&self, name: &TopicName, change: &AlterTopic) -> Option<OwnedMutexGuard<()>> {
+    pub(super) async fn lock_for_switch(&self, name: &TopicName, change: &AlterTopic) -> Option<OwnedMutexGuard<()>> {
         let topic = self.context.catalog.get(name)?;
         if !needs_key_check(&self.context, &topic, change).unwrap_or(false) {
             return None;

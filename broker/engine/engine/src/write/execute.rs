@@ -170,7 +170,7 @@ impl Executor {
             None => None,
         };
         let count = records.len();
-        let mut parts: BTreeMap<TopicName, Part> = BTreeMap::new();
+        let mut parts: BTreeMap<TopicName, TopicRecords> = BTreeMap::new();
         for (index, new) in records.into_iter().enumerate() {
             let part = parts.entry(new.topic).or_default();
             if let Some(own) = encodings.remove(&index) {
@@ -212,7 +212,7 @@ impl Executor {
 
 /// The records of one topic.
 #[derive(Default)]
-struct Part {
+struct TopicRecords {
     /// The indexes of the records in the whole request.
     indexes: Vec<usize>,
     request: ProduceRequest,
@@ -225,7 +225,7 @@ pub(crate) struct Execution {
     pub(crate) coordinator: TransactionRoute,
     id: ExecuteId,
     body: Option<BodyDigest>,
-    parts: BTreeMap<TopicName, Part>,
+    parts: BTreeMap<TopicName, TopicRecords>,
     /// The number of all records.
     count: usize,
     group_offsets: Option<PendingOffsets>,
@@ -261,7 +261,7 @@ impl Execution {
     /// Stores the records of all topics at once, the offsets, and the accept.
     async fn write(&mut self, transaction: TransactionHandle) -> Result<Vec<ExecutedRecord>, TransactionError> {
         let mut writes = JoinSet::new();
-        for (topic, Part { indexes, mut request }) in std::mem::take(&mut self.parts) {
+        for (topic, TopicRecords { indexes, mut request }) in std::mem::take(&mut self.parts) {
             let writer = self.executor.writer.clone();
             let who = self.who.clone();
             request.once = Idempotence::Transaction { transaction, sequence: None };

@@ -28,11 +28,11 @@ fn swap(disk: &SimStorage, one: &str, other: &str) {
     let paths: Vec<_> = disk.paths().into_iter().filter(|path| path.contains(one)).collect();
     assert!(paths.len() > 1, "{disk:?}");
     for path in paths {
-        let twin = path.replace(one, other);
+        let counterpart = path.replace(one, other);
         let first = disk.contents(&path);
-        let second = disk.contents(&twin);
+        let second = disk.contents(&counterpart);
         disk.overwrite(&path, &second);
-        disk.overwrite(&twin, &first);
+        disk.overwrite(&counterpart, &first);
     }
 }
 

@@ -53,7 +53,7 @@ impl PeerCall for GroupSelection {
 pub(super) struct Ranking {
     highest: Vec<GroupName>,
     /// The coordinator whose groups are visited next, and the last of its groups that was visited.
-    turn: (u32, Option<GroupName>),
+    cursor: (u32, Option<GroupName>),
 }
 
 /// A group at one moment.
@@ -127,7 +127,7 @@ impl Groups {
     /// Lets the next groups without members compete for a place in the samples.
     pub fn rank_next(&self) {
         let mut ranking = self.ranking.lock();
-        let mut names = self.take_turn(&mut ranking.turn);
+        let mut names = self.next_groups(&mut ranking.cursor);
         names.extend(ranking.highest.drain(..));
         let lags = self.read_groups(names).map(|(name, group)| (Reverse(group.lag()), name));
         let mut lags: Vec<_> = lags.collect();
@@ -136,9 +136,9 @@ impl Groups {
     }
 
     /// Returns the groups after the cursor, or all if there are few.
-    fn take_turn(&self, (index, last): &mut (u32, Option<GroupName>)) -> BTreeSet<GroupName> {
+    fn next_groups(&self, (index, last): &mut (u32, Option<GroupName>)) -> BTreeSet<GroupName> {
         let mut names = BTreeSet::new();
-        // The first coordinator comes twice: its turn may have begun in the middle.
+        // The first coordinator comes twice: its round may have begun in the middle.
         for _ in 0..=limits::CONSUMER_OFFSETS_PARTITIONS {
             let room = limits::IDLE_GROUPS_VISITED_MAX - names.len();
             let coordinator = self.shards.by_index(PartitionIndex(*index));

@@ -93,7 +93,7 @@ impl Queues {
         deadline: Instant,
         taken: &mut TakenRecords,
     ) -> Result<(), QueueError> {
-        let mut turn = None;
+        let mut permit = None;
         let mut is_last = worker.wait.is_zero();
         let mut reads_left = IDLE_READS_MIN;
         loop {
@@ -101,12 +101,12 @@ impl Queues {
                 if is_last {
                     return locked.failure.map_or(Ok(()), |(index, error)| Err(error.in_partition(index).into()));
                 }
-                let wait = pin!(timeout_at(deadline, self.wait_in_line(worker, &mut turn)));
+                let wait = pin!(timeout_at(deadline, self.wait_in_line(worker, &mut permit)));
                 let waited = self.context.access.while_allowed(worker.who, worker.check, wait).await?;
                 is_last = waited.is_err() || Instant::now() >= deadline;
                 waited.unwrap_or(Ok(()))?;
             } else {
-                turn = None;
+                permit = None;
                 self.read_locked(worker, &locked.delivery, taken).await;
                 reads_left -= 1;
                 if !taken.parts.is_empty() || reads_left == 0 {
@@ -119,7 +119,7 @@ impl Queues {
                 // All records were missing, and the next ones may exist.
             }
             if is_last {
-                turn = None;
+                permit = None;
             }
             locked = worker.lock(Outcomes::none(), is_last).await?;
         }
@@ -127,17 +127,17 @@ impl Queues {
 
     /// Waits until the worker is first in line and records are ready. It keeps its permit, unless it leaves records to
     /// the next worker: so it stays first if another node takes the records, and a crowd of workers shares its fsyncs.
-    async fn wait_in_line(&self, worker: &Worker<'_>, turn: &mut Option<Permit>) -> Result<(), GroupError> {
+    async fn wait_in_line(&self, worker: &Worker<'_>, permit: &mut Option<Permit>) -> Result<(), GroupError> {
         let Worker { queue, route, request: QueueReceive { scope, max_records, .. }, .. } = worker;
-        if turn.is_none() {
-            *turn = Some(self.lines.of(((*queue).clone(), scope.clone())).take(&Principal::broker()).await);
+        if permit.is_none() {
+            *permit = Some(self.lines.of(((*queue).clone(), scope.clone())).take(&Principal::broker()).await);
         }
         let mut ready = 0;
         while ready == 0 {
             ready = route.wait_for_records((*queue).clone(), scope.clone(), max_records + 1).await?;
         }
         if ready > *max_records {
-            *turn = None;
+            *permit = None;
         }
         Ok(())
     }

@@ -6,23 +6,23 @@ use std::collections::BTreeSet;
 use levada_extension::TopicPartition;
 use levada_model::Offset;
 
-use super::{Place, partitions_of, places_of};
+use super::{RecordLocation, partitions_of, places_of};
 use crate::QueueScope;
 
 /// The caller names each entry with the [failures](super::Run::failures) of its run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadyIndex {
-    by_offset: BTreeSet<Place>,
+    by_offset: BTreeSet<RecordLocation>,
     by_failures: BTreeSet<(TopicPartition, u16, Offset)>,
 }
 
 impl ReadyIndex {
-    pub(super) fn insert(&mut self, place: Place, failures: u16) {
+    pub(super) fn insert(&mut self, place: RecordLocation, failures: u16) {
         self.by_offset.insert(place);
         self.by_failures.insert((place.0, failures, place.1));
     }
 
-    pub(super) fn remove(&mut self, place: Place, failures: u16) {
+    pub(super) fn remove(&mut self, place: RecordLocation, failures: u16) {
         if self.by_offset.remove(&place) {
             self.by_failures.remove(&(place.0, failures, place.1));
         }

@@ -45,7 +45,7 @@ impl Uploader {
         if !(upload.replica.last_stable_offset()..=upload.replica.high_watermark()).contains(&target.offset) {
             return None;
         }
-        let _turn = self.turns.acquire().await.expect("it is never closed");
+        let _permit = self.permits.acquire().await.expect("it is never closed");
         let version = upload.row.version + 1;
         let upload = Arc::new(Upload { wanted_end: target.offset, is_tail: true, ..upload });
         store.confirm().await.ok()?;

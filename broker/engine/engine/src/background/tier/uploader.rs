@@ -43,7 +43,7 @@ pub(crate) struct Uploader {
     schedule: WatchedValue<Schedule>,
     visits: Mutex<Visits>,
     requested: Notify,
-    pub(super) turns: Semaphore,
+    pub(super) permits: Semaphore,
     pub(super) memory: Semaphore,
     /// Changes whose objects are written.
     unpublished: Mutex<Vec<TierEntry>>,
@@ -88,7 +88,7 @@ impl Uploader {
             schedule: WatchedValue::default(),
             visits: Mutex::default(),
             requested: Notify::new(),
-            turns: Semaphore::new(UPLOADS_AT_ONCE),
+            permits: Semaphore::new(UPLOADS_AT_ONCE),
             memory: Semaphore::new(MemoryBudget::Uploads.bytes()),
             unpublished: Mutex::default(),
             publishing: ().into(),
@@ -305,7 +305,7 @@ impl Uploader {
     /// Returns whether the row has changed, so that more may be due. For `replaces_all`, see [`Upload::replaces_all`].
     #[boxed]
     pub(super) async fn upload(&self, key: PartitionKey, replaces_all: bool) -> Result<bool, UploadError> {
-        let turn = self.turns.acquire().await.expect("it is never closed");
+        let permit = self.permits.acquire().await.expect("it is never closed");
         let Some((mut upload, store)) = self.upload_of(&self.context.metadata.image(), key) else { return Ok(false) };
         if !replaces_all && self.schedule.read(|schedule| schedule.retry.is_waiting()) {
             return Ok(false);
@@ -331,7 +331,7 @@ impl Uploader {
         }
         store.confirm().await?;
         let change = upload.run(&self.memory).await?;
-        drop(turn);
+        drop(permit);
         self.publish(&store, TierEntry { topic, partition, leader_epoch, version, change }).await?;
         self.schedule.modify(|schedule| schedule.progress(key).error = None);
         // With any answer, or none, only the image says what is published.

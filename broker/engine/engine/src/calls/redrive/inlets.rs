@@ -37,7 +37,7 @@ impl Run<'_> {
         if self.request.dry_run {
             return Ok(RedriveOutcome::WouldBeSent);
         }
-        self.wait_for_turn().await?;
+        self.throttle().await?;
         // The topic of an inlet need not exist before its first record.
         if stored.topic != to {
             self.engine.describe_topic(self.who, &to).map_err(RedriveError::from)?;

@@ -50,7 +50,7 @@ impl Run<'_> {
         if self.request.dry_run {
             return Ok(RedriveOutcome::WouldBeSent);
         }
-        self.wait_for_turn().await?;
+        self.throttle().await?;
         let record = ReturnedRecord {
             partition,
             offset: found.offset,

@@ -44,7 +44,7 @@ pub(super) struct Letter {
 }
 
 /// Records with their timestamps, by offset.
-type Found = BTreeMap<Offset, (Record, Timestamp)>;
+type RecordsByOffset = BTreeMap<Offset, (Record, Timestamp)>;
 
 /// The letters for rejected records, in the order of the request. Each batch is read and unpacked once. `topics` has
 /// the ids of the topics.
@@ -110,8 +110,8 @@ async fn read_batch(
     topic: TopicId,
     index: PartitionIndex,
     offsets: Vec<Offset>,
-) -> Result<(Found, usize), GroupError> {
-    let none = (Found::new(), 1);
+) -> Result<(RecordsByOffset, usize), GroupError> {
+    let none = (RecordsByOffset::new(), 1);
     let Some(topic) = context.catalog.topics().by_id(topic).cloned() else { return Ok(none) };
     let Some(partition) = topic.state().partition(index).cloned() else { return Ok(none) };
     if offsets[0] >= partition.last_stable_offset() {
@@ -137,7 +137,7 @@ async fn read_batch(
 }
 
 /// Copies of the records at these offsets, which are sorted. Records that cannot be unpacked are left out.
-fn copy_records(mut fetched: Fetched, offsets: &[Offset]) -> Found {
+fn copy_records(mut fetched: Fetched, offsets: &[Offset]) -> RecordsByOffset {
     debug_assert!(offsets.is_sorted(), "the offsets are sorted");
     let last = offsets.last().copied().unwrap_or_default();
     let records = fetched.take_records().filter_map(Result::ok).take_while(|record| record.offset <= last);

@@ -81,7 +81,7 @@ impl GroupCoordinator {
             return Ok(Vec::new());
         }
         // Of many receives that come together, only the first one reads.
-        let _turn = self.set().kind().outline_permits.of(queue.clone()).take(&Principal::broker()).await;
+        let _permit = self.set().kind().outline_permits.of(queue.clone()).take(&Principal::broker()).await;
         let due = self.due_outlines(queue, scope, max_records).await?;
         let max_bytes = (ROUND_BYTES / due.len().max(1)).max(PARTITION_BYTES_MIN);
         let reads: Vec<_> = due

@@ -68,9 +68,9 @@ impl Deliveries {
             let received = Instant::now();
             let locked_until = requested + self.rules.lock;
             let delivery = Delivery { value, requested, received, locked_until, end: None, confirmed: None };
-            let twin =
+            let duplicate =
                 self.records.entry((job.partition, job.offset)).or_default().insert(job.delivery_count, delivery);
-            assert!(twin.is_none(), "two workers have got {job:?}");
+            assert!(duplicate.is_none(), "two workers have got {job:?}");
             assert!(job.delivery_count <= self.rules.deliveries_max, "{job:?}");
         }
     }
