@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 const BODY_BYTES_CEILING: usize = i32::MAX as usize;
 /// Largest value of `max_headers`. hyper gets a multiple of it, and its table of headers panics beyond 24,576.
 const HEADERS_CEILING: usize = 4_096;
-/// Largest value of `max_header_bytes`: each connection buffers so many.
+/// Largest value of `max_header_bytes`: each connection buffers this many.
 const HEADER_BYTES_CEILING: usize = 16 << 20;
 /// Longest time of an option: a hundred years, which every clock can still count.
 const TIME_CEILING: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
@@ -119,7 +119,7 @@ impl ClusterSecret {
         &self.0
     }
 
-    /// It compares digests, so that the time of the comparison says nothing about the secret.
+    /// Compares digests, so that the duration of the comparison reveals nothing about the secret.
     pub(crate) fn matches(&self, sent: &HeaderValue) -> bool {
         Sha256::digest(sent) == Sha256::digest(&self.0)
     }
@@ -128,14 +128,14 @@ impl ClusterSecret {
 /// Files for browsers: the path of each, such as `/index.html`, and its content.
 pub type WebFiles = &'static [(&'static str, &'static [u8])];
 
-/// The company login of the dashboard (OpenID Connect).
+/// The options of the dashboard's single sign-on (OpenID Connect).
 #[derive(Clone, Debug)]
 pub struct OidcOptions {
     /// The provider's URL, exactly as its ID tokens have it in `iss`.
     pub issuer: String,
     /// The broker's id at the provider.
     pub client_id: String,
-    /// Its secret there; none for a public client.
+    /// The client's secret at the provider; `None` for a public client.
     pub client_secret: Option<Secret>,
     /// The scopes to ask for besides `openid`; none: `groups`, if the provider lists it.
     pub scopes: Option<Vec<String>>,
@@ -160,13 +160,13 @@ pub struct ServerOptions {
     pub allowed_origins: Vec<String>,
     /// The URL under which browsers reach the server, if a proxy is in front of it.
     pub public_url: Option<String>,
-    /// The company login of the dashboard.
+    /// The dashboard's single sign-on (SSO).
     pub oidc: Option<OidcOptions>,
     /// Largest request body after decompression, in bytes.
     pub max_body_bytes: usize,
     /// Largest module, in bytes.
     pub max_module_bytes: usize,
-    /// Most open connections; further ones wait to be accepted.
+    /// The maximum number of open connections; further ones wait to be accepted.
     pub max_connections: usize,
     /// Longest time for the head of a request to arrive.
     pub header_timeout: Duration,
@@ -176,7 +176,7 @@ pub struct ServerOptions {
     pub idle_timeout: Duration,
     /// How long a client may read nothing of a response before its connection is closed.
     pub write_timeout: Duration,
-    /// Most headers of a request.
+    /// The maximum number of headers of a request.
     pub max_headers: usize,
     /// Most bytes of a request's head: names and values of headers, and the path. Its cursor does not count.
     pub max_header_bytes: usize,

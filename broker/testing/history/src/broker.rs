@@ -24,7 +24,7 @@ pub enum Refusal {
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ReadResult {
     pub records: Vec<(Offset, Value)>,
     /// The offset at which the next read starts.
     pub next: Offset,
@@ -106,7 +106,7 @@ pub trait Broker: Send + Sync {
         view: View,
         partition: &Partition,
         from: Offset,
-    ) -> impl Future<Output = Result<Found, Refusal>> + Send;
+    ) -> impl Future<Output = Result<ReadResult, Refusal>> + Send;
 
     /// The committed offset of a group.
     fn group_offset(

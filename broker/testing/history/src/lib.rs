@@ -14,7 +14,7 @@ mod history;
 mod violation;
 mod workload;
 
-pub use broker::{Broker, Found, Refusal};
+pub use broker::{Broker, ReadResult, Refusal};
 pub use check::check;
 pub use dice::Dice;
 pub use event::{At, Event, Life, Marks, OffsetFetch, Partition, Read, TransactionNumber, Value, View};

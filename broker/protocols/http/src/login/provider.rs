@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::options::{OptionError, is_safe_url};
 
-/// Longest time for one request to the provider, and longest wait for a turn to send one.
+/// Longest time for one request to the provider, and longest wait for a permit to send one.
 pub(super) const PROVIDER_TIMEOUT: Duration = Duration::from_millis(OIDC_PROVIDER_TIMEOUT_MS);
 
 /// The URL at which a provider publishes its keys (JWKS).

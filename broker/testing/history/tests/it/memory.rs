@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use levada_history::{Broker, Dice, Found, Marks, Partition, Refusal, TransactionOutcome, Value, View};
+use levada_history::{Broker, Dice, Marks, Partition, ReadResult, Refusal, TransactionOutcome, Value, View};
 use levada_model::{GroupName, Offset};
 use parking_lot::Mutex;
 
@@ -259,7 +259,7 @@ impl Broker for Memory {
         })
     }
 
-    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<Found, Refusal> {
+    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<ReadResult, Refusal> {
         std::thread::yield_now();
         self.ask(|inside| {
             let entries = inside.partitions.get(partition).map_or(&[][..], Vec::as_slice);
@@ -287,7 +287,7 @@ impl Broker for Memory {
                 })
                 .collect();
             let last_stable = if self.bug == Bug::ShowUndecided { high_watermark } else { last_stable };
-            Ok(Found {
+            Ok(ReadResult {
                 records,
                 next: Offset(bound).max(from),
                 marks: Some(Marks { high_watermark: Offset(high_watermark), last_stable: Offset(last_stable) }),

@@ -11,7 +11,9 @@ use levada_engine::{
     TransactionError, TransactionHandle, TransactionOffset, TransactionOffsets,
 };
 use levada_harness::{me, to};
-use levada_history::{Broker, Found, Marks, Partition, Refusal, Setting, TransactionOutcome, Value, View, Workload};
+use levada_history::{
+    Broker, Marks, Partition, ReadResult, Refusal, Setting, TransactionOutcome, Value, View, Workload,
+};
 use levada_log::AppendError;
 use levada_model::{ClusterError, GroupName, Offset, ProducerEpoch, ProducerId, Sequence, TransactionalId};
 use parking_lot::Mutex;
@@ -266,7 +268,7 @@ impl<E: Engines> Broker for Client<E> {
             .await
     }
 
-    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<Found, Refusal> {
+    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<ReadResult, Refusal> {
         let isolation = match view {
             View::Committed => Isolation::ReadCommitted,
             View::Uncommitted => Isolation::ReadUncommitted,
@@ -291,7 +293,7 @@ impl<E: Engines> Broker for Client<E> {
             let text = String::from_utf8(record.record.value.unwrap_or_default().to_vec()).map_err(wrong)?;
             Ok((record.offset, text.parse().map_err(Refusal::Wrong)?))
         });
-        Ok(Found {
+        Ok(ReadResult {
             records: records.collect::<Result<_, Refusal>>()?,
             next: fetched.next_offset,
             marks: (!E::IS_CLUSTER)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_api::{BegunTransaction, Effect, ErrorCode, Problem};
 use levada_client::Record;
-use levada_history::{Broker, Found, Marks, Partition, Refusal, TransactionOutcome, Value, View};
+use levada_history::{Broker, Marks, Partition, ReadResult, Refusal, TransactionOutcome, Value, View};
 use levada_model::{GroupName, Offset};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde::Deserialize;
@@ -264,13 +264,13 @@ impl Broker for HttpBroker {
         Ok(placed.records.iter().map(|record| Offset(record.offset)).collect())
     }
 
-    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<Found, Refusal> {
+    async fn read(&self, view: View, partition: &Partition, from: Offset) -> Result<ReadResult, Refusal> {
         let path = format!("/v1/topics/{}/partitions/{}/records", partition.topic, partition.index);
         let query = [("offset", from.to_string()), ("isolation", isolation(view).to_owned())];
         let page = [("max_records", READ_RECORDS_MAX), ("wait_ms", READ_WAIT_MS)];
         let fetched: Fetched =
             self.ask(|client, url| client.get(format!("{url}{path}")).query(&query).query(&page)).await?;
-        Ok(Found {
+        Ok(ReadResult {
             records: fetched
                 .records
                 .iter()

@@ -42,7 +42,7 @@ use crate::routes::throttle::Throttle;
 use crate::state::{AppState, WsTimes};
 
 const SERVER: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
-/// How often times are checked: so many times in the shortest of them.
+/// How often times are checked: this many times in the shortest of them.
 const CHECKS: u32 = 4;
 /// How long the peer may take to read the reason of a close, unless it is a slow reader.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
