@@ -37,9 +37,9 @@ const SLOWDOWN: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
 /// Where modules are compiled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Compiler {
-    /// In this process. Only the checks of sizes limit its time and memory, so this is for tests and tools.
+    /// Compiles in this process, for tests and tools: only the size checks limit its time and memory.
     InProcess,
-    /// In a process of its own, with limits.
+    /// Compiles in a separate process with resource limits.
     Process {
         /// A program that calls [`run_compiler`] when it gets these arguments.
         program: PathBuf,

@@ -59,7 +59,7 @@ pub(crate) struct Exports {
     pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<JsonVerdicts>>>,
     pub(crate) aggregator: Option<AggregatorExports>,
     pub(crate) stateful: Option<StatefulExports>,
-    /// Only of an interpreter that [continues after exceptions](continue_after_exceptions).
+    /// This export is set only for an interpreter that [continues after exceptions](continue_after_exceptions).
     pub(crate) take_exceptions: Option<TakeExceptions>,
 }
 
@@ -207,7 +207,7 @@ pub(crate) struct AssignInput {
 
 /// A result of a module's function.
 pub(crate) trait ResultSize {
-    /// About its number of bytes.
+    /// Returns the approximate size of the result in bytes.
     fn size_bytes(&self) -> usize;
 
     /// Whether the module has returned an error.

@@ -12,8 +12,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The time between two checks of running calls.
 const TICK: Duration = Duration::from_millis(5);
-/// After so many ticks without a call the thread sleeps. To wake it takes longer than a short call, so it does not
-/// sleep between the calls of a busy module.
+/// The number of ticks without a call after which the thread sleeps. Waking it takes longer than a short call, so it
+/// does not sleep between the calls of a busy module.
 const IDLE_TICKS_MAX: u32 = 40;
 
 /// Measures a call: by the monotonic clock until the first tick, which most calls do not reach, and by the CPU time of

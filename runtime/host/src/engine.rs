@@ -27,9 +27,9 @@ const SMALL_RESERVATION_BYTES: u64 = *MODULE_MEMORY_BYTES.end() as u64;
 /// How the calls of a module are limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meter {
-    /// By the CPU time of the thread.
+    /// Measures the CPU time of the thread.
     Time,
-    /// By the number of instructions, which is the same on every machine.
+    /// Counts instructions, which gives the same result on every machine.
     Instructions,
 }
 

@@ -50,9 +50,9 @@ pub struct HostOptions {
     pub compiler: Compiler,
     /// The clock for log lines and for the start of an instance, until an engine sets its own.
     pub clock: Arc<dyn Clock>,
-    /// Most memory of all instances together.
+    /// The memory limit of all instances together.
     pub memory_bytes_max: usize,
-    /// Most memory of one instance, its memories and tables together. It is clamped to
+    /// The memory limit of one instance, for its memories and tables together. It is clamped to
     /// [`MODULE_MEMORY_BYTES`](levada_model::limits::MODULE_MEMORY_BYTES).
     pub instance_memory_bytes_max: usize,
     pub instances_max: usize,
@@ -97,7 +97,7 @@ pub(crate) struct Inner {
     pub(crate) budget: Arc<Budget>,
     pub(crate) idle: Arc<IdleInstances>,
     pub(crate) clock: Mutex<Arc<dyn Clock>>,
-    /// Most memory of one instance.
+    /// The memory limit of one instance.
     instance_memory_bytes_max: usize,
     /// How calls outside of dry runs are limited.
     meter: Meter,

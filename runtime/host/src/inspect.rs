@@ -10,24 +10,24 @@ use wasmparser::{
 
 use crate::contract;
 
-/// Most core modules and components in a component. A module in Python has about thirty libraries.
+/// The limit on core modules and components in a component. A module in Python has about thirty libraries.
 const PARTS_MAX: u64 = 100;
-/// Most levels of nested components. Toolchains write two.
+/// The maximum nesting depth of components. Toolchains write two levels.
 const DEPTH_MAX: u64 = 8;
-/// Most functions in all core modules together. CPython has 15,000.
+/// The maximum number of functions in all core modules together. CPython has 15,000.
 const FUNCTIONS_MAX: u64 = 100_000;
 /// Largest body of a function. The compiler's time and memory grow faster than the body.
 const FUNCTION_BYTES_MAX: u64 = 512 << 10;
-/// Most local variables of a function.
+/// The maximum number of local variables in a function.
 const LOCALS_MAX: u64 = 20_000;
-/// Most local variables times levels of nested blocks in a function. Where blocks join, the compiler may need a value
+/// The limit on a function's local variables times its block depth. Where blocks join, the compiler may need a value
 /// for each variable at each level. Without this limit, half a megabyte of code can need hundreds of gigabytes.
 const LOCALS_TIMES_LEVELS_MAX: u64 = 4_000_000;
-/// Most parameters and results of a function type. Each block and call with this type passes them all.
+/// The limit on parameters and results of a function type. Each block and call with this type passes them all.
 const TYPE_VALUES_MAX: u64 = 100;
-/// Most items (types, imports, exports, instances, aliases, …) in all sections together, without functions.
+/// The limit on items (types, imports, exports, instances, aliases, …) in all sections together, without functions.
 const ITEMS_MAX: u64 = 200_000;
-/// Most initial elements of a table.
+/// The maximum initial size of a table, in elements.
 pub(crate) const TABLE_ELEMENTS_MAX: u64 = 20_000;
 const WASM_PAGE_BYTES: u64 = 64 << 10;
 

@@ -24,7 +24,7 @@ const START: Moment = Moment { time: Timestamp(0), seed: 0 };
 pub(crate) const TOO_LONG: &str = "it took too long";
 /// More instructions than any call can have in its time.
 const ANY_INSTRUCTIONS: u64 = 1 << 60;
-/// Most bytes that a module may pass to the host at once, measured in the host's memory. More is a trap, before any
+/// The limit on what a module passes to the host at once, measured in the host's memory. Exceeding it traps, before any
 /// copy.
 const PASSED_BYTES_MAX: usize = MODULE_ANSWER_BYTES_MAX + (1 << 20);
 
@@ -32,14 +32,14 @@ const PASSED_BYTES_MAX: usize = MODULE_ANSWER_BYTES_MAX + (1 << 20);
 #[derive(Clone)]
 pub(crate) struct InstanceTemplate {
     pub(crate) pre: InstancePre<State>,
-    /// If the component is an interpreter: what each instance loads at its start.
+    /// The script that each instance loads at its start, if the component is an interpreter.
     pub(crate) script: Option<Arc<Script>>,
     pub(crate) meter: Meter,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) idle: Weak<IdleInstances>,
     pub(crate) ticker: Arc<EpochTicker>,
-    /// Most memory of one instance.
+    /// The memory limit of one instance.
     pub(crate) memory_bytes_max: usize,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Instance {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallLimits {
     pub(crate) cpu: Duration,
-    /// Only a dry run counts them.
+    /// The instruction limit. Only a dry run counts instructions.
     pub(crate) instructions: Option<u64>,
     pub(crate) moment: Moment,
     /// Whether it only repeats a call, to measure its time.
@@ -110,7 +110,7 @@ impl CallError {
 }
 
 impl CallLimits {
-    /// For the start of an instance, and for its `describe` and `init`.
+    /// Returns the limits for the start of an instance, and for its `describe` and `init`.
     pub(crate) fn start(cpu: Duration) -> Self {
         Self { cpu, instructions: None, moment: START, is_repeated: false }
     }

@@ -29,7 +29,7 @@ pub(crate) struct InstanceSlot(Arc<Budget>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BudgetExhausted;
 
-/// Which calls may use an idle instance.
+/// The key that decides which calls may reuse an idle instance.
 #[derive(Debug)]
 pub(crate) struct InstanceKey {
     /// The number that a version has while it is loaded.
@@ -89,8 +89,7 @@ fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> Result<(), Budge
 }
 
 impl InstanceKey {
-    /// For the job of the calling thread. An extension can serve many principals, so only its job knows the present
-    /// one.
+    /// Builds the key for this thread's job. An extension serves many principals, so only the job knows the right one.
     pub(crate) fn of_job(version: u64, config: Arc<str>) -> Self {
         Self { version, config, principal: job_principal() }
     }

@@ -56,7 +56,7 @@ impl CallRecords {
         state.records = Some(Arc::clone(self));
     }
 
-    /// Those of the instance that got the call, if it wants its digits restored.
+    /// Returns the number types of the called instance, if it wants its digits restored.
     pub(crate) fn number_types(&self) -> Option<NumberTypes> {
         *self.number_types.get()?
     }

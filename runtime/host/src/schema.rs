@@ -12,7 +12,7 @@ use crate::compiler::{Task, TaskError};
 use crate::contract::truncated;
 use crate::host::Inner;
 
-/// Most configs whose results are cached. When the cache is full, it is cleared.
+/// The maximum number of configs whose results are cached. When the cache is full, it is cleared.
 const CACHED_MAX: usize = 256;
 
 /// The schema of a module, if it has one, and the results for the configs that were checked.

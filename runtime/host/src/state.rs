@@ -25,9 +25,9 @@ pub(crate) struct State {
     pub(crate) telemetry: Arc<Telemetry>,
     /// Clock and seed of the call.
     pub(crate) moment: Moment,
-    /// Only during a call of a transform or a stateful module.
+    /// The records of the current call, set only during a call of a transform or a stateful module.
     pub(crate) records: Option<Arc<CallRecords>>,
-    /// From `keep-digits`.
+    /// The number types that the module passed to `keep-digits`.
     pub(crate) number_types: Option<NumberTypes>,
     pub(crate) timer: CallTimer,
     /// Whether the call only repeats one that has counted already.
@@ -211,7 +211,7 @@ impl MemoryLimiter {
         self.bytes_max
     }
 
-    /// Returns whether the instance may have so many bytes more.
+    /// Returns whether the instance may grow by `bytes`.
     fn grow(&mut self, bytes: usize) -> bool {
         self.last_growth = 0;
         if self.bytes.saturating_add(bytes) > self.bytes_max {

@@ -25,7 +25,7 @@ pub(crate) struct Telemetry {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallEnd {
-    /// With a result, or with an error that the module did not cause.
+    /// The call ended with a result, or with an error that the module did not cause.
     Returned,
     Trapped,
     TimedOut,

@@ -5,7 +5,7 @@
 //! - A queue gets further threads only while half of the pool is free.
 //! - A queue whose last job missed a deadline gets one thread, and all such queues together get a quarter of the pool.
 //!
-//! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share
+//! A pool has more threads than the machine has cores. Not here: the time slices, in which the jobs with a thread share
 //! the cores (`levada_threads::Scheduler`), and the deadlines, which stop a call (`deadline`).
 
 use std::cell::{Cell, RefCell};
@@ -24,14 +24,14 @@ use parking_lot::{Condvar, Mutex};
 
 /// Far more than WebAssembly code may use of it.
 const STACK_BYTES: usize = 4 << 20;
-/// Most late queues that a pool remembers.
+/// The maximum number of late queues that a pool remembers.
 const LATE_QUEUES_MAX: usize = 4_096;
 
 /// All kinds of work; the index of each is its number.
 const KINDS: [ModuleWork; 3] = [ModuleWork::Produce, ModuleWork::Process, ModuleWork::Read];
 
 thread_local! {
-    /// For whom the job of this thread runs. None on a thread that does not belong to a host.
+    /// The principal of this thread's job, or `None` on a thread that does not belong to a host.
     static PRINCIPAL: RefCell<Option<Principal>> = const { RefCell::new(None) };
     /// Whether the job of this thread has missed a deadline.
     static IS_LATE: Cell<bool> = const { Cell::new(false) };
@@ -51,7 +51,7 @@ pub(crate) struct QueueKey {
 /// The threads for one kind of work.
 struct Pool {
     threads_max: usize,
-    /// Most threads that one queue may use at the same time.
+    /// The maximum number of threads that one queue may use at the same time.
     queue_threads_max: usize,
     state: Mutex<PoolState>,
     /// Notified when a job is chosen.
@@ -60,7 +60,7 @@ struct Pool {
 
 #[derive(Default)]
 struct PoolState {
-    /// Those with waiting or running jobs. The one whose last turn is longest ago comes first.
+    /// The queues with waiting or running jobs, least recently served first.
     queues: VecDeque<Queue>,
     /// The queues whose last job missed a deadline, also those without jobs.
     late: HashSet<QueueKey>,
@@ -84,7 +84,7 @@ pub(crate) fn is_host_thread() -> bool {
     PRINCIPAL.with_borrow(Option::is_some)
 }
 
-/// For whom the job of the calling thread runs.
+/// Returns the principal for whom the job of the calling thread runs.
 pub(crate) fn job_principal() -> Principal {
     PRINCIPAL.with_borrow(Clone::clone).expect("modules run only in the jobs of a host")
 }
@@ -188,7 +188,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Chooses all jobs that may run now, and gives each a thread. The calling thread takes so many itself.
+    /// Chooses all jobs that may run now, and gives each a thread. The calling thread takes `own_jobs` itself.
     fn choose_jobs(self: &Arc<Self>, state: &mut PoolState, own_jobs: usize) {
         while let Some(mut queue) = self.next_queue(state).and_then(|index| state.queues.remove(index)) {
             let job = queue.jobs.pop_front().expect("a queue without jobs is not next");

@@ -14,7 +14,7 @@ use levada_model::limits::{MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX
 use crate::engine::Meter;
 use crate::instance::{CallLimits, TOO_LONG};
 
-/// Code that counts its instructions gets so much of the time, because it is slower.
+/// The percentage of the time limit that code gets if it counts its instructions, because it is slower.
 const COUNTING_PERCENT: u32 = 150;
 const RAISE: &str = "raise the limit with `levada module alter`";
 
@@ -22,11 +22,11 @@ const RAISE: &str = "raise the limit with `levada module alter`";
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call {
     pub(crate) moment: Moment,
-    /// For the statistics.
+    /// The number of records, for the statistics.
     pub(crate) records: u64,
-    /// It is allowed the time of so many records.
+    /// The call's time allowance, as a number of records.
     pub(crate) units: usize,
-    /// It is never stopped before the time of so many records.
+    /// The minimum time before the call is stopped, as a number of records.
     pub(crate) units_min: u32,
     pub(crate) input_bytes: usize,
     /// Whether the caller repeats it with fewer records after a failure.
@@ -85,7 +85,7 @@ impl TimeRules {
         CallLimits::start(self.in_engine(self.start()))
     }
 
-    /// In a dry run, a call that can be divided gets few instructions, so that quick records do not hide a slow one.
+    /// Returns a call's limits. A divisible dry-run call gets few instructions, so quick records don't hide a slow one.
     pub(crate) fn of_call(self, call: &Call) -> CallLimits {
         let stop = self.stop(call);
         // An assignor has the time of several records. With more for all its time, an endless loop would take over two
@@ -114,7 +114,7 @@ impl TimeRules {
 
     /// `grown_bytes` is the memory that the call has added.
     pub(crate) fn stop_reason(self, grown_bytes: usize) -> String {
-        /// A call that is stopped after so much growth was probably on its way to the limit of its memory.
+        /// The memory growth after which a stopped call was probably on its way to its memory limit.
         const MUCH_MIB: usize = 16;
         let ModuleTimeLimits { record_ms, start_ms } = self.limits;
         let grown_mib = grown_bytes >> 20;

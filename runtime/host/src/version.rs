@@ -47,7 +47,7 @@ pub(crate) struct Version {
     start_ms: AtomicU64,
     /// How many records of the last call fit a time slice, up to those of a first call.
     first_records: AtomicUsize,
-    /// Of a dry run that has ended: the error of all further calls.
+    /// The error of all further calls, set when a dry run has ended.
     ended: OnceLock<ModuleCallError>,
     digits_warning: Once,
 }

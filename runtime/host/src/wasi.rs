@@ -15,11 +15,11 @@ use wasmtime::component::{Resource, ResourceAny, Val};
 use crate::imports::charge;
 use crate::state::{OutputStream, State};
 
-/// Most random bytes that one call of a function returns.
+/// The maximum number of random bytes that one call of a function returns.
 const RANDOM_BYTES_MAX: u64 = 64 << 10;
-/// Most values in a result that is created from its type. The largest of WASI have a dozen.
+/// The maximum number of values in a result that is created from its type. The largest of WASI have a dozen.
 const EMPTY_VALUES_MAX: usize = 1_000;
-/// Most bytes that a module may write to an output stream in one call.
+/// The maximum number of bytes that a module may write to an output stream in one call.
 const WRITE_BYTES_MAX: u64 = 64 << 10;
 /// The numbers of the two resources that do something.
 const STANDARD_OUTPUT: u32 = 1;
@@ -31,7 +31,7 @@ pub(crate) struct WasiResource;
 /// A function of WASI, by its name.
 #[derive(Clone, Debug)]
 pub(crate) struct WasiFunction {
-    /// Its interface without the version.
+    /// The function's interface, without the version.
     interface: Arc<str>,
     name: Arc<str>,
 }

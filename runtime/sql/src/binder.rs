@@ -15,7 +15,7 @@ use crate::operators::{bind_operator, is_short_quotient};
 use crate::syntax::{Expr, ExprKind, Name};
 use crate::types::Type;
 
-/// So many bytes of a type count as one more visit.
+/// The number of bytes of a type that count as one more visit.
 const TYPE_BYTES_PER_VISIT: usize = 16;
 
 /// What the names in an expression mean.
@@ -56,7 +56,7 @@ pub(crate) fn bind_as(expr: &Expr, ty: &Type, scope: &mut dyn Scope) -> Result<B
 }
 
 impl Binder<'_> {
-    /// It recurses for each level of the expression. So it leaves all work to functions that return before the next
+    /// Binds an expression. It recurses for each level, so it leaves all work to functions that return before the next
     /// level. With `wants_interval`, a difference is the interval between two times.
     fn bind(&mut self, expr: &Expr, wants_interval: bool) -> Result<Operand, SqlError> {
         levada_model::cancellation_point();

@@ -111,12 +111,12 @@ impl Interval {
         product.map(|(months, ms)| Self { months, ms }).ok_or(Failure::OVERFLOW)
     }
 
-    /// Its length, if a month has 30 days.
+    /// Returns the length in milliseconds, counting a month as 30 days.
     pub(crate) fn total_ms(self) -> Result<i64, Failure> {
         self.months.checked_mul(30 * DAY_MS).and_then(|ms| ms.checked_add(self.ms)).ok_or(Failure::OVERFLOW)
     }
 
-    /// The time so much later. The months come first, and a day that the new month lacks becomes its last day.
+    /// Adds the interval to a time. The months come first, and a day that the new month lacks becomes its last day.
     pub(crate) fn after(self, mut ms: i64) -> Result<i64, Failure> {
         if self.months != 0 {
             let months = jiff::Span::new().try_months(self.months).map_err(|_| Failure::YEAR)?;

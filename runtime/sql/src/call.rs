@@ -63,7 +63,7 @@ impl Operand {
 }
 
 impl Call<'_> {
-    /// As it is written.
+    /// Returns the function's name as it is written in the query.
     pub(crate) fn name(&self) -> &str {
         &self.name.text
     }

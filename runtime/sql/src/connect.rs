@@ -68,7 +68,7 @@ fn part_type<'t>(ty: &'t Type, name: Option<&str>) -> Option<&'t Type> {
     }
 }
 
-/// None if all values of the schema are what they seem. SQL reads milliseconds without help.
+/// Finds the values of a schema that need decoding, or `None` if none do. SQL reads milliseconds without help.
 fn places_of(schema: &str) -> Option<ConnectPlaces> {
     levada_model::cancellation_point();
     let name = member(schema, "name").and_then(json::string).unwrap_or_default();

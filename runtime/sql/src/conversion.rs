@@ -13,16 +13,16 @@ use crate::value::{Failure, Value};
 
 #[derive(Clone, PartialEq)]
 pub(crate) enum Conversion {
-    /// From JSON to the narrowest number.
+    /// Converts JSON to the narrowest number.
     Number,
     /// The same beside a `BIGINT`, which can be milliseconds. So a time in text becomes a `TIMESTAMP`.
     NumberOrTime,
-    /// From JSON that must be a string. As texts, numbers would have a wrong order.
+    /// Reads JSON that must be a string. As strings, numbers would sort in the wrong order.
     Text,
-    /// From JSON to a text that is compared with a day such as `'2026-01-31'`. A time in another form gets the form of
-    /// that day.
+    /// Converts JSON to a string that is compared with a day such as `'2026-01-31'`. A time in another format is given
+    /// the format of that day.
     Day,
-    /// To the text by which a join compares JSON. `7`, `7.0` and `"7"` have the same one, and `"007"` has another.
+    /// Converts JSON to the string that a join compares. `7`, `7.0` and `"7"` give the same one, but `"007"` does not.
     Key,
     Implicit(Type),
     Cast(Type),
@@ -75,7 +75,7 @@ impl Conversion {
     }
 }
 
-/// See [`Conversion::Key`].
+/// Returns the string that [`Conversion::Key`] gives for a JSON value.
 pub(crate) fn key_text(json: Value<'_>) -> String {
     let mut text = Vec::new();
     write_text_key(&[json], &mut text);

@@ -5,7 +5,7 @@ use levada_model::Unmarked;
 /// A part of the parsed text, in bytes. The default is no place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Span {
-    /// Its first byte.
+    /// The offset of the first byte.
     pub start: u32,
     /// The byte after it.
     pub end: u32,
@@ -14,11 +14,11 @@ pub struct Span {
 /// A place in a text, as editors count it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: u32,
-    /// From 1, in characters. A byte order mark is none.
+    /// The column in characters, starting at 1. A byte order mark does not count.
     pub column: u32,
-    /// In characters; 0 at the end of the text.
+    /// The length in characters, which is 0 at the end of the text.
     pub length: u32,
 }
 
@@ -27,11 +27,11 @@ pub struct Position {
 pub enum SqlErrorKind {
     /// The text is not SQL.
     Syntax,
-    /// It is SQL, but its names, types or clauses do not fit.
+    /// The statement parses, but its names, types or clauses do not fit.
     Invalid,
     /// The name that it declares exists.
     NameConflict,
-    /// It is beyond one of the limits.
+    /// The statement exceeds one of the limits.
     TooLarge,
 }
 
@@ -46,13 +46,13 @@ pub struct SqlError {
 }
 
 impl Span {
-    /// From the start of this span to the end of the other.
+    /// Returns the span from the start of this span to the end of `last`.
     #[must_use]
     pub fn to(self, last: Self) -> Self {
         Self { start: self.start, end: last.end }
     }
 
-    /// Its line and column in the text that was parsed. None if it has no place there.
+    /// Returns the span's line and column in the parsed text, or `None` if it has no position there.
     pub fn position(self, text: &str) -> Option<Position> {
         if self == Self::default() {
             return None;
@@ -93,7 +93,7 @@ impl SqlError {
         Self::new(SqlErrorKind::TooLarge, span, &detail.into())
     }
 
-    /// Its line and column in the text that was parsed.
+    /// Returns the error's line and column in the parsed text.
     pub fn position(&self, text: &str) -> Option<Position> {
         self.span.position(text)
     }

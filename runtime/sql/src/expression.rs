@@ -144,12 +144,12 @@ impl Bound {
         &self.label
     }
 
-    /// Its value, if it has only literals and operators, and does not fail.
+    /// Returns the expression's value, if it has only literals and operators and does not fail.
     pub(crate) fn constant(&self) -> Option<&Value<'static>> {
         if let Node::Constant(value) = &self.node { Some(value) } else { None }
     }
 
-    /// Its position in the row, if it is only a column.
+    /// Returns the position in the row, if the expression is just a column.
     pub(crate) fn slot(&self) -> Option<usize> {
         if let Node::Slot(slot) = self.node { Some(slot) } else { None }
     }
@@ -211,7 +211,7 @@ impl Bound {
         matches!(self.evaluate(row, faults), Value::Boolean(true))
     }
 
-    /// Its value, if it is only a column, and the work for the record is within its limit.
+    /// Returns the value if the expression is just a column and the work for the record is within its limit.
     #[inline]
     fn read_column<'r, 'a>(&self, row: &'r [Value<'a>], faults: &mut Faults) -> Option<&'r Value<'a>> {
         let value = &row[self.slot()?];
@@ -313,7 +313,7 @@ impl<'a, 'r> Context<'a, 'r> {
         Some(self.value(bound)).filter(|value| !value.is_null()).ok_or(Failure::Null)
     }
 
-    /// As [`value`](Self::value), but a column or a constant is not copied.
+    /// Evaluates like [`value`](Self::value), but does not copy a column or a constant.
     #[inline]
     fn operand(&mut self, bound: &'a Bound) -> Cow<'r, Value<'a>> {
         let row = self.row;
@@ -420,7 +420,7 @@ impl<'a> Arguments<'a, '_> {
         self.context.faults.spend(0).map(|()| value)
     }
 
-    /// Adds to the work for the record, as so many operations in a lambda do.
+    /// Charges the record for the work of this many operations in a lambda.
     pub(crate) fn spend(&mut self, operations: usize) -> Result<(), Failure> {
         self.context.faults.spend(operations.saturating_mul(OPERATION_BYTES))
     }

@@ -11,13 +11,13 @@ use crate::mixed_kinds::{SeenKinds, ValueUse};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// Most characters that a message quotes of a value or an expression.
+/// The maximum number of characters that a message quotes of a value or an expression.
 const QUOTED_CHARS_MAX: usize = 80;
-/// Most causes with a count of their own. Further ones share a count.
+/// The maximum number of causes with a count of their own. Further ones share a count.
 const CAUSES_MAX: usize = 64;
-/// After so much work for one record, other queries may run, and this one may be interrupted.
+/// The amount of work for one record after which other queries may run, and this one may be interrupted.
 const WORK_STEP_BYTES: usize = 64 << 10;
-/// So many bytes that are only read count as one byte of work.
+/// The number of bytes that count as one byte of work if they are only read.
 pub(crate) const READ_BYTES_PER_BYTE: usize = 8;
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
@@ -30,7 +30,7 @@ pub struct Faults {
     entries: Vec<Entry>,
     pub(crate) stated_times: StatedTimes,
     pub(crate) watched_digits: WatchedDigits,
-    /// By the numbers that [`note_kind`](Self::note_kind) gets.
+    /// The kinds seen so far, keyed by the numbers that [`note_kind`](Self::note_kind) gets.
     kinds: Vec<(usize, SeenKinds)>,
 }
 
@@ -53,7 +53,7 @@ pub struct Fault {
 #[derive(Debug, Default)]
 pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
 
-/// Which columns cause advice if their values have more digits than their types.
+/// The columns that cause advice if their values have more digits than their types.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WatchedDigits {
     /// The columns of [`Type::ANY_DIGITS`].
@@ -74,7 +74,7 @@ struct Excerpt {
 }
 
 impl Faults {
-    /// For a batch at this time, which `NOW()` returns.
+    /// Creates the counts for a batch. `NOW()` returns `now` in that batch.
     pub fn new(now: Timestamp) -> Self {
         Self {
             now,

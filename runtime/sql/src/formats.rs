@@ -27,7 +27,7 @@ pub(crate) const UNDECODED: &str = "it seems to name a schema that its topic doe
 
 /// Where the columns of a stream or a table are in its records.
 pub(crate) struct Layout {
-    /// Empty if none are declared.
+    /// The declared columns, if any.
     pub(crate) columns: Vec<ColumnDefinition>,
     pub(crate) key: KeyLayout,
     pub(crate) value: ValueLayout,
@@ -43,7 +43,7 @@ pub(crate) enum ValueLayout {
     /// The JSON of one column.
     Unwrapped,
     Delimited(u8),
-    /// One column.
+    /// A single column in the format `KAFKA`.
     Kafka,
 }
 
@@ -95,7 +95,7 @@ impl Layout {
 }
 
 impl ValueLayout {
-    /// For these columns, without those of the key; none if any fields can occur.
+    /// Chooses the layout for the value's columns. `columns` excludes the key, and is `None` if any field can occur.
     pub(crate) fn new(format: RowFormat, columns: Option<&[(String, Type)]>) -> Result<Self, SqlError> {
         match (format.value, columns) {
             (ValueFormatWord::Delimited | ValueFormatWord::Kafka, None) => Err(invalid(NEEDS_COLUMNS)),

@@ -7,7 +7,7 @@ use levada_model::cancellation_point;
 use crate::faults::Faults;
 use crate::value::Failure;
 
-/// So many comparisons of characters count as one byte of the work for a record.
+/// The number of character comparisons that count as one byte of the work for a record.
 const COMPARISONS_PER_BYTE: usize = 4;
 
 /// A pattern, divided at each `%`.

@@ -23,7 +23,7 @@ use crate::rows::{Rank, RowJoin};
 use crate::syntax::Expr;
 use crate::types::Type;
 
-/// A step ends with so many results, or with so many of their bytes.
+/// The number of results, and their size, at which a step ends.
 const STEP_ROWS_MAX: usize = 4_096;
 const STEP_BYTES_MAX: usize = 1 << 20;
 /// The joined rows of a step share buffers of this size.
@@ -49,7 +49,7 @@ pub(crate) enum Operation {
 /// A row between two stages.
 #[derive(Clone, Debug)]
 pub struct OnceRow {
-    /// Its event time.
+    /// The row's event time.
     pub time: Timestamp,
     /// The key of its record.
     pub key: Option<Bytes>,
@@ -201,13 +201,13 @@ impl OnceRun {
         Ok(OnceStep::Gave(rows))
     }
 
-    /// For a sort with a limit: no further row with a greater rank would change its result. None until it has sorted
-    /// all its rows. The step that sorts them gives none.
+    /// Returns, for a sort with a limit, the rank above which no further row would change the result. It is `None`
+    /// until all rows are sorted. The step that sorts them gives none.
     pub fn last_rank(&self) -> Option<Rank> {
         self.operator.last_rank()
     }
 
-    /// About the memory of the rows that it keeps.
+    /// Estimates the memory of the rows that the operator keeps.
     pub fn memory_bytes(&self) -> usize {
         self.operator.memory_bytes()
     }
@@ -297,7 +297,7 @@ impl Operator for OneRow {
     }
 }
 
-/// Without stored states, an aggregate fails only beyond a limit.
+/// Converts the error of an aggregate. Without stored states, an aggregate fails only when it exceeds a limit.
 fn beyond_limit(error: &ModuleCallError) -> SqlError {
     SqlError::too_large(Span::default(), error.to_string())
 }

@@ -38,7 +38,7 @@ pub struct OverPlan {
     /// Reads the columns that the calls use.
     decoder: RowDecoder,
     partition: Vec<Bound>,
-    /// Their names. Each is a column.
+    /// The names of the columns that form the partition key.
     partition_names: Vec<String>,
     order: Vec<(Bound, SortOrder)>,
     added: Vec<OverColumn>,
@@ -46,7 +46,7 @@ pub struct OverPlan {
     top: Option<Top>,
 }
 
-/// Which rows of a partition a rank keeps.
+/// The rule for which rows of a partition a rank keeps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Top {
     pub(crate) ranking: Ranking,
@@ -286,7 +286,7 @@ impl Top {
 }
 
 impl OverRows {
-    /// For one task or query, because it gathers the expressions that fail.
+    /// Creates an instance for one task or query. It is not shared, because it gathers the expressions that fail.
     pub fn new(plan: Arc<OverPlan>) -> Self {
         Self { plan, faults: Mutex::default() }
     }

@@ -9,7 +9,7 @@ use crate::syntax::{Expr, ExprKind, Name, Operator, Query, Statement, StatementK
 use crate::time_pattern::{PostgresPattern, TimePattern};
 use crate::types::Type;
 
-/// Most slips that are reported for one statement.
+/// The maximum number of slips that are reported for one statement.
 pub(crate) const SLIPS_MAX: usize = 8;
 const NO_COLUMN: &str = "because it is a value and no column: name the column, or choose one with CASE ? WHEN 'a' THEN a WHEN 'b' THEN b END";
 

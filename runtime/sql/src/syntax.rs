@@ -64,7 +64,7 @@ use crate::types::Type;
 /// The place of a statement in a text with several statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatementText {
-    /// As [`Statement::span`].
+    /// The statement's position, as in [`Statement::span`].
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
@@ -78,7 +78,7 @@ impl PartParser<'_> {
         Parser::whole(text, Parser::expression, self.0)
     }
 
-    /// With commas between them. An empty text has none.
+    /// Parses comma-separated expressions. An empty string has none.
     pub(crate) fn expressions(self, text: &str) -> Result<Vec<Expr>, SqlError> {
         Parser::whole_list(text, Parser::expression, self.0)
     }
@@ -186,7 +186,7 @@ pub(crate) struct ParameterPlace {
     pub(crate) follows_minus: bool,
 }
 
-/// In the order of the text.
+/// Returns the position of each `?`, in the order of the text.
 pub(crate) fn parameter_places(text: &str) -> Vec<ParameterPlace> {
     let tokens = tokens(text);
     let places = tokens.iter().enumerate().filter(|(_, token)| token.is("?")).map(|(index, token)| {

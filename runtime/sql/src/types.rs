@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::limits::SQL_COLUMNS_MAX;
 
-/// Most digits of a `DECIMAL`.
+/// The maximum precision of a `DECIMAL`.
 pub(crate) const DECIMAL_DIGITS_MAX: u8 = 28;
 /// The digits after the point of [`Type::ANY_DIGITS`].
 pub(crate) const ANY_DIGITS_SCALE: u8 = 10;
@@ -52,8 +52,8 @@ impl Type {
     /// A mirror's type for a `numeric` whose digits are unlimited, or too many. Its records have all their digits.
     pub(crate) const ANY_DIGITS: Self = Self::Decimal { precision: DECIMAL_DIGITS_MAX, scale: ANY_DIGITS_SCALE };
 
-    /// The `DECIMAL` with so many digits before and after the point. Beyond the limit, it has fewer before the point:
-    /// an overflow is counted, and a lost digit would not be.
+    /// Returns the `DECIMAL` with these digits before and after the point. Beyond the limit, it has fewer before the
+    /// point: an overflow is counted, and a lost digit would not be.
     pub fn decimal(whole_digits: u8, scale: u8) -> Self {
         let scale = scale.min(DECIMAL_DIGITS_MAX);
         Self::Decimal { precision: whole_digits.saturating_add(scale).clamp(1, DECIMAL_DIGITS_MAX), scale }

@@ -11,7 +11,7 @@ use crate::value::Value;
 
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 const PLACEHOLDER_JSON: &str = r#""__debezium_unavailable_value""#;
-/// For a column of bytes.
+/// The placeholder in a column of bytes.
 const PLACEHOLDER_BASE64_JSON: &str = r#""X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==""#;
 
 /// Counts the record if a column or a field that an expression reads is the placeholder.

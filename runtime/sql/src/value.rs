@@ -162,7 +162,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// About its size. A scalar counts as 8 bytes, also an empty text in a list.
+    /// Estimates the value's size. A scalar counts as 8 bytes, and so does an empty string in a list.
     #[inline]
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -279,7 +279,7 @@ impl<'a> Value<'a> {
         self.write(true, out);
     }
 
-    /// Its JSON form.
+    /// Returns the value as JSON.
     pub fn to_json(&self) -> String {
         let mut out = Vec::new();
         self.write_json(&mut out);
@@ -368,7 +368,7 @@ pub(crate) fn double_to_decimal(number: f64) -> Option<Decimal> {
     }
 }
 
-/// It is not inlined, so that [`Value::size_bytes`] has no recursion and can be.
+/// Sums the sizes of the elements. It is not inlined, so that [`Value::size_bytes`] has no recursion and can be.
 #[inline(never)]
 fn elements_bytes(values: &[Value<'_>]) -> usize {
     values.iter().map(|value| value.size_bytes().max(8)).sum()

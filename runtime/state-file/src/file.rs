@@ -34,7 +34,7 @@ pub struct PagedFile {
     is_temporary: bool,
     cache_bytes: usize,
     pages: Arc<Pages>,
-    /// Only for a file that has begun empty: to make it for another one, a start would have to read all keys.
+    /// The Bloom filter, only for a file that began empty: for any other, a start would have to read all keys.
     filter: Option<KeyFilter>,
     /// What the last write has left, or the first failure.
     table: Mutex<Result<Arc<ReadTable>, FileError>>,

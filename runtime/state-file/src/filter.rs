@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_log::crc32c;
 
-/// Its size is fixed. With a byte for each key it passes 1 of 25 other keys, and when it is full it passes all.
+/// A filter of fixed size. With a byte per key, 1 in 25 absent keys passes; when it is full, all do.
 pub(crate) struct KeyFilter(Box<[AtomicU64]>);
 
 impl KeyFilter {

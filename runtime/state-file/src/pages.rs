@@ -21,7 +21,7 @@ const SECTION_PAGES: usize = PAGE_BYTES / CHECKSUM_BYTES;
 const COPIES: usize = 2;
 /// The checksum of a page that was never written.
 const UNWRITTEN: [u8; CHECKSUM_BYTES] = [0; CHECKSUM_BYTES];
-/// A large write syncs after so many pages (64 MiB), because one long sync would look like a disk that hangs.
+/// The number of pages (64 MiB) between the fsyncs of a large write. One long fsync would look like a hung disk.
 const UNSYNCED_PAGES_MAX: usize = 16 << 10;
 
 const MAGIC: &[u8; 8] = b"LVSTATE1";
@@ -35,7 +35,7 @@ pub(crate) struct Pages {
     syncs: AtomicBool,
     is_closed: AtomicBool,
     page_writes: AtomicUsize,
-    /// These two can be read while a sync has the lock.
+    /// The section count. Like `written_pages`, it can be read while an fsync holds the lock.
     sections: AtomicUsize,
     written_pages: AtomicUsize,
 }
@@ -92,7 +92,7 @@ impl Pages {
         Err(io::Error::new(ErrorKind::InvalidData, "its header or its checksums are damaged"))
     }
 
-    /// Until this call, syncs do nothing. So opening a file writes nothing, and works on a full disk.
+    /// Enables fsyncs, which do nothing until then. So opening a file writes nothing, and works on a full disk.
     pub(crate) fn start_syncs(&self) {
         self.syncs.store(true, Ordering::Relaxed);
     }
@@ -102,7 +102,7 @@ impl Pages {
         self.is_closed.store(true, Ordering::Relaxed);
     }
 
-    /// Without the pages that were never written, which are holes in the file.
+    /// Returns the size on disk, without the pages that were never written, which are holes in the file.
     pub(crate) fn disk_bytes(&self) -> u64 {
         position_of(self.written_pages.load(Ordering::Relaxed) + COPIES * (1 + self.sections.load(Ordering::Relaxed)))
     }
@@ -297,7 +297,7 @@ fn position_of(page: usize) -> u64 {
     page as u64 * PAGE_BYTES as u64
 }
 
-/// Never [`UNWRITTEN`].
+/// Returns the checksum of a page, which is never [`UNWRITTEN`].
 fn checksum_of(page: &[u8]) -> [u8; CHECKSUM_BYTES] {
     crc32c(page).max(1).to_le_bytes()
 }

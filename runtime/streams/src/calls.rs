@@ -39,7 +39,7 @@ pub(crate) fn with_key(key: &str, error: &ModuleCallError) -> ModuleCallError {
 
 /// The results of several calls.
 pub(crate) struct Answers<T> {
-    /// In order. A group that failed has the default value.
+    /// The answer for each group, in order. A group that failed has the default value.
     pub(crate) items: Vec<T>,
     /// The indexes of the groups that failed, in order.
     pub(crate) failures: Vec<(usize, ModuleCallError)>,
@@ -187,7 +187,7 @@ impl BatchSize {
         cpu
     }
 
-    /// Makes the next batch fit a time slice, if so many items have taken `time`.
+    /// Makes the next batch fit a time slice, given that `count` items have taken `time`.
     pub(crate) fn fit(&mut self, count: usize, time: Duration) {
         let slice_us = u128::from(MODULE_SLICE_MS) * 1_000;
         if let Some(fitting) = (slice_us * count.max(1) as u128).checked_div(time.as_micros()) {

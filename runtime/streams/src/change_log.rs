@@ -39,7 +39,7 @@ pub struct Changes {
     pub blocks: Vec<Bytes>,
     /// The task must note the end of the log before it appends these blocks.
     pub begins_sweep: bool,
-    /// After the commit has succeeded, the task can delete the log before the noted end.
+    /// Whether the task can delete the log before the noted end, once the commit has succeeded.
     pub ends_sweep: bool,
     pub(crate) log_after: ChangeLog,
 }

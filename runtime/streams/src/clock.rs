@@ -34,7 +34,7 @@ pub use stage::StageClock;
 /// The held stream time of a regroup task. The default clock holds no record.
 pub struct TaskClock<Time> {
     hold: Hold<Time>,
-    /// From when a source is mixed. It stays, because the records of a deleted writer stay too.
+    /// The state of mixed sources, set once a source is mixed. It stays, because a deleted writer's records stay too.
     mixed: Option<MixedSources<Time>>,
 }
 

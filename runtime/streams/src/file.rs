@@ -48,7 +48,7 @@ pub enum FileError {
     Failed(String),
 }
 
-/// As with a busy host, no record is the cause.
+/// A file error is reported like a busy host, because no record is the cause.
 impl From<FileError> for ModuleCallError {
     fn from(error: FileError) -> Self {
         Self::Busy(ModuleBusy { reason: error.to_string() })

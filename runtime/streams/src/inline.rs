@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use smol_str::SmolStr;
 
-/// As many as fit beside the tag and the length, in the size of the shared form.
+/// The number of bytes that fit beside the tag and the length, within the size of the shared form.
 const INLINE_BYTES_MAX: usize = 22;
 
 /// The key of a group. A clone does not allocate.

@@ -59,10 +59,10 @@ enum Side {
 /// A row that looks for its partners.
 #[derive(Clone, Copy)]
 struct Probe<'a> {
-    /// None if it is deleted.
+    /// The row, or `None` if it is deleted.
     row: Option<&'a [u8]>,
     time: i64,
-    /// Its index in the batch; none in a backlog.
+    /// The record's index in the batch, or `None` in a backlog.
     record: Option<usize>,
 }
 
@@ -160,7 +160,7 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// None for a table.
+    /// Returns the shape of the join, or `None` for a table.
     fn shape(&self) -> Option<JoinShape> {
         if let OperatorOptions::Join(JoinOptions { shape, .. }) = self.options { Some(shape) } else { None }
     }
@@ -171,7 +171,7 @@ impl<'a> Joiner<'a> {
     }
 }
 
-/// The backlog.
+/// Methods that work off the backlog.
 impl Joiner<'_> {
     fn continue_backlog(&mut self) {
         if let Some(fan_out) = self.progress.fan_out.take() {
@@ -302,7 +302,7 @@ impl<'a> Probe<'a> {
         Part { is_window: false, origin, accumulator: self.row.map(Into::into), ..Part::empty(bounds) }
     }
 
-    /// Its pair with a row of the other side, at the later of their times.
+    /// Pairs the probe with a row of the other side, at the later of their times.
     fn pair(self, key: &'a str, side: Side, partner: Option<&'a Part>) -> Pair<'a> {
         let time = Timestamp(self.time.max(partner.map_or(0, |part| part.origin.newest)));
         let other = partner.and_then(|part| part.accumulator.as_deref());

@@ -153,7 +153,7 @@ impl KeyedRun<'_> {
         }
     }
 
-    /// If one of the parts ends before its timer, it only moves such parts.
+    /// Adds the due timers to a wave. If one of the parts ends before its timer, it only moves such parts.
     fn add_timers(&mut self, wave: &mut Wave<'_>, due: &[(Bounds, Slot)]) {
         let mut has_moved = false;
         for (bounds, slot) in due {

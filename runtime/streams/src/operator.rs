@@ -242,7 +242,7 @@ impl Operator {
         self.progress.has_backlog()
     }
 
-    /// None before the first record.
+    /// Returns the stream time, or `None` before the first record.
     pub fn stream_time(&self) -> Option<Timestamp> {
         self.progress.stream_time.map(Timestamp)
     }

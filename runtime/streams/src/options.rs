@@ -51,7 +51,7 @@ pub enum OperatorOptions {
 pub struct JoinOptions {
     /// What its sides are.
     pub shape: JoinShape,
-    /// Which rows without a partner it gives.
+    /// The kind of join, which decides which rows without a partner it gives.
     pub kind: JoinKind,
 }
 
@@ -61,7 +61,7 @@ pub enum JoinShape {
     /// A record of the left stream gets the row of the right table that was valid at its time. The kind is inner or
     /// left.
     StreamTable {
-        /// For how much stream time a replaced row stays.
+        /// The stream time for which a replaced row is kept.
         history_ms: i64,
     },
     /// A left record at the time `t` matches the right records in `[t − before, t + after]`.
@@ -70,7 +70,7 @@ pub enum JoinShape {
         before_ms: i64,
         /// How much later it may be.
         after_ms: i64,
-        /// For how much stream time a record stays after the time of its last possible partner.
+        /// The stream time for which a record is kept after the time of its last possible partner.
         grace_ms: i64,
     },
     /// Two tables, on both keys.
@@ -85,11 +85,11 @@ pub enum JoinShape {
 /// The sides whose rows give a pair also without a partner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
-    /// None.
+    /// Neither side.
     Inner,
     Left,
     Right,
-    /// Both.
+    /// Both sides.
     Full,
 }
 

@@ -11,9 +11,9 @@ pub struct Pair<'a> {
     pub key: &'a str,
     /// The later time of the two rows. In a join with a stream and a table, it is that of the stream's.
     pub time: Timestamp,
-    /// Of a table: the old row, if the table gives them.
+    /// The left row of a join, or the old row of a table that gives old rows.
     pub left: Option<&'a [u8]>,
-    /// Of a table: the new row; none is a deletion.
+    /// The right row of a join, or the new row of a table, where `None` is a deletion.
     pub right: Option<&'a [u8]>,
     /// The index in the batch of the record that caused it; none if it comes from a backlog.
     pub record: Option<usize>,

@@ -29,12 +29,12 @@ pub(crate) struct Plan {
     nodes: Vec<Node>,
     /// The short accumulators that were loaded, one after the other. They share this buffer in the calls.
     short_values: Vec<u8>,
-    /// Their nodes, in the same order.
+    /// The nodes of the short accumulators, in the same order.
     short_nodes: Vec<Handle>,
     levels: Vec<Level>,
-    /// They start from stored accumulators, and only rows use them.
+    /// The range folds. They start from stored accumulators, and only rows use them.
     range_folds: RangeFolds,
-    /// They come after all levels, because only rows use them.
+    /// The merges of panes. They come after all levels, because only rows use them.
     pane_merges: Vec<Merge>,
     failed_merges: BTreeMap<Handle, ModuleCallError>,
     rows: Vec<Row>,
@@ -60,7 +60,7 @@ struct Node {
     size: usize,
     /// The first level that can use the value.
     ready_at: u32,
-    /// If it is the result of a fold or a subtraction: the index of its record.
+    /// The index of the record, if the node is the result of a fold or a subtraction.
     record: u32,
     /// The result of the next fold of its chain.
     next: Option<Handle>,
@@ -121,7 +121,7 @@ impl Plan {
         }
     }
 
-    /// Whether it has so many rows or accumulators, or enough bytes.
+    /// Whether the plan has `rows_max` rows or accumulators, or enough bytes.
     pub(crate) fn is_full(&self, rows_max: usize) -> bool {
         self.nodes.len().max(self.rows.len()) >= rows_max || self.bytes >= WINDOW_PLAN_BYTES_MAX
     }

@@ -33,14 +33,14 @@ pub(crate) struct Planner<'a> {
     /// The groups whose window with the end `emitted_before` has not given its final row. It is computed again when it
     /// is missing.
     pub(crate) closing: &'a mut Option<Box<KeyQueue>>,
-    /// Only if the parts may have entries.
+    /// The aggregator for entries, set only if the parts may have entries.
     pub(crate) entry_aggregator: Option<&'a dyn EntryAggregator>,
     pub(crate) plan: Plan,
     /// The rows or accumulators at which the plan ends.
     pub(crate) rows_max: usize,
-    /// Only for final rows of sliding windows, with an aggregator that can fold ranges.
+    /// The deferred folds, set only for final rows of sliding windows with an aggregator that can fold ranges.
     pub(crate) deferred: Option<DeferredFolds>,
-    /// Only in an SQL aggregate that gives changes, or subtracts.
+    /// The changes to the sink, tracked only in an SQL aggregate that gives changes or subtracts.
     pub(crate) sink: Option<SinkChanges>,
     /// The records that the plan leaves out, by their indexes.
     pub(crate) exceptions: &'a BTreeMap<usize, ModuleCallError>,
@@ -207,7 +207,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Like the following functions, it returns the windows for which the record is late.
+    /// Adds a record to hopping windows. Like the following functions, it returns the windows for which it is late.
     fn add_to_hops(&mut self, input: Input, hops: Hops) -> Vec<GroupWindow> {
         let mut late = Vec::new();
         for window in hops.windows(input.time + 1, input.time) {

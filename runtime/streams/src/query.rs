@@ -20,31 +20,31 @@ use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions,
 
 /// The groups and windows of one step of a search: a few milliseconds.
 const STEP_ITEMS_MAX: usize = 20_000;
-/// If more windows fail in one plan, the search fails. To find each one takes several calls.
+/// The number of windows that may fail in one plan before the search fails. Finding each one takes several calls.
 const FAILED_WINDOWS_MAX: usize = 16;
 
 /// The windows that a search returns. They meet all conditions. Keys are ordered by their bytes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StateQuery {
-    /// Only this key.
+    /// Selects only this key.
     pub key: Option<String>,
-    /// Only keys that begin with this text.
+    /// Selects only keys that begin with this prefix.
     pub prefix: Option<String>,
     /// The smallest key.
     pub key_from: Option<String>,
-    /// Only keys before this one.
+    /// Selects only keys before this one.
     pub key_to: Option<String>,
     /// The earliest start of a window.
     pub from: Option<Timestamp>,
     /// The latest start of a window.
     pub to: Option<Timestamp>,
-    /// Only open, or only closed windows.
+    /// Selects only open windows if true, and only closed ones if false.
     pub open: Option<bool>,
     /// The last entry of the previous page.
     pub after: Option<(String, Option<GroupWindow>)>,
     /// Orders by value instead of key and window. Values that are not numbers come last.
     pub largest_first: bool,
-    /// Most entries.
+    /// The maximum number of entries.
     pub limit: usize,
     /// The entries end with the first one whose value makes all values larger than this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,7 +56,7 @@ pub struct StateQuery {
 pub struct StateEntry {
     /// The group key.
     pub key: Arc<str>,
-    /// None for a running aggregate.
+    /// The window, or `None` for a running aggregate.
     pub window: Option<GroupWindow>,
     /// The latest time of its records. For a stateful module, it is the timer, or else the time from which `ttl_ms`
     /// counts.
@@ -68,9 +68,9 @@ pub struct StateEntry {
     pub error: Option<String>,
     /// Whether it accepts records.
     pub open: bool,
-    /// Those of its first and its last record; none if the task has changed to another topic since the first one.
+    /// The offsets of the first and the last record, or `None` if the task has switched topics since the first one.
     pub offsets: Option<RangeInclusive<Offset>>,
-    /// Only for a stateful module, whose value is the key's state.
+    /// The key's timer, set only for a stateful module, whose value is the key's state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<Timestamp>,
 }
@@ -93,7 +93,7 @@ struct Found {
     groups: Vec<(GroupKey, Vec<Part>)>,
     /// The windows that can be in the result, each with the index of its group.
     windows: Vec<(usize, Bounds)>,
-    /// In place of windows, for a stateful module.
+    /// The keys of a stateful module, which has no windows.
     keys: Vec<StateEntry>,
     /// The size of the accumulators that were read from the file, or copied.
     read_bytes: usize,

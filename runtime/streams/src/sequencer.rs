@@ -37,7 +37,7 @@ pub(crate) struct Run {
     pub(crate) outcome: Outcome,
     pub(crate) steps: usize,
     pub(crate) has_taken_record: bool,
-    /// Of the results, and of the rows that were stored.
+    /// The size of the results and of the rows that were stored.
     bytes: usize,
     /// The groups of the rows that close before these bounds are in memory.
     loaded_before: Option<Bounds>,

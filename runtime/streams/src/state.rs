@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::store::{Bounds, Slot, Store};
 use crate::types::{Emit, KeyedRecord, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
 
-/// It is committed with the parts. Its times never decrease: otherwise a longer grace would open windows again.
+/// An operator's progress, committed with the parts. Its times never decrease, or a longer grace would reopen windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) stream_time: Option<i64>,
@@ -30,8 +30,8 @@ pub(crate) struct Progress {
     pub(crate) has_panes: bool,
     /// The aggregator's version of the accumulators.
     pub(crate) state_version: Option<u32>,
-    /// In a join, and for timers: the last sequence number of a part. In an aggregate: the number of the last set of
-    /// entries.
+    /// The last sequence number of a part, in a join and for timers. In an aggregate, it is the number of the last set
+    /// of entries.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) sequence: i64,
     /// In a join, and for timers: the parts with the end `emitted_before` and a lower sequence number are closed.
@@ -66,14 +66,14 @@ pub(crate) struct SessionMerge {
     /// The key of their group.
     pub(crate) group: String,
     pub(crate) sessions: Vec<Bounds>,
-    /// Those of the merged session.
+    /// The bounds of the merged session.
     pub(crate) bounds: Bounds,
     /// The key of the next entry.
     #[serde(with = "levada_model::base64_bytes")]
     pub(crate) next_key: Bytes,
 }
 
-/// Only a bounded operator has other phases than the first one.
+/// The phase of an operator. Only a bounded operator leaves the first one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     #[default]
@@ -202,8 +202,8 @@ impl Progress {
         self.panes(options).map_or(self.emitted_before, |hops| hops.first_ending_from(self.emitted_before).start + 1)
     }
 
-    /// In a join of streams, with `OVER` and for a stateful module: the bounds of the parts that have closed, and are
-    /// not done.
+    /// Returns the bounds of the parts that have closed but are not done, in a join of streams, with `OVER` and for a
+    /// stateful module.
     pub(crate) fn closing_bounds(&self) -> Range<Bounds> {
         Bounds { start: self.emitted_sequence, end: self.emitted_before }..Bounds::first_with_end(self.open_from)
     }

@@ -69,7 +69,7 @@ pub(crate) struct Store {
     before_commit: BTreeMap<(Slot, Bounds), Option<Part>>,
     run: u64,
     committed_run: u64,
-    /// Like the following numbers, it does not count evicted parts.
+    /// The number of parts. Like the following counts, it excludes evicted parts.
     part_count: usize,
     /// The bytes of all keys and accumulators.
     content_bytes: usize,
@@ -82,7 +82,7 @@ pub(crate) struct Store {
     last_edited: Place,
 }
 
-/// Reading.
+/// Methods that read the store.
 impl Store {
     /// A group in memory.
     pub(crate) fn find(&self, key: &str) -> Option<Slot> {
@@ -153,7 +153,7 @@ impl Store {
         self.committed_run
     }
 
-    /// Like the following numbers, it counts what has expired in the file until a checkpoint removes it.
+    /// Counts the parts. Like the following counts, it includes what has expired in the file until the next checkpoint.
     pub(crate) fn part_count(&self) -> usize {
         self.part_count + self.cache.evicted.parts
     }
@@ -201,7 +201,7 @@ impl Store {
     }
 }
 
-/// Changing.
+/// Methods that change the store.
 impl Store {
     fn find_or_create(&mut self, key: &str) -> Slot {
         let hash = self.hash(key.as_bytes());
@@ -273,7 +273,7 @@ impl Store {
         }
     }
 
-    /// After [`apply`](Self::apply): notes the sets of this run's parts, and drops the sets that no part has any more.
+    /// Notes the sets of this run's parts and drops those that no part uses. Call it after [`apply`](Self::apply).
     pub(crate) fn apply_sets(&mut self, aggregator: &dyn EntryAggregator) {
         let before = self.before_run.iter().filter_map(|(.., part)| part.as_ref()?.entries);
         let mut unused: BTreeSet<_> = before.chain(self.entries.created().iter().copied()).collect();

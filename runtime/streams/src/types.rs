@@ -23,7 +23,7 @@ pub enum Windows {
     Hopping {
         /// The length of a window.
         size_ms: i64,
-        /// At most the size.
+        /// The time between the starts of two windows, which is at most the size.
         advance_ms: i64,
     },
     /// Windows `[end − difference, end]`: one for each different set of records (KIP-450).
@@ -36,7 +36,7 @@ pub enum Windows {
         /// The largest distance of two consecutive records in a session.
         gap_ms: i64,
     },
-    /// Only for [stateful modules](crate::OperatorOptions::Stateful): a key closes at its timer.
+    /// A key closes at its timer. Only [stateful modules](crate::OperatorOptions::Stateful) use this.
     Timers {
         /// How long a key without a timer stays.
         ttl_ms: Option<i64>,
@@ -46,9 +46,9 @@ pub enum Windows {
 /// When a window gives a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emit {
-    /// For each of its records.
+    /// The window gives a row for each of its records.
     Changes,
-    /// Once, when it closes.
+    /// The window gives one row when it closes.
     Final,
 }
 
@@ -68,12 +68,12 @@ pub struct WindowOptions {
 /// Why the operator skips a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipCause {
-    /// Its time or one of its windows is outside 0 to [`TIME_MS_MAX`].
+    /// The record's time or one of its windows is outside 0 to [`TIME_MS_MAX`].
     Time,
-    /// Its group key is too long.
+    /// The record's group key is too long.
     LongGroup,
-    /// As in Kafka Streams, only hopping and session windows count tombstones. A stateful module gets them. In SQL, no
-    /// stream has them.
+    /// The record is a tombstone. As in Kafka Streams, only hopping and session windows count these. A stateful module
+    /// gets them. In SQL, no stream has them.
     Tombstone,
 }
 
@@ -123,7 +123,7 @@ pub struct KeyedRecord<'a> {
     pub role: Role<'a>,
     /// Offsets never decrease. Records with the same offset are used together or not at all.
     pub offset: Offset,
-    /// Its place for the aggregator, if that is not the task's input.
+    /// The record's location as the aggregator sees it, if that is not the task's input.
     pub origin: Option<RecordPlace<'a>>,
     /// The number of records that the steps have made of the same stored record before this one.
     pub item_index: u32,
@@ -211,8 +211,8 @@ pub enum Role<'a> {
     Left,
     /// A record of the right side.
     Right,
-    /// In a join with a stream, a record of the table that is read ahead. It is valid from the time 0 if the state has
-    /// nothing for its key. It does not advance stream time.
+    /// A record of the table that a join with a stream reads ahead. It is valid from time 0 if the state has nothing
+    /// for its key. It does not advance stream time.
     Copy,
     /// A left record whose join key is NULL. It matches nothing, and its pair has the group as its key.
     LeftWithoutKey,
@@ -228,11 +228,11 @@ pub struct Outcome {
     /// The number of these records. It is 0 if the call only continued a backlog, only fired the timers before the
     /// first record, or used up its time in the search for an event that fails.
     pub used: usize,
-    /// Of an aggregate. Their order does not depend on where batches or commits end.
+    /// The rows of an aggregate. Their order does not depend on where batches or commits end.
     pub rows: Vec<Row>,
     /// The same of a join or a table.
     pub pairs: Pairs,
-    /// Of a stateful module. For each key, they do not depend on where batches or commits end.
+    /// The records of a stateful module. For each key, they do not depend on where batches or commits end.
     pub emitted: Vec<Emission>,
     /// Windows whose value the aggregator could not compute, or a timer on which a stateful module has failed. Their
     /// rows have no value. That of a timer has its time, and the key's state.
@@ -256,7 +256,7 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub key: GroupKey,
-    /// None for a running aggregate.
+    /// The window, or `None` for a running aggregate.
     pub window: Option<GroupWindow>,
     /// The latest time of the window's records.
     pub timestamp: Timestamp,
@@ -275,14 +275,14 @@ pub struct Emission {
     pub input: Option<usize>,
     /// The index of its output; none for the sink.
     pub output: Option<usize>,
-    /// That of a timer has all its parts.
+    /// The emitted record. One that a timer emits has all its parts.
     pub record: EmittedRecord,
 }
 
 /// A record that closed windows have rejected. In a join of streams, it has still joined the records that were left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LateRecord {
-    /// Its index in the batch.
+    /// The record's index in the batch.
     pub index: usize,
     /// The windows. Each one counts as one late record. A record for a sorted stateful module has none, and still
     /// reaches the module.

@@ -34,13 +34,13 @@ const CONTRACT: &str = package!("0.2.0": "records");
 
 /// The two core modules of a component.
 pub(super) struct GoProgram {
-    /// With the types of its world.
+    /// The Wasm module, with the types of its world embedded.
     pub(super) module: Vec<u8>,
     pub(super) adapter: Vec<u8>,
 }
 
 impl GoProgram {
-    /// None if the module is not from the SDK for Go.
+    /// Prepares a Go module for encoding. Returns `None` if the module was not built with the Go SDK.
     pub(super) fn prepare(wasm: &[u8]) -> Result<Option<Self>, Box<dyn Error>> {
         let world = Parser::new(0).parse_all(wasm).find_map(|payload| match payload {
             Ok(Payload::CustomSection(section)) if section.name() == WORLD_SECTION => Some(section.data()),

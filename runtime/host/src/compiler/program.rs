@@ -27,7 +27,7 @@ const NICE: i32 = 10;
 pub enum CompilerPriority {
     /// Below that of the broker, whose requests come first.
     Low,
-    /// For a user who waits for it, where no broker serves others.
+    /// The priority for a compilation that a user waits for, where no broker serves others.
     Normal,
 }
 

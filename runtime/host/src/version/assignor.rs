@@ -94,7 +94,7 @@ fn convert_topic(topic: &AssignorTopic) -> AssignTopic {
     }
 }
 
-/// About the size of the input in the module's memory.
+/// Estimates the size of the input in the module's memory.
 fn size_bytes(input: &AssignInput) -> usize {
     let members = input.members.iter().map(|member| {
         let texts = member.member_id.len() + member.instance_id.as_ref().map_or(0, String::len);

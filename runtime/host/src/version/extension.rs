@@ -28,9 +28,9 @@ pub(super) struct Extension {
 /// What a call on a thread of the host has left.
 struct CallOutcome<A> {
     result: Result<(A, Vec<Exception>), ModuleCallError>,
-    /// For the module's log.
+    /// The lines for the module's log.
     lines: LogLines,
-    /// None if it cannot be used again.
+    /// The instance, or `None` if it cannot be reused.
     instance: Option<(InstanceKey, Instance)>,
 }
 

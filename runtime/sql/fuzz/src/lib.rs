@@ -21,7 +21,7 @@ const DECLARATIONS: &str = "
     CREATE FUNCTION energy(JSON) RETURNS DOUBLE AS MODULE 'quake-energy';
     CREATE FUNCTION scale(DOUBLE, INT) RETURNS DOUBLE AS MODULE 'scale@2' CONFIG '{\"a\": 1}';
     CREATE AGGREGATE FUNCTION median(DOUBLE) RETURNS DOUBLE AS MODULE 'median';";
-/// With their partitions, and whether they are compacted.
+/// The example topics, each with its partition count and whether it is compacted.
 const TOPICS: [(&str, u32, bool); 7] = [
     ("orders", 3, false),
     ("customers", 6, true),

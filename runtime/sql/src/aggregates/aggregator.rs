@@ -48,10 +48,10 @@ pub struct SqlAggregator {
 /// The expressions that gave NULL, because they failed.
 #[derive(Debug, Default)]
 pub struct AggregateFaults {
-    /// In arguments of aggregates. A record counts once, also if it is in several windows, and not when it is
-    /// subtracted.
+    /// The failures in arguments of aggregates. A record counts once, even if it is in several windows, and does not
+    /// count when it is subtracted.
     pub of_records: Vec<Fault>,
-    /// In the result's columns and in `HAVING`. Only the number of their offsets has a meaning.
+    /// The failures in the result's columns and in `HAVING`. Only the number of their offsets has a meaning.
     pub of_results: Vec<Fault>,
 }
 
@@ -115,7 +115,7 @@ impl SqlAggregator {
         &self.plan.input.layout
     }
 
-    /// For the results of a merge, with the merged parts of the module.
+    /// Prepares the results of a merge, with the module's parts already merged.
     pub(super) fn merge_answers(&self, groups: &Groups) -> Result<Answers<'_>, ModuleCallError> {
         let mut answers = Answers::new(self.layout(), groups.groups.len());
         answers.module_parts =
@@ -450,7 +450,7 @@ fn only_accumulator(group: &Group) -> Result<&[u8], ModuleCallError> {
     }
 }
 
-/// For the calls without entries.
+/// Rejects a state that has an entry set, which the calls without entries cannot read.
 fn check_no_set(state: &GroupState) -> Result<(), StateError> {
     if state.tails.set.is_some() { Err(StateError::NeedsEntries) } else { Ok(()) }
 }

@@ -16,8 +16,8 @@ use crate::faults::Faults;
 use crate::value::Value;
 
 impl AggregatePlan {
-    /// For each column of the input, its name if the aggregates read it. A result takes the key's columns from the
-    /// group's key.
+    /// Returns the name of each input column that the aggregates read, and `None` for the others. A result takes its
+    /// key columns from the group's key.
     pub fn read_columns(&self) -> Vec<Option<&str>> {
         self.0.input.decoder.used_names().collect()
     }

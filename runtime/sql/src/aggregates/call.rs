@@ -26,12 +26,12 @@ use crate::value::Value;
 pub(super) const KEYED_FIELDS: [&str; 2] = ["k", "v"];
 
 pub(super) struct AggregateCall {
-    /// As it is written.
+    /// The call as it is written in the query.
     pub(super) text: String,
     /// The start of the text, for messages.
     pub(super) label: String,
     pub(super) ty: Type,
-    /// None for `COUNT(*)`.
+    /// The argument, or `None` for `COUNT(*)`.
     pub(super) argument: Option<Bound>,
     pub(super) filter: Option<Bound>,
     pub(super) parts: Parts,
@@ -70,14 +70,14 @@ pub(super) enum Parts {
 /// An aggregate whose result is made of the first values of a list.
 pub(super) struct ListCall {
     pub(super) list: usize,
-    /// If it has any, the values of the list have the [`KEYED_FIELDS`].
+    /// The sort keys of the call. If there are any, the values of the list have the [`KEYED_FIELDS`].
     pub(super) sort_keys: Vec<(Bound, SortOrder)>,
     pub(super) nulls: Nulls,
     pub(super) output: Output,
     pub(super) ending: Ending,
 }
 
-/// Which values a list ignores.
+/// The rule for which values a list ignores.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Nulls {
     Kept,
@@ -94,9 +94,9 @@ pub(super) enum Output {
     /// The first value, if there is no other.
     Only,
     Length,
-    /// So many values, each once.
+    /// An array of up to this many values, each once.
     Array(usize),
-    /// So many values, each as often as it was added.
+    /// An array of up to this many values, each as often as it was added.
     Repeated(usize),
     Counts,
 }
@@ -125,7 +125,7 @@ pub(super) enum Item {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Add,
-    /// Of equal values in a list in the order of arrival, the last one goes.
+    /// Subtracts a row. A list in arrival order loses the last of several equal values.
     Subtract,
     /// The row is the oldest one of its group.
     SubtractOldest,
@@ -271,7 +271,7 @@ impl AggregateCall {
         }))
     }
 
-    /// None for NULL, and for a failure, which it counts.
+    /// Converts a value to a number. Returns `None` for NULL, and for a failure, which it counts.
     #[inline]
     fn number(&self, value: &Value<'_>, faults: &mut Faults) -> Option<Scaled> {
         let number = match value {
@@ -281,7 +281,7 @@ impl AggregateCall {
         number.map_err(|failure| faults.fail(&self.label, failure, value)).ok()
     }
 
-    /// None for a failure, which it counts.
+    /// Converts a value to a list item. Returns `None` for a failure, which it counts.
     fn item<'a>(&self, item: Item, value: Value<'a>, faults: &mut Faults) -> Option<Value<'a>> {
         let number = match item {
             Item::Hash => return Some(Value::Int(split::hash(&value))),

@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..length).ok_or(StateError::Damaged)
     }
 
-    /// At most 18 bytes, which are 126 bits.
+    /// Reads a varint of at most 18 bytes, which hold 126 bits.
     #[cold]
     fn wide_number(&mut self) -> Result<u128, StateError> {
         let mut number = 0;

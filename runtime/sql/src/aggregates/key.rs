@@ -35,7 +35,7 @@ pub(crate) fn write_order_key(value: &Value<'_>, order: SortOrder, out: &mut Vec
     write_key(value, order.is_descending, out);
 }
 
-/// In the order of [`Value::sort_order`].
+/// Writes a key whose bytes sort like [`Value::sort_order`].
 fn write_sorted(value: &Value<'_>, out: &mut Vec<u8>) {
     if let Value::Struct(fields) = value {
         out.push(tag(value));
@@ -50,7 +50,7 @@ fn write_sorted(value: &Value<'_>, out: &mut Vec<u8>) {
     write_compared(value, out);
 }
 
-/// In the order of [`Value::compare`].
+/// Writes a key whose bytes sort like [`Value::compare`].
 fn write_compared(value: &Value<'_>, out: &mut Vec<u8>) {
     if let Value::Json(text) = value {
         return write_compared(&open_json(text), out);

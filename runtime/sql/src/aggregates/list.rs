@@ -15,7 +15,7 @@ use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
-/// Which values a list has, and in which order.
+/// The rule for which values a list keeps, and in which order.
 #[derive(Debug)]
 pub(super) struct ListRule {
     pub(super) ty: Type,
@@ -38,13 +38,13 @@ pub(super) enum Total {
 pub(super) enum Order {
     /// Each value once. Its number says how often it was added if `is_counted`, and is 1 otherwise.
     Sorted { is_descending: bool, is_counted: bool },
-    /// As the values were added. The numbers are offsets that do not decrease; a merge orders by them.
+    /// The order in which the values were added. The numbers are non-decreasing offsets; a merge orders by them.
     Arrival,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keep {
-    /// Only for sorted lists. The result shows at most so many of the first values.
+    /// Keeps all values of a sorted list. The result shows at most the given number of first values.
     All {
         shown: usize,
     },
@@ -156,7 +156,7 @@ impl ValueList {
         Ok(None)
     }
 
-    /// For a list in the order of arrival. Of equal values, the last one goes.
+    /// Removes the last occurrence of a value from a list in arrival order.
     pub(super) fn remove_last(&mut self, value: &Value<'_>) -> Result<(), StateError> {
         let text = value.to_json();
         let index = (0..self.len()).rfind(|index| self.item(*index).is_ok_and(|item| item.1 == text.as_bytes()));
@@ -339,7 +339,7 @@ impl ListRule {
             .ok_or(StateError::Damaged)
     }
 
-    /// In the order of a sorted list.
+    /// Compares two values in the order of a sorted list.
     pub(super) fn compare(&self, a: &Value<'_>, b: &Value<'_>) -> Ordering {
         if self.is_descending() { b.sort_order(a) } else { a.sort_order(b) }
     }

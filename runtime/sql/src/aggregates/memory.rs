@@ -12,7 +12,7 @@ const TREE_SLOT_BYTES: usize = 56;
 /// The only set of one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemorySet {
-    /// Of the lists that only count their different values. These need no order, and a hash set is faster.
+    /// The keys of the lists that only count distinct values. These need no order, and a hash set is faster.
     keys: HashSet<Box<[u8]>>,
     entries: BTreeMap<Box<[u8]>, Box<[u8]>>,
     allocated_bytes: usize,

@@ -17,7 +17,7 @@ use crate::types::Type;
 use crate::value::Value;
 
 pub(super) struct ModuleCall {
-    /// As it is written, for messages.
+    /// The call as it is written in the query, for messages.
     pub(super) text: String,
     pub(super) arguments: Vec<Bound>,
     pub(super) returns: Type,

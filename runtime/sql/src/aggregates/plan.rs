@@ -25,7 +25,7 @@ use crate::types::Type;
 pub(crate) struct AggregateQuery {
     /// The columns of the rows that it gets.
     pub(crate) input: Vec<(String, Type)>,
-    /// Those of them that make the group key, in its order.
+    /// The input columns that form the group key, in key order.
     pub(crate) keys: Vec<String>,
     /// Expressions of keys, aggregates, `WINDOWSTART` and `WINDOWEND`.
     pub(crate) columns: Vec<SelectItem>,
@@ -64,7 +64,7 @@ pub(super) struct Plan {
 }
 
 pub(super) struct OutputColumn {
-    /// Its name in JSON, with the colon.
+    /// The column's name in JSON, with the colon.
     pub(super) member: Vec<u8>,
     pub(super) value: Bound,
 }
@@ -235,7 +235,7 @@ impl<'a> GroupScope<'a> {
         Ok(AggregatePlan(Arc::new(Plan { input: self.input, columns, having, types })))
     }
 
-    /// None if the expression is no call of a built-in aggregate. Equal calls share their state.
+    /// Binds a call of a built-in aggregate, or returns `None` for other expressions. Equal calls share their state.
     fn built_in_call(&mut self, call: &Expr) -> Result<Option<Slot>, SqlError> {
         let ExprKind::Call { name, arguments, .. } = &call.kind else { return Ok(None) };
         let Some(function) = functions::aggregate(name, arguments.len(), call.span)? else { return Ok(None) };
@@ -257,7 +257,7 @@ impl<'a> GroupScope<'a> {
         Ok(Some(Slot::Call(calls.len() - 1)))
     }
 
-    /// None if the expression is no call of the module.
+    /// Binds a call of a module's aggregate, or returns `None` for other expressions.
     fn module_call(&mut self, call: &Expr) -> Result<Option<Slot>, SqlError> {
         let ExprKind::Call { name, arguments, clauses } = &call.kind else { return Ok(None) };
         let modules = self.modules;
@@ -331,7 +331,7 @@ impl<'a> GroupScope<'a> {
         Err(SqlError::invalid(name.span, problem))
     }
 
-    /// Its index in the row of a group, and its type.
+    /// Returns the slot's index in the row of a group, and its type.
     fn place(&mut self, slot: Slot) -> (usize, Type) {
         let Input { keys, calls, module_calls, slots, .. } = &mut self.input;
         let index = slots.iter().position(|known| *known == slot).unwrap_or_else(|| {

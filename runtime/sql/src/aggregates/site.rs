@@ -304,7 +304,7 @@ impl CallSite<'_> {
         })
     }
 
-    /// For an aggregate that depends on the order of the records.
+    /// Checks that the input is a stream, for an aggregate that depends on the order of the records.
     fn check_stream(&self, remedy: &str) -> Result<(), SqlError> {
         if !self.layout.subtracts {
             return Ok(());

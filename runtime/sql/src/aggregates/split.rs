@@ -16,13 +16,13 @@ use crate::scaled::{Rounding, Scaled};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// The approximate count keeps so many of the smallest hashes. Its standard error is one divided by the root of this
-/// number.
+/// The number of smallest hashes that the approximate count keeps. Its standard error is one divided by the square root
+/// of this number.
 const HASHES_MAX: u64 = 4_096;
 const HASH_BITS: u32 = 48;
 /// The digits that an approximate percentile keeps of each value.
 const SIGNIFICANT_DIGITS: i64 = 3;
-/// With these decimals, the product of a fraction and a count fits 128 bits.
+/// The maximum decimals of a fraction, so that its product with a count fits in 128 bits.
 const FRACTION_DECIMALS_MAX: i64 = 18;
 
 #[derive(Clone, Copy, Debug)]
@@ -32,12 +32,12 @@ pub(super) struct Split {
     cut: Cut,
 }
 
-/// Which values the lower list has.
+/// The rule for which values go into the lower list.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cut {
-    /// Those up to the first one that reaches this part of all values.
+    /// The values up to the first one that reaches this fraction of all values.
     Discrete(Fraction),
-    /// Those up to this part of the way from the first value to the last one.
+    /// The values up to this fraction of the way from the first value to the last one.
     Continuous(Fraction),
     /// [`HASHES_MAX`] different ones.
     Hashes,
@@ -149,7 +149,7 @@ impl Split {
         Ok((order.is_lt() || (order.is_eq() && is_hashes)).then_some((upper, lower, u64::MAX)))
     }
 
-    /// Of the lower and the upper list. Percentiles count each value as often as it was added.
+    /// Returns the sizes of the lower and the upper list. Percentiles count each value as often as it was added.
     fn sizes(self, state: &GroupState, layout: &Layout) -> Result<(u64, u64), StateError> {
         let [lower, upper] = [self.lower, self.lower + 1].map(|list| match layout.lists[list].total {
             Some(total) => state.sums[total.index()].as_short()?.to_int()?.try_into().ok(),
@@ -162,7 +162,7 @@ impl Split {
 impl Fraction {
     pub(super) const HALF: Self = Self(Scaled { mantissa: 5, exponent: -1 });
 
-    /// None unless it is a number from 0 to 1.
+    /// Returns `None` unless the value is a number from 0 to 1.
     pub(super) fn new(value: &Value<'_>) -> Option<Self> {
         let number = Scaled::of(value).ok().filter(|number| (0.0..=1.0).contains(&number.to_double()))?;
         let fraction = Self(number.round(FRACTION_DECIMALS_MAX, Rounding::Nearest).trimmed());

@@ -27,7 +27,7 @@ pub(super) struct Layout {
     /// The pairs among the lists.
     pub(super) splits: Vec<Split>,
     pub(super) has_module: bool,
-    /// Its lists keep all that a subtraction needs.
+    /// Whether the lists keep everything that a subtraction needs.
     pub(super) subtracts: bool,
 }
 
@@ -43,19 +43,19 @@ pub struct GroupState {
 }
 
 impl Layout {
-    /// Adds so many counts, and returns the index of the first one.
+    /// Allocates `count` counts, and returns the index of the first one.
     pub(super) fn take_counts(&mut self, count: usize) -> usize {
         self.counts += count;
         self.counts - count
     }
 
-    /// The same for sums.
+    /// Allocates `count` sums, and returns the index of the first one.
     pub(super) fn take_sums(&mut self, count: usize) -> usize {
         self.sums += count;
         self.sums - count
     }
 
-    /// The same for one list.
+    /// Allocates a list, and returns its index.
     pub(super) fn take_list(&mut self, rule: ListRule) -> usize {
         self.lists.push(rule);
         self.lists.len() - 1
@@ -63,7 +63,7 @@ impl Layout {
 }
 
 impl GroupState {
-    /// About the memory that it uses.
+    /// Estimates the memory that the state uses.
     pub fn memory_bytes(&self) -> usize {
         let sums = self.sums.iter().map(|sum| size_of_val(sum) + sum.heap_bytes());
         let lists = self.lists.iter().map(|list| size_of_val(list) + list.heap_bytes());
@@ -99,7 +99,7 @@ impl GroupState {
         WholeList { index, rule: &layout.lists[index], head: &mut lists[index], sums, group, tails }
     }
 
-    /// It ignores tails, and leaves the cuts of splits to [`settle`](Self::settle).
+    /// Merges a later state into this one. Ignores tails, and leaves the cuts of splits to [`settle`](Self::settle).
     pub(super) fn merge(&mut self, later: &Self, layout: &Layout) -> Result<(), StateError> {
         self.has_string_key |= later.has_string_key;
         for (count, later) in self.counts.iter_mut().zip(&later.counts) {

@@ -40,7 +40,7 @@ impl Statistic {
         }
     }
 
-    /// Of so many rows.
+    /// Computes the statistic from the sums of `count` rows.
     pub(super) fn result(self, count: u64, sums: &[ExactSum], ty: &Type) -> Result<Value<'static>, Failure> {
         if count == 0 {
             return Ok(Value::Null);

@@ -8,7 +8,7 @@ use super::encoding::{Reader, StateError, put_bytes, put_signed};
 use crate::scaled::Scaled;
 use crate::value::{Failure, Value};
 
-/// Most digits of a stored sum in the short form.
+/// The maximum number of digits of a stored sum in the short form.
 const SHORT_DIGITS_MAX: u32 = 36;
 /// The squares of doubles have digits from 10^-680 to 10^617, so no sum has one beyond this place.
 const PLACE_MAX: usize = 1_000;
@@ -53,7 +53,7 @@ impl ExactSum {
         self.digits().times(&factor.digits()).shortened()
     }
 
-    /// Of a number, also one in JSON.
+    /// Creates a sum from one number, which may be JSON.
     pub(super) fn of(value: &Value<'_>) -> Result<Self, Failure> {
         Scaled::of(&value.borrowed().number()?).map(Self::Short)
     }
@@ -62,7 +62,7 @@ impl ExactSum {
         Self::Short(Scaled { mantissa: integer, exponent: 0 })
     }
 
-    /// None if it has too many digits.
+    /// Returns the sum as a short number, or `None` if it has too many digits.
     pub(super) fn as_short(&self) -> Option<Scaled> {
         match self {
             Self::Short(sum) => Some(*sum),

@@ -15,7 +15,7 @@ use super::memory::MemorySet;
 use super::sum::ExactSum;
 use crate::value::Value;
 
-/// Most values in a head besides those that the result shows, and their most bytes. Each record copies the head.
+/// The limits on the values in a head besides those that the result shows. Each record copies the head.
 const SPARE_VALUES_MAX: usize = 32;
 const SPARE_BYTES_MAX: usize = 1 << 10;
 
@@ -23,9 +23,9 @@ const SPARE_BYTES_MAX: usize = 1 << 10;
 pub(super) enum Tails<'a> {
     /// Nowhere: all values must fit the accumulator.
     None,
-    /// In the entries of an operator.
+    /// The tails are in the entries of an operator.
     Entries(&'a mut dyn Entries),
-    /// In the state itself, which is never stored or merged.
+    /// The tails are in the state itself, which is never stored or merged.
     Memory,
 }
 
@@ -38,11 +38,11 @@ pub(super) struct GroupTails {
 
 /// A sorted list with its tail.
 pub(super) struct WholeList<'a, 'e> {
-    /// Its place among the lists of the accumulator. Its keys begin with that.
+    /// The list's index in the accumulator, which is the prefix of its keys.
     pub(super) index: usize,
     pub(super) rule: &'a ListRule,
     pub(super) head: &'a mut ValueList,
-    /// Those of the state, with the list's total.
+    /// The sums of the state, including the list's total.
     pub(super) sums: &'a mut [ExactSum],
     pub(super) group: &'a mut GroupTails,
     pub(super) tails: &'a mut Tails<'e>,
@@ -55,7 +55,7 @@ impl GroupTails {
 }
 
 impl WholeList<'_, '_> {
-    /// Adds a value so many times.
+    /// Adds a value `count` times.
     pub(super) fn add(&mut self, value: &Value<'_>, count: u64) -> Result<(), StateError> {
         let place = self.head.search(value, self.rule)?;
         let different = self.head.different();
@@ -79,7 +79,7 @@ impl WholeList<'_, '_> {
         self.add_to_tail(key.to_vec(), count, text)
     }
 
-    /// Subtracts a value so many times, and returns how many values have moved to the head.
+    /// Subtracts a value `count` times, and returns how many values have moved to the head.
     pub(super) fn subtract(&mut self, value: &Value<'_>, count: u64) -> Result<usize, StateError> {
         let place = self.head.search(value, self.rule)?;
         let different = self.head.different();
@@ -113,7 +113,7 @@ impl WholeList<'_, '_> {
         self.move_to_tail(length)
     }
 
-    /// The count of a value has changed by `change`, in a list that had so many `different` values.
+    /// Updates the total after a value's count has changed by `change`, in a list that had `different` distinct values.
     fn change_total(&mut self, value: &Value<'_>, change: i128, different: u64) -> Result<(), StateError> {
         match self.rule.total {
             Some(Total::Count(index)) => self.sums[index].add(&ExactSum::integer(change)),

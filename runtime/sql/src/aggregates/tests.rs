@@ -31,7 +31,7 @@ fn plan(document: Json) -> AggregatePlan {
     AggregatePlan::of_document(&document, true).expect("a plan")
 }
 
-/// Of one column `x`.
+/// Builds an aggregator over one column, `x`.
 fn aggregator(ty: &str, calls: &str, subtract: bool) -> Arc<SqlAggregator> {
     plan(json!({"input": format!("x {ty}"), "calls": calls, "subtract": subtract})).aggregator(None)
 }

@@ -15,7 +15,7 @@ pub(crate) type Cell<'a> = Option<Cow<'a, str>>;
 /// What a line is of its record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Its bytes identify a row, so the text `NULL` stays as producers write it.
+    /// The bytes of a key identify a row, so the string `NULL` stays as producers write it.
     Key,
     /// `NULL` and `\N` are null, as in the exports of databases.
     Value,
@@ -28,7 +28,7 @@ impl Part {
     }
 }
 
-/// Replaces `cells` by the fields of a line, which must have so many.
+/// Replaces `cells` by the fields of a line, which must have the expected number of them.
 pub(crate) fn split<'a>(
     line: &'a [u8],
     part: Part,

@@ -12,13 +12,13 @@ use crate::types::Type;
 pub struct KeyColumns(KeyLayout);
 
 impl KeyColumns {
-    /// None if the key is not declared.
+    /// Returns the key columns of a row, or `None` if the key is not declared.
     pub fn of(row: &ProcessorRow) -> Option<Self> {
         let layout = Layout::new(row).ok()?.key;
         layout.is_declared.then_some(Self(layout))
     }
 
-    /// None unless the row is that of a table whose keys [have spellings](Self::has_spellings).
+    /// Returns the key columns only for a table whose keys [have spellings](Self::has_spellings).
     pub fn with_spellings(row: &ProcessorRow) -> Option<Self> {
         if row.kind == RowKindWord::Table { Self::of(row).filter(Self::has_spellings) } else { None }
     }

@@ -23,13 +23,13 @@ const NULL_KEY: &str = "\u{FFFE}";
 pub(crate) struct KeyLayout {
     pub(crate) format: KeyFormatWord,
     delimiter: u8,
-    /// Without declared ones, it is `ROWKEY`: the whole key as text.
+    /// The key columns. If none are declared, the only one is `ROWKEY`: the whole key as a string.
     pub(crate) columns: Vec<(String, Type)>,
     pub(crate) is_declared: bool,
     pub(crate) is_windowed: bool,
     /// Whether a key with a schema is a record, and not the bare value of its only column.
     is_record: bool,
-    /// That of the schema with which it is written.
+    /// The `as_text` list of the schema with which the key is written.
     as_text: Vec<String>,
 }
 
@@ -228,8 +228,8 @@ impl KeyLayout {
         if has_field { Ok(()) } else { Err("the record has no such field".to_owned()) }
     }
 
-    /// With schemas, Kafka Connect writes `{"schema":…,"payload":…}`. That is no envelope if a column has one of these
-    /// names.
+    /// Unwraps the `{"schema":…,"payload":…}` envelope that Kafka Connect writes with schemas. The object is not an
+    /// envelope if a column has one of these names.
     fn connect_payload<'a>(&self, key: &'a str) -> Option<&'a str> {
         let mut members = json::members(key);
         let schema = members.next().filter(|first| first.0 == "schema")?;

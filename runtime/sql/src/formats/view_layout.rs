@@ -14,7 +14,7 @@ use crate::value::Value;
 
 /// The columns of a materialized view. Each row is a JSON object.
 pub struct ViewLayout {
-    /// Empty if the view has undeclared fields.
+    /// The view's columns, or an empty list if it has undeclared fields.
     columns: Vec<(String, Type)>,
     key: Vec<(String, Type)>,
     schema: Option<SinkSchema>,

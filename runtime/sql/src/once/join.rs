@@ -1,8 +1,8 @@
 //! A join on any conditions in a bounded query. A query in an expression is such a join too: each left row gets one
 //! value from its partners.
 //!
-//! A join does not know the sizes of its sides. So it reads both in turns, until the smaller one has ended. What it has
-//! kept until then decides each turn, so the same rows always give the same results in the same order.
+//! A join does not know the sizes of its sides. So it alternates between them until the smaller one has ended. What it has
+//! kept until then decides the next side, so the same rows always give the same results in the same order.
 
 mod index;
 mod kept_rows;
@@ -26,7 +26,7 @@ const SMALL_SIDE_BYTES: usize = 64 << 10;
 /// The plan of a join. The names of all columns differ.
 #[derive(Clone, Debug)]
 pub(crate) struct OnceJoin {
-    /// Of the left and of the right side.
+    /// The columns of the left and of the right side.
     pub(crate) columns: [Vec<(String, Type)>; 2],
     /// The left and the right value of each equality.
     pub(crate) keys: Vec<[Expr; 2]>,
@@ -81,7 +81,7 @@ pub(super) fn start(plan: &OnceJoin) -> Result<Box<dyn Operator>, SqlError> {
     })
 }
 
-/// Whose turn it is while neither side has ended. Most texts name the smaller side last.
+/// Chooses the side to read while neither has ended. Most queries name the smaller side last.
 fn side_to_read([left_bytes, right_bytes]: [usize; 2]) -> usize {
     if right_bytes <= 2 * left_bytes + SMALL_SIDE_BYTES { RIGHT } else { LEFT }
 }

@@ -12,7 +12,7 @@ use crate::over::{Cursors, OverPlan, Partition, PlacedRow};
 pub(super) struct Partitions {
     plan: OverPlan,
     places: HashMap<Box<[u8]>, usize>,
-    /// In the order of their first rows.
+    /// The waiting partitions, in the order of their first rows.
     waiting: VecDeque<Rows>,
     /// The one that gives its results, and how many it has given.
     current: Option<(Rows, Cursors, usize)>,

@@ -51,7 +51,7 @@ pub(super) struct Sort {
     is_cut: bool,
     /// Whether the order of texts has put two times into the wrong order.
     has_misordered_times: bool,
-    /// None until all rows are sorted.
+    /// The value for [`Operator::last_rank`], or `None` until all rows are sorted.
     last_rank: Option<Rank>,
     bytes: usize,
 }
@@ -139,7 +139,7 @@ impl Sort {
 }
 
 impl Operator for Sort {
-    /// After its `LIMIT`, no further row would change the result.
+    /// Stops reading after the `LIMIT`, because no further row would change the result.
     fn next_input(&self, has_ended: [bool; 2]) -> Option<usize> {
         (!has_ended[0] && self.done < self.end).then_some(0)
     }

@@ -18,10 +18,10 @@ use crate::value::Value;
 
 /// A column that `OVER` adds.
 pub(super) struct OverColumn {
-    /// Its name in JSON, with the colon.
+    /// The column's name in JSON, with the colon.
     member: Vec<u8>,
     pub(super) function: Function,
-    /// None if the function has no use for one. The distances of `RANGE` are [in steps](in_steps).
+    /// The frame, or `None` if the function uses none. The distances of `RANGE` are [in steps](in_steps).
     pub(super) frame: Option<Frame>,
     span: Span,
 }
@@ -31,18 +31,18 @@ pub(super) enum Function {
     PercentRank,
     CumeDist,
     Ntile(u64),
-    /// The value of the row that is so many rows later.
+    /// The value of the row at a given distance after the current one.
     Neighbour {
         distance: i64,
         value: Bound,
         default: Bound,
     },
-    /// The value of the row of the frame that has so many rows before it; without a number, of the last row.
+    /// The value of the frame's row at the zero-based position `place`, or of its last row if that is `None`.
     InFrame {
         place: Option<u64>,
         value: Bound,
     },
-    /// Without subtractions, a frame whose start has moved is computed again.
+    /// An aggregate over the frame. Without `subtracts`, a frame whose start has moved is computed again.
     Aggregate {
         aggregator: Arc<SqlAggregator>,
         subtracts: bool,
@@ -151,7 +151,7 @@ pub(crate) fn over_type(call: &OverCall, span: Span, scope: &mut dyn Scope) -> R
     }
 }
 
-/// None unless it is a function that only `OVER` has.
+/// Binds a function that exists only with `OVER`. Returns `None` for any other function.
 fn bind_function(call: &OverCall, span: Span, scope: &mut dyn Scope) -> Result<Option<(Function, Type)>, SqlError> {
     let Some(function) = over_function(&call.name, call.arguments.len(), span)? else { return Ok(None) };
     if call.clauses.is_some() {

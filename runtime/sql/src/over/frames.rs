@@ -15,7 +15,7 @@ use crate::syntax::{Frame, FrameUnit};
 use crate::types::Type;
 use crate::value::Value;
 
-/// From this size on, the double of a position can have lost digits that decide a frame.
+/// The magnitude from which a position, as a double, can have lost digits that decide a frame.
 const ROUNDED_POSITION_MIN: f64 = (1_u64 << 50) as f64;
 /// Two doubles that differ by less than this part of their size can be in the wrong order.
 const ROUNDING_MAX: f64 = 4.0 * f64::EPSILON;
@@ -36,7 +36,7 @@ pub(crate) struct PlacedRow<'a> {
     pub(crate) row: Cow<'a, [u8]>,
     /// The number of the sets of peers before its own.
     pub(crate) peers: u64,
-    /// See [`OverPlan::position`].
+    /// The row's [position](OverPlan::position).
     pub(crate) position: f64,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Cursors {
 pub(super) struct FrameCursor {
     pub(super) start: u64,
     pub(super) end: u64,
-    /// Of an aggregate.
+    /// The state, if the call is an aggregate.
     pub(super) state: Option<GroupState>,
 }
 

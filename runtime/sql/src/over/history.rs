@@ -151,7 +151,7 @@ fn first_needed(plan: &OverPlan, cursors: &Cursors) -> u64 {
     needed.min().unwrap_or(cursors.next)
 }
 
-/// So many first rows of a partition are needed for ever.
+/// Returns the number of first rows of a partition that must be kept forever.
 fn pinned_rows(plan: &OverPlan) -> u64 {
     let places = plan.added.iter().filter_map(|column| match column.function {
         Function::InFrame { place, .. } if column.frame?.start.is_infinite() => place,

@@ -17,19 +17,19 @@ use crate::limits::SQL_AGGREGATE_CALL_BYTES_MAX;
 /// What is stored of a partition besides its entries.
 #[derive(Default)]
 struct Summary {
-    /// Of all entries. If the top keeps the first rows: of its results.
+    /// The number of rows in all entries, or in the results if the top keeps the first rows.
     rows: u64,
     /// The order key of the last row of a top that is full. No row with a larger one is in the top.
     cutoff: Option<Vec<u8>>,
 }
 
-/// Equal rows.
+/// A group of equal rows.
 struct Entry {
     /// The order key, and then the row.
     key: Vec<u8>,
     order_bytes: usize,
     count: u64,
-    /// That of the first one.
+    /// The time of the first row.
     time: Timestamp,
 }
 

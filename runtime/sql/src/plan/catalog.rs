@@ -62,7 +62,7 @@ pub trait Catalog {
 #[derive(Clone, Debug)]
 pub struct SchemaFacts {
     pub id: u32,
-    /// Its language.
+    /// The schema's language.
     pub kind: SchemaType,
     /// The full name of the Protobuf message, if one was named.
     pub message: Option<String>,
@@ -77,9 +77,9 @@ pub struct SchemaFacts {
 /// What the properties of a declaration say about its schemas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedSchemas {
-    /// About that of its keys.
+    /// The properties of the key schema.
     pub key: NamedSchema,
-    /// About that of its values.
+    /// The properties of the value schema.
     pub value: NamedSchema,
 }
 
@@ -100,7 +100,7 @@ pub struct NamedSchema {
 pub struct TopicFacts {
     /// The number of its partitions.
     pub partitions: u32,
-    /// Without a declaration, a compacted topic is a table.
+    /// Whether the topic is compacted, which makes it a table if it has no declaration.
     pub is_compacted: bool,
 }
 
@@ -110,7 +110,7 @@ pub struct Declaration {
     pub name: String,
     /// The topic that has its records.
     pub topic: String,
-    /// Its kind, columns and formats.
+    /// The declared kind, columns and formats.
     pub row: ProcessorRow,
     /// `SOURCE`: statements cannot write it.
     pub is_read_only: bool,
@@ -160,8 +160,8 @@ pub struct FunctionDeclaration {
     pub module: String,
     /// A JSON object.
     pub config: Option<String>,
-    /// Only with `LANGUAGE JAVASCRIPT`. Then the module has the name of the function, and gets its version when it is
-    /// stored.
+    /// The script of a function with `LANGUAGE JAVASCRIPT`. Its module has the name of the function, and gets its
+    /// version when it is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub script: Option<FunctionScript>,
 }
@@ -184,7 +184,7 @@ pub struct Column {
     pub sql_type: Type,
     /// Whether it is a part of the key.
     pub is_key: bool,
-    /// Only the heading of a query has it.
+    /// The column's meaning, which is set only in the heading of a query.
     pub(super) meaning: Option<Meaning>,
     /// The same for its type in PostgreSQL, if the query reads mirrored columns.
     pub(super) database_type: Option<PostgresType>,
@@ -211,17 +211,17 @@ impl Declaration {
         self.row.kind == RowKindWord::Table
     }
 
-    /// Its columns in the order in which users see them, as in `SELECT *` and `DESCRIBE`.
+    /// Returns the columns in the order in which users see them, as in `SELECT *` and `DESCRIBE`.
     pub fn selected_columns(&self) -> Result<Vec<Column>, SqlError> {
         Ok(self.in_selected_order(self.columns()?))
     }
 
-    /// Its columns, with the key columns in the order of the key. There are none if every name is a field.
+    /// Returns the columns, with the key columns in key order. There are none if every name is a field.
     pub fn columns(&self) -> Result<Vec<Column>, SqlError> {
         Ok(self.definitions()?.into_iter().map(Column::of).collect())
     }
 
-    /// Its first column outside the key that another declaration with columns lacks.
+    /// Returns the first non-key column that `other` lacks, if `other` has declared columns.
     pub fn column_missing_in(&self, other: &Self) -> Option<String> {
         let others = other.columns().ok().filter(|columns| !columns.is_empty())?;
         let mut names = self.columns().ok()?.into_iter().filter(|column| !column.is_key).map(|column| column.name);
@@ -268,14 +268,14 @@ impl Column {
 }
 
 impl Selected {
-    /// For the result of a query with these columns, in the order of its select list.
+    /// Describes the result of a query with these columns, in the order of its select list.
     pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, older: Option<OlderQuery>) -> Self {
         let keys = columns.iter().filter(|column| column.is_key && older.is_none());
         Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older, ..Self::default() }
     }
 }
 
-/// None unless the query of this name exists, and is or continues one from before level 15.
+/// Returns `None` unless the query of this name exists, and is or continues one from before level 15.
 pub(super) fn older_query(name: &str, catalog: &dyn Catalog) -> Option<OlderQuery> {
     let old = catalog.declaration(name)?;
     if !catalog.has_processor(name) {

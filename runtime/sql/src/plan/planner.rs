@@ -32,12 +32,12 @@ pub(super) enum Mode {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wish {
     Any,
-    /// It can read nothing else.
+    /// The reader can read only a stream.
     Stream,
-    /// It shows the rows as they come, and should not keep a stream in memory for that. In a bounded query: it depends
-    /// on the order of the rows in time.
+    /// The reader shows the rows as they come, and should not keep a stream in memory for that. In a bounded query, it
+    /// depends on the order of the rows in time.
     Live,
-    /// It can read nothing else. In a bounded query: a stream may look up its rows of any time.
+    /// The reader can read only a table. In a bounded query, a stream may look up the table's rows of any time.
     Table,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Planner<'a> {
     pub(super) notes: Notes,
     /// Set for the query of a ticket.
     pub(super) ticket: Option<TicketValues>,
-    /// Whether a source of a ticket may get its selector from an equality with the holder's rows, or from outside of
+    /// Whether a source of a ticket may get its selector from an equality with the bearer's rows, or from outside of
     /// its groups.
     pub(super) derives_selectors: bool,
     /// The indexes of the tables that have a ticket's selector, and that a stream joins. They show their current rows.
@@ -84,11 +84,11 @@ pub(super) struct Tree {
     /// Whether the sink of a stream must make the keys from the key columns.
     pub(super) has_new_key: bool,
     pub(super) is_windowed: bool,
-    /// That of the first source. A key that the query makes is text, so that a look-up finds it.
+    /// The format of the first source. A key that the query makes is text, so that a lookup finds it.
     pub(super) format: RowFormat,
-    /// After so many rows the query ends.
+    /// The number of rows after which the query ends.
     pub(super) limit: Option<u64>,
-    /// See [`QueryPlan::memberships`](super::QueryPlan::memberships).
+    /// The trees of [`QueryPlan::memberships`](super::QueryPlan::memberships).
     pub(super) memberships: Vec<Tree>,
     pub(super) needs: Needs,
     pub(super) views: Vec<String>,

@@ -32,17 +32,17 @@ pub struct Settings<'a> {
     pub page_params: Option<&'a [usize]>,
     /// Whether the ticket is being made, so that NULL stands for each value of the page.
     pub lacks_page_values: bool,
-    /// For the first of the plan's [`memberships`](QueryPlan::memberships): the values of each, as a JSON array. The
-    /// others have none.
+    /// The values of the plan's first [`memberships`](QueryPlan::memberships), each as a JSON array. The remaining
+    /// memberships have no values.
     pub members: &'a [Box<RawValue>],
     /// Whether `IN (SELECT …)` stays a join beside the list of its membership. The list then only saves work, and a
     /// value in it that is no longer true admits no row. But the plan names its member, so no other one can share it.
     pub keeps_member_joins: bool,
-    /// Only the planner sets it: the last `params` are the lists of memberships, whose columns have these types.
+    /// The column types of the membership lists, which are the last `params`. Only the planner sets this field.
     pub member_types: &'a [Type],
     /// Where streams begin, as `start` in a document.
     pub start: Option<String>,
-    /// As in a document. It applies to windows, to `OVER`, and to joins of two streams.
+    /// The idle time, as in a processor definition. It applies to windows, to `OVER`, and to joins of two streams.
     pub idle_ms: Option<u64>,
     /// The value of `NOW()` in a bounded query, in `INSERT … VALUES` and in `DELETE`.
     pub now_ms: i64,
@@ -82,7 +82,7 @@ pub enum Plan {
     },
     /// `INSERT INTO … VALUES`, or `DELETE` by key.
     Write {
-        /// Which of the two.
+        /// Whether the statement is a `DELETE`.
         is_delete: bool,
         /// The stream or table.
         name: String,
@@ -91,7 +91,7 @@ pub enum Plan {
         records: Vec<NewRecord>,
         /// What their JSON is encoded with.
         schemas: Box<WrittenSchemas>,
-        /// About values that are probably not what was meant.
+        /// The warnings about values that are probably not what was meant.
         warnings: Vec<String>,
     },
     /// `UPDATE`, `DELETE` with another condition, or `INSERT … ON CONFLICT`.
@@ -99,7 +99,7 @@ pub enum Plan {
     Drop {
         /// What the name is.
         kind: ObjectKind,
-        /// As it is declared.
+        /// The name as it is declared.
         name: String,
         /// The place of the name.
         span: Span,
@@ -112,7 +112,7 @@ pub enum Plan {
     /// `SHOW CREATE`. Without a name, it shows all definitions.
     ShowCreate(Option<ObjectKind>, Option<Name>),
     Describe {
-        /// For a topic without one, it says how queries read the topic.
+        /// The declaration. For an undeclared topic, it says how queries read the topic.
         declaration: Declaration,
         /// Whether the catalog has it.
         is_declared: bool,
@@ -122,7 +122,7 @@ pub enum Plan {
     Explain(Vec<Stage>),
     /// `PAUSE`, `RESUME` or `TERMINATE`.
     Control {
-        /// Which of them.
+        /// The statement's action.
         action: ControlAction,
         /// The processor, as it was written.
         name: Name,
@@ -187,7 +187,7 @@ pub type WrittenSchemas = [Option<WrittenSchema>; 2];
 /// A schema with which a statement writes.
 #[derive(Clone, Debug)]
 pub struct WrittenSchema {
-    /// As in a document. The id is 0 for a new schema.
+    /// The schema, as in a processor definition. The id is 0 for a new schema.
     pub sink: SinkSchema,
     /// What to register.
     pub new: Option<NewSchema>,
@@ -198,11 +198,11 @@ pub struct WrittenSchema {
 /// A schema in which every field may be null.
 #[derive(Clone, Debug)]
 pub struct NewSchema {
-    /// Its language.
+    /// The schema's language.
     pub kind: SchemaType,
     /// The name of its type.
     pub full_name: String,
-    /// As in a [`NamedSchema`](super::NamedSchema).
+    /// The same flag as in a [`NamedSchema`](super::NamedSchema).
     pub has_connect_types: bool,
     /// The type of its values.
     pub sql_type: Type,
@@ -227,22 +227,22 @@ pub struct PersistentQuery {
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
-    /// As in a [`QueryPlan`].
+    /// The features that the query needs, as in a [`QueryPlan`].
     pub needs: Needs,
     /// The views that it reads, also through other views.
     pub views: Vec<String>,
-    /// See [`Plan::warnings`].
+    /// The query's [warnings](Plan::warnings).
     pub warnings: Vec<String>,
-    /// Only a materialized view has it. `stages` then are those of its live query, and no processors.
+    /// The plan of a materialized view. If it is set, `stages` are those of its live query, and are not processors.
     pub view: Option<Box<MaterializedPlan>>,
 }
 
 /// How a materialized view stores its rows.
 #[derive(Clone, Debug)]
 pub struct MaterializedPlan {
-    /// That of its only processor. It has the sources and the sink.
+    /// The definition of the view's only processor, with the sources and the sink.
     pub document: ProcessorDocument,
-    /// As in its declaration.
+    /// The columns, as in the view's declaration.
     pub columns: Option<String>,
     /// The names of the key columns; none if the key is the hash of the row. A single row needs no column.
     pub key: Option<Vec<String>>,
@@ -255,17 +255,17 @@ pub struct MaterializedPlan {
 pub struct Stage {
     /// The query's name for the last one, and `NAME.1`, `NAME.2` for those before it.
     pub name: String,
-    /// Its document. With `once`, that has only the sources, in the order of the inputs, and the sink. Live
-    /// queries share equal documents.
+    /// The stage's definition. With `once`, it has only the sources, in the order of the inputs, and the sink. Live
+    /// queries share equal definitions.
     pub document: Arc<ProcessorDocument>,
     /// What it does, if only a bounded query can do that.
     pub once: Option<OnceOperation>,
-    /// Those of its sources that are no earlier stages.
+    /// The stage's sources that are not earlier stages.
     pub reads: Vec<TopicRead>,
     /// Whether it is an aggregate without `GROUP BY` and `WINDOW`. In a bounded query, its group `[]` exists also
     /// without records.
     pub has_one_row: bool,
-    /// Its part of the query's tree, with one line for each relation.
+    /// The stage's part of the query's tree, with one line for each relation.
     pub relations: String,
 }
 
@@ -289,7 +289,7 @@ impl Stage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecord {
     pub key: Option<Vec<u8>>,
-    /// None for a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,
     /// The column `ROWTIME`, if it was given.
     pub timestamp: Option<i64>,
@@ -298,8 +298,8 @@ pub struct NewRecord {
 /// A bounded query or a push query.
 #[derive(Clone, Debug)]
 pub struct QueryPlan {
-    /// In order. The last one's rows are JSON objects with `columns`. A bounded query has no `table` and
-    /// no `subtract`: it must read each current row of a table, or of a join of tables, once.
+    /// The stages in order. The last one's rows are JSON objects with `columns`. A bounded query has no `table` and no
+    /// `subtract`: it must read each current row of a table, or of a join of tables, once.
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
@@ -323,13 +323,13 @@ pub struct QueryPlan {
     pub needs: Needs,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
-    /// Empty unless the query [is live](Settings::is_live).
+    /// The live plan, which is empty unless the query [is live](Settings::is_live).
     pub live: LivePlan,
     /// Whether an `ORDER BY` may decide the order of its rows.
     pub is_sorted: bool,
-    /// As in a [`PersistentQuery`].
+    /// The views that the query reads, as in a [`PersistentQuery`].
     pub views: Vec<String>,
-    /// See [`Plan::warnings`].
+    /// The query's [warnings](Plan::warnings).
     pub warnings: Vec<String>,
 }
 
@@ -357,7 +357,7 @@ pub struct OpenFields {
 /// A stored topic that a stage reads.
 #[derive(Clone, Debug)]
 pub struct TopicRead {
-    /// Its name.
+    /// The topic's name.
     pub topic: String,
     /// Whether it is read as a table.
     pub is_table: bool,
@@ -365,7 +365,7 @@ pub struct TopicRead {
     pub source: Option<usize>,
     /// The times that the stage needs, if an index can find them.
     pub range: Option<TimeRange>,
-    /// Empty, unless a bounded query needs only the rows that meet one of these terms. Each has another column.
+    /// The terms, each on a different column, of which a bounded query's rows must meet one. Empty means all rows.
     pub union: Vec<RoutingTerm>,
     /// All its equalities together, if it has several conditions. An index uses this term in place of the first one.
     pub term: Option<RoutingTerm>,
@@ -378,7 +378,7 @@ pub struct TopicRead {
 /// A stream or table that a query reads.
 #[derive(Clone, Debug)]
 pub struct QuerySource {
-    /// As it is declared, or the topic.
+    /// The declared name, or else the topic's name.
     pub name: String,
     pub topic: String,
     /// The place of the name.
@@ -397,6 +397,6 @@ pub struct QuerySource {
     pub fields: Vec<Name>,
     /// The same for nested fields.
     pub paths: Vec<FieldPath>,
-    /// Its columns and formats, if a condition compares its key.
+    /// The source's columns and formats, if a condition compares its key.
     pub compared_key: Option<ProcessorRow>,
 }

@@ -30,7 +30,7 @@ pub struct Columns {
     /// Whether each other name is a JSON field.
     pub is_open: bool,
     pub(super) is_table: bool,
-    /// That of the source, if the records still have its key. Otherwise they have a group key.
+    /// The source's key layout, if the records still have its key. Otherwise they have a group key.
     pub(super) key: Option<KeyLayout>,
     /// Whether a row may omit columns that are NULL.
     pub(super) has_gaps: bool,
@@ -75,7 +75,7 @@ pub(super) enum Item {
 pub(super) struct Unread {
     name: String,
     ty: Type,
-    /// None for a member of the value, which is searched only if it is used.
+    /// The column's location, or `None` for a field of the value, which is searched only if it is used.
     place: Option<Place>,
     is_exact: bool,
 }

@@ -203,7 +203,7 @@ fn is_finer_timestamp(json: &Value<'_>, time: Timestamp) -> bool {
     is_iso && (!time.is_in_calendar() || text.split_once('.').is_some_and(|(_, rest)| has_finer_digits(rest)))
 }
 
-/// For the text after the point of the seconds.
+/// Returns whether the fraction of the seconds has nonzero digits below a millisecond.
 fn has_finer_digits(fraction: &str) -> bool {
     fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
 }

@@ -24,7 +24,7 @@ pub(super) struct Fields {
     lengths: u64,
 }
 
-/// For each name, the JSON text of its member.
+/// The JSON text of the field that was found for each name.
 pub(super) type Found<'a> = Vec<Choice<'a, &'a str>>;
 
 #[derive(PartialEq)]
@@ -96,12 +96,12 @@ impl RowDecoder {
         Self { columns: columns.to_vec(), used: vec![false; columns.len()], needs: Needs::default() }
     }
 
-    /// For each column, its name if an expression has used it.
+    /// Returns the name of each column that an expression has used, and `None` for the others.
     pub(crate) fn used_names(&self) -> impl Iterator<Item = Option<&str>> {
         self.columns.iter().zip(&self.used).map(|(column, is_used)| is_used.then_some(&*column.0))
     }
 
-    /// For those of the columns that some expressions may use.
+    /// Creates a decoder for only those columns that the expressions may use.
     pub(crate) fn of_used<'a>(columns: &[(String, Type)], values: impl IntoIterator<Item = &'a Expr>) -> Self {
         let names: Vec<_> = values.into_iter().flat_map(Expr::parts).filter_map(Expr::as_column).collect();
         let used = columns.iter().filter(|column| names.iter().any(|name| name.find([&*column.0]) == Ok(Some(0))));

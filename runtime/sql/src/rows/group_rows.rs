@@ -15,11 +15,11 @@ use crate::value::{Value, write_array};
 #[derive(Debug, Default)]
 pub struct GroupRows {
     pub list: Vec<GroupRow>,
-    /// Their keys.
+    /// The keys of the rows.
     pub bytes: Bytes,
-    /// Their columns.
+    /// The columns of the rows.
     pub values: Vec<Value<'static>>,
-    /// About the memory of all three.
+    /// The approximate memory of the rows, their keys and their columns.
     pub memory_bytes: usize,
 }
 
@@ -28,7 +28,7 @@ pub struct GroupRows {
 pub struct GroupRow {
     /// The offset of its record.
     pub offset: Offset,
-    /// Its event time.
+    /// The row's event time.
     pub timestamp: Timestamp,
     /// The timestamp of its record in the log.
     pub stored_at: Timestamp,
@@ -77,7 +77,7 @@ impl RowProgram {
         slots.nth(names.iter().position(|name| name == column)?)
     }
 
-    /// If the last step computes `ARRAY[…]` in this slot, it computes only the elements from now on. Returns their
+    /// Makes the last step compute only the elements of the `ARRAY[…]` in this slot, if it has one, and returns their
     /// slots. The key of each bounded `GROUP BY` is such an array, so that NULL is a group.
     fn replace_array(&mut self, slot: usize) -> Option<Vec<usize>> {
         let index = self
@@ -107,7 +107,7 @@ impl RowProgram {
 }
 
 impl GroupRowEnd {
-    /// About the size of the key and the columns.
+    /// Estimates the size of the key and the columns.
     pub(super) fn row_bytes(&self, slots: &[Value<'_>]) -> usize {
         self.key.iter().chain(self.columns.iter().flatten()).map(|slot| slots[*slot].size_bytes()).sum()
     }

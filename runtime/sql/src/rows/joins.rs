@@ -20,7 +20,7 @@ use crate::syntax::{Expr, Name, PartParser};
 use crate::types::Type;
 
 pub struct RowJoin {
-    /// For the left and the right side; none for a table's own key.
+    /// The key expressions of the left and the right side. `None` means a table's own key.
     on: [Option<Vec<Expr>>; 2],
     window_keys: [Vec<WindowBoundWord>; 2],
     key_types: Vec<Type>,
@@ -119,8 +119,7 @@ pub(crate) fn bind_key(value: &Expr, to: &Type, scope: &mut dyn Scope) -> Result
     Ok(convert_key(Operand { bound: bind(value, scope)?, span: value.span }, to))
 }
 
-/// The same for the part with this index among so many. It warns of numbers and texts that mean the same, and are no
-/// partners.
+/// Binds one part of a key. It warns of numbers and strings that mean the same, but are not partners.
 pub(crate) fn bind_checked_key(
     value: &Expr,
     to: &Type,

@@ -18,7 +18,7 @@ pub struct RowOutcome {
     pub outputs: Vec<RowOutput>,
     /// The rows of a program that [gives such rows](super::RowProgram::give_group_rows).
     pub group_rows: GroupRows,
-    /// For the records of a source: the offset, the stored timestamp, and the event time if there is one.
+    /// The offset, the stored timestamp and the event time, if any, of each record of a source.
     pub inputs: Vec<(Offset, Timestamp, Option<Timestamp>)>,
     /// The index of each step, with an offset for each row that it gave.
     pub passed: Vec<(usize, Vec<Offset>)>,
@@ -35,9 +35,9 @@ pub struct RowOutcome {
 pub struct RowOutput {
     /// The offset of its input.
     pub offset: Offset,
-    /// Its event time.
+    /// The row's event time.
     pub timestamp: Timestamp,
-    /// Without a value, it is a tombstone.
+    /// The record, which is a tombstone if it has no value.
     pub record: Record,
     /// The key of its group or for its join, which is UTF-8. None if a part of it is NULL.
     pub group: Option<Bytes>,

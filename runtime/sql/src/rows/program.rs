@@ -28,7 +28,7 @@ pub struct RowProgram {
     pub(super) key: KeyEnd,
     pub(super) value: ValueEnd,
     pub(super) group: GroupEnd,
-    /// If its rows are [`GroupRows`](super::GroupRows), and no records.
+    /// The output of a program that gives [`GroupRows`](super::GroupRows) instead of records.
     pub(super) group_rows: Option<GroupRowEnd>,
     /// The slot with the timestamp for the sink, and its pattern.
     pub(super) time: Option<(usize, Option<TimePattern>)>,
@@ -42,7 +42,7 @@ pub(super) struct Reader {
     pub(super) is_table: bool,
     /// Set if a key column is used.
     pub(super) key: Option<KeyLayout>,
-    /// None if no column is in the value.
+    /// The layout of the value, or `None` if no column is in the value.
     pub(super) value: Option<ValueLayout>,
     /// The columns in the value; none if they are not declared.
     pub(super) value_columns: Option<usize>,
@@ -129,7 +129,7 @@ pub(super) struct Column {
 pub(super) enum KeyEnd {
     Unchanged,
     Dropped,
-    /// From these slots, which are consecutive.
+    /// A key made of these consecutive slots.
     Columns(KeyLayout, Range<usize>),
     /// The record's key columns in another format.
     Converted(KeyLayout),
@@ -137,10 +137,10 @@ pub(super) enum KeyEnd {
 
 pub(super) enum ValueEnd {
     Unchanged,
-    /// With the names of the columns, which hide members of the same name.
+    /// A JSON object, with the names of the columns, which hide fields of the same name.
     Object(Vec<ObjectPart>, Vec<String>),
     Columns(ValueLayout, Vec<Column>),
-    /// For a schema: a record of these columns, or the bare value of the only one.
+    /// A value for a schema: a record of these columns, or the bare value of the only one.
     Encoded {
         columns: Vec<Column>,
         is_record: bool,
@@ -178,7 +178,7 @@ impl RowProgram {
         self.needs
     }
 
-    /// About the size of the record for a row, without the names of its columns.
+    /// Estimates the size of the record for a row, without the names of its columns.
     pub(super) fn row_bytes(&self, slots: &[Value<'_>]) -> usize {
         if let Some(end) = &self.group_rows {
             return end.row_bytes(slots);

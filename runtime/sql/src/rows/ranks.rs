@@ -24,14 +24,14 @@ type Weights = [(RangeInclusive<u8>, u32)];
 pub struct Rank(pub u64);
 
 impl Rank {
-    /// That of a record whose value is NULL, unreadable, or neither a number, a time nor a text. Each query reads it.
+    /// The rank of a value that is NULL, unreadable, or not a number, time or string. Every query reads its record.
     pub const ALWAYS_READ: Self = Self(0);
     /// No value has it.
     pub const LAST: Self = Self(u64::MAX);
     /// Numbers and times have the ranks of one half, and texts those of the other.
     pub const HALVES: [RangeInclusive<Self>; 2] = [Self(0)..=Self(TEXT - 1), Self(TEXT)..=Self::LAST];
 
-    /// For a record that the column of a [`ReadOrder`](crate::plan::ReadOrder) has routed.
+    /// Returns the rank of a record that the column of a [`ReadOrder`](crate::plan::ReadOrder) has routed.
     pub fn of_record(record: &RoutedRecord) -> Self {
         match record.sure_route() {
             Route::Value(value) => Self(value.0),
@@ -39,7 +39,7 @@ impl Rank {
         }
     }
 
-    /// For a [sort key](Value::into_sort_key). It follows [`Value::sort_order`].
+    /// Returns the rank of a [sort key](Value::into_sort_key). Ranks follow [`Value::sort_order`].
     pub(crate) fn of(key: &Value<'_>, is_descending: bool) -> Option<Self> {
         let ascending = match key.borrowed().plain() {
             Value::Int(number) | Value::Timestamp(number, _) => of_number(number as f64),

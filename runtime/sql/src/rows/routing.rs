@@ -36,7 +36,7 @@ use crate::value::{Failure, Value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutingTerm {
     pub column: RoutingColumn,
-    /// Sorted, each once. NULL equals nothing, and so is left out.
+    /// The distinct values, sorted. NULL equals nothing, and so is left out.
     pub values: Vec<RouteValue>,
 }
 
@@ -56,13 +56,13 @@ struct CompiledColumn {
 /// How the values of a column are compared.
 #[derive(Clone, PartialEq)]
 enum Purpose {
-    /// By `=`.
+    /// The values are compared with `=`.
     Equality(Option<Conversion>),
-    /// By their order, with a time of this type.
+    /// The values are compared by order with a time of this type.
     Time(Option<Conversion>, Type),
-    /// By a join, in these types.
+    /// A join compares the values in these types.
     JoinKey(Vec<Type>),
-    /// By a sort.
+    /// A sort orders the values.
     Rank { is_descending: bool },
 }
 
@@ -73,9 +73,9 @@ pub struct RouteValue(pub u64);
 /// The queries that must see a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Those whose term has this value.
+    /// The queries whose term has this value.
     Value(RouteValue),
-    /// None, because the column is NULL, or the record deletes a row.
+    /// No query, because the column is NULL or the record deletes a row.
     Nobody,
     /// All, because the column cannot be computed. The record gives them a warning, and no row.
     All,
@@ -172,7 +172,7 @@ impl RoutingColumn {
         Some(Self::of_program(row, column.to_string(), Purpose::Equality(conversion), grouped_by(chain, vec![text])))
     }
 
-    /// None unless the column has this type.
+    /// Routes by a column without converting it. Returns `None` unless the column has this type.
     pub(crate) fn unconverted(row: &ProcessorRow, name: Name, ty: &Type) -> Option<Self> {
         let span = name.span;
         let column = Expr::new(ExprKind::Column { source: None, name }, span);
@@ -409,8 +409,8 @@ fn without_values(batch: &CallBatch) -> Option<CallBatch> {
     Some(CallBatch { moment: batch.moment, sections })
 }
 
-/// For `=` or `IN` on a column: the conversion of the column, and the constants with which its result is compared. They
-/// come from the bound condition, so that they are what the query itself uses.
+/// Returns the conversion of the column in `=` or `IN`, and the constants with which its result is compared. They come
+/// from the bound condition, so that they are what the query itself uses.
 fn compared_with(condition: Bound) -> Option<(Option<Conversion>, Vec<Value<'static>>)> {
     match condition.into_node() {
         Node::InSet(column, constants) => Some((conversion_of(*column), constants)),

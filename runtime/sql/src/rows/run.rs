@@ -34,11 +34,11 @@ const JOIN_KEY: &str = "the key of the join";
 #[derive(Clone, Copy)]
 struct Input<'a> {
     offset: Offset,
-    /// Its event time, once that is read.
+    /// The record's event time, once it has been read.
     timestamp: Timestamp,
     stored_at: Timestamp,
     key: Option<&'a [u8]>,
-    /// None for a tombstone.
+    /// The value, or `None` for a tombstone.
     value: Option<&'a [u8]>,
 }
 

@@ -11,7 +11,7 @@ use super::printer::List;
 use super::tree::{Expr, ExprKind};
 use crate::error::SqlError;
 
-/// Which rows an aggregate gets, and in which order.
+/// The clauses that decide which rows an aggregate gets, and in which order.
 #[derive(Clone, Debug, Default)]
 pub struct AggregateClauses {
     /// `DISTINCT`. `COUNT(DISTINCT x)` is `COUNT_DISTINCT(x)` instead.
@@ -33,7 +33,7 @@ pub(crate) struct SortItem {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SortOrder {
     pub(crate) is_descending: bool,
-    /// Otherwise NULL is last, in both directions.
+    /// Whether NULL comes first. Otherwise it is last, in both directions.
     pub(crate) has_nulls_first: bool,
     /// Whether the text leaves out `NULLS`. A query over mirrored tables then sorts NULL as PostgreSQL does.
     pub(crate) has_default_nulls: bool,

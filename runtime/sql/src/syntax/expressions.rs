@@ -73,7 +73,7 @@ impl Parser<'_> {
         OPERATORS.iter().find(|(symbol, _)| token.is(symbol)).map(|found| found.1)
     }
 
-    /// That of the operator that comes next, if one does. `->*` is none: it belongs to the select list.
+    /// Returns the precedence of the next operator, if any. `->*` is not an operator: it belongs to the select list.
     fn next_precedence(&self) -> Option<Precedence> {
         let token = self.peek();
         match token.kind {
@@ -93,7 +93,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether a value begins so many tokens ahead. Otherwise the word before it is an alias.
+    /// Whether a value begins `count` tokens ahead. Otherwise the word before it is an alias.
     fn is_value_ahead(&self, count: usize) -> bool {
         let token = self.ahead(count);
         matches!(token.kind, TokenKind::String | TokenKind::Symbol("(" | "?"))
@@ -359,7 +359,7 @@ impl Parser<'_> {
         Ok(kind)
     }
 
-    /// The minus is a part of a number, because the smallest `BIGINT` has no positive twin.
+    /// The minus is a part of a number, because the smallest `BIGINT` has no positive counterpart.
     fn signed(&mut self) -> Result<ExprKind, SqlError> {
         let sign = if self.advance().is("-") { "-" } else { "" };
         match self.peek().kind {

@@ -42,7 +42,7 @@ const JOIN_KINDS: [(&str, Remedy); 15] = [
 const DOUBTFUL_ALIASES: [&str; 12] =
     ["ALL", "BROADCAST", "GLOBAL", "HASH", "KEY", "LAST", "LOCAL", "LOOKUP", "LOOP", "LT", "MERGE", "SHUFFLE"];
 const JOIN_SIDES: [&str; 6] = ["INNER", "LEFT", "RIGHT", "FULL", "OUTER", "CROSS"];
-/// Most words before a `JOIN` in any dialect, as in `GLOBAL ANY LEFT OUTER JOIN`.
+/// The maximum number of words before a `JOIN` in any dialect, as in `GLOBAL ANY LEFT OUTER JOIN`.
 const JOIN_WORDS_MAX: usize = 4;
 
 /// What stands in the place of a source.
@@ -60,7 +60,7 @@ const AFTER_SOURCES: [(&str, Remedy); 9] = [
     ("MINUS SELECT", ("MINUS is", "write EXCEPT")),
 ];
 
-/// If a word before `JOIN` is why the statements do not parse: that word, and what to write instead.
+/// Returns the word before `JOIN` that keeps the statements from parsing, if any, and what to write instead.
 pub(crate) fn rejected_join(text: &str) -> Option<(&'static str, &'static str)> {
     let mut parser = Parser::new(text).ok()?;
     parser.statements().err().and(parser.rejected_join)
@@ -82,7 +82,7 @@ impl Parser<'_> {
         Err(SqlError::unsupported(self.peek().span, feature, remedy))
     }
 
-    /// For the place of a source's alias without `AS`. A word that the statement uses before a point is such an alias.
+    /// Checks the word where a source's alias without `AS` can stand. A word that is used as a qualifier is an alias.
     pub(super) fn check_alias(&mut self) -> Result<(), SqlError> {
         let word = self.peek();
         let is_doubtful = DOUBTFUL_ALIASES.iter().any(|alias| word.is(alias));
@@ -99,7 +99,7 @@ impl Parser<'_> {
         self.reject_foreign_join()
     }
 
-    /// For the place of a join.
+    /// Rejects the syntax of other dialects where a join can stand.
     pub(super) fn reject_foreign_join(&mut self) -> Result<(), SqlError> {
         self.reject(&AFTER_SOURCES)?;
         let words = (0..self.join_words().unwrap_or(0)).map(|ahead| self.ahead(ahead));

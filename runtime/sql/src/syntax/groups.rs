@@ -16,11 +16,11 @@ pub(crate) const UNITS: [(&str, u64); 5] =
 pub(crate) struct Window {
     pub(crate) span: Span,
     pub(crate) kind: WindowKind,
-    /// For sessions, the gap.
+    /// The window size, or the gap for sessions.
     pub(crate) size_ms: u64,
-    /// Of hopping windows; otherwise the size.
+    /// The advance of hopping windows. For other windows, it equals the size.
     pub(crate) advance_ms: u64,
-    /// The windows begin so much later than the multiples of `advance_ms`. It is from 0, and below that.
+    /// The offset of the windows from the multiples of `advance_ms`. It is at least 0, and less than `advance_ms`.
     pub(crate) offset_ms: i64,
     pub(crate) retention_ms: Option<u64>,
     pub(crate) grace_ms: Option<u64>,

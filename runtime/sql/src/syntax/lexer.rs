@@ -16,16 +16,16 @@ pub(super) const HASH_OPERATORS: [&str; 4] = ["#>>", "#>", "#-", "#="];
 /// What one of the [`HASH_OPERATORS`] is after a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HashRule {
-    /// In the text of a request.
+    /// `#` is an operator in the text of a request.
     Operator,
-    /// In a stored definition or a ticket. Earlier releases have read it so, and new ones cannot have such an operator.
+    /// `#` begins a comment in stored definitions and tickets, as in earlier releases. New ones have no such operator.
     Comment,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'a> {
     pub(super) kind: TokenKind,
-    /// As it was written, with its quotes.
+    /// The token as it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
     /// The text up to the end of a comment with `#` after it, if that looks like an operator of PostgreSQL or has the
@@ -44,7 +44,7 @@ pub(super) enum TokenKind {
     Body,
     Number,
     Symbol(&'static str),
-    /// With what is wrong, and the remedy.
+    /// An invalid token, with what is wrong and the remedy.
     Invalid(&'static str),
     UnknownCharacter,
     End,
@@ -56,7 +56,7 @@ impl Token<'_> {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(text)
     }
 
-    /// Its place, with its [`hash`](Self::hash).
+    /// Returns the token's span, including its [`hash`](Self::hash).
     pub(super) fn with_hash(&self) -> Span {
         Span { end: self.span.end + self.hash.len() as u32, ..self.span }
     }

@@ -41,13 +41,13 @@ const RESERVED: [&str; 29] = [
     "WHERE",
     "WINDOW",
 ];
-/// Most names that an error lists.
+/// The maximum number of names that an error lists.
 const LISTED_NAMES_MAX: usize = 12;
 
 /// The name of a source, a column, a field or a function. It is printed as SQL.
 #[derive(Clone, Debug)]
 pub struct Name {
-    /// Without quotes, in the case in which it was written.
+    /// The name without quotes, in the case in which it was written.
     pub text: String,
     /// Whether it matches only exactly.
     pub is_quoted: bool,

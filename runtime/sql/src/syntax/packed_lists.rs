@@ -10,8 +10,8 @@ use crate::types::Type;
 const VALUES_FIELD: &str = "packed list";
 
 impl Expr {
-    /// From a string with a JSON array, the only element of an `IN` list. `IN` compares the array's values as a join
-    /// would compare a column of this type.
+    /// Turns a string with a JSON array into the only element of an `IN` list. `IN` compares the array's values as a
+    /// join would compare a column of this type.
     pub(crate) fn into_packed_list(self, sql_type: &Type) -> Self {
         let null = self.replaced_by(ExprKind::Null);
         let typed = null.wrapped_in(|value| ExprKind::Cast { value: value.into(), to: sql_type.clone() });

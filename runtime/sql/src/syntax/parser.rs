@@ -12,7 +12,7 @@ use super::queries::NamedQuery;
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 
-/// Most warnings about the text of one statement.
+/// The maximum number of warnings about the text of one statement.
 const WARNINGS_MAX: usize = 8;
 
 pub(super) struct Parser<'a> {
@@ -22,7 +22,7 @@ pub(super) struct Parser<'a> {
     tokens: Vec<Token<'a>>,
     /// The indexes of the tokens of this statement.
     statement: Range<usize>,
-    /// About this statement.
+    /// The warnings about the current statement.
     warnings: Vec<String>,
     /// The index of the next token. It never passes `End`.
     next: usize,
@@ -53,7 +53,7 @@ pub(super) struct Parser<'a> {
 pub(super) type Rule<'a, T> = fn(&mut Parser<'a>) -> Result<T, SqlError>;
 
 impl<'a> Parser<'a> {
-    /// For a text that may be stored.
+    /// Creates a parser for a text that may be stored.
     pub(super) fn new(text: &'a str) -> Result<Self, SqlError> {
         Self::with_rule(HashRule::Comment, text)
     }
@@ -63,7 +63,7 @@ impl<'a> Parser<'a> {
         Ok(Self { is_request: rule == HashRule::Operator, ..Self::of_tokens(text, tokens_by(rule, text))? })
     }
 
-    /// For a part of a document. Its packed lists have a limit of their own.
+    /// Creates a parser for a part of a processor definition. Its packed lists have a limit of their own.
     fn of_part(text: &'a str) -> Result<Self, SqlError> {
         let tokens = tokens_by(HashRule::Comment, text);
         check_length(text.len() - packed_bytes(&tokens))?;
@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// For a text whose places begin at `start`.
+    /// Creates a parser whose spans begin at `start`.
     pub(super) fn starting_at(text: &'a str, start: u32) -> Result<Self, SqlError> {
         let mut parser = Self { start, ..Self::new(text)? };
         for Token { span, .. } in &mut parser.tokens {
@@ -144,7 +144,7 @@ impl<'a> Parser<'a> {
         std::mem::take(&mut self.warnings)
     }
 
-    /// Those of the whole text.
+    /// Returns the tokens of the whole text.
     pub(super) fn all_tokens(&self) -> &[Token<'a>] {
         &self.tokens
     }
@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
         self.tokens[self.next]
     }
 
-    /// The token so many after the next one.
+    /// Returns the token `count` positions after the next one.
     pub(super) fn ahead(&self, count: usize) -> Token<'a> {
         self.tokens[(self.next + count).min(self.tokens.len() - 1)]
     }
@@ -183,7 +183,7 @@ impl<'a> Parser<'a> {
         token
     }
 
-    /// From `start` to the last token that was taken.
+    /// Returns the span from `start` to the last token that was consumed.
     pub(super) fn since(&self, start: Span) -> Span {
         start.to(self.tokens[self.next.saturating_sub(1)].span)
     }

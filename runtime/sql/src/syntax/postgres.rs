@@ -12,7 +12,7 @@ use super::parser::Parser;
 use super::tree::{Expr, ExprKind, Operator, Precedence};
 use crate::error::{Span, SqlError};
 
-/// They hold their operands as tightly as `||`.
+/// PostgreSQL's operators, which have the same precedence as `||`.
 pub(super) const POSTGRES_OPERATORS: [&str; 11] = ["@>", "<@", "&&", "~", "~*", "!~", "!~*", "#>", "#>>", "#-", "#="];
 /// A mirror names the tables of this schema without it.
 const DEFAULT_SCHEMA: &str = "public";
@@ -26,7 +26,7 @@ pub(crate) struct NamedType<'a> {
 }
 
 impl<'a> NamedType<'a> {
-    /// None unless a call of this function is such a cast.
+    /// Returns `None` unless a call of this function is such a cast.
     pub(crate) fn of(function: &'a Name) -> Option<Self> {
         let text = function.text.strip_prefix("::")?;
         let element = text.strip_suffix("[]");
@@ -74,7 +74,7 @@ impl Parser<'_> {
         is_typed.then_some(words)
     }
 
-    /// It is the cast of its string.
+    /// Parses a typed literal as the cast of its string.
     pub(super) fn typed_literal(&mut self, words: usize) -> Result<Expr, SqlError> {
         self.needs.add(Feature::SqlPostgresForms);
         let start = self.peek().span;
@@ -171,7 +171,7 @@ impl Parser<'_> {
         }
     }
 
-    /// In PostgreSQL, a point in a pattern also matches a line break.
+    /// Prepends the flags to a pattern. In PostgreSQL, a dot also matches a line break.
     fn with_flags(&mut self, pattern: Expr, ignores_case: bool) -> Result<Expr, SqlError> {
         let flags = if ignores_case { "(?is)" } else { "(?s)" };
         let span = pattern.span;

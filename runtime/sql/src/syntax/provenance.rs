@@ -6,7 +6,7 @@ use super::tree::{Expr, ExprKind};
 /// What a node stands for. Its span only says where to report an error.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Provenance {
-    /// It is only what its kind says.
+    /// The node means only what its kind says.
     #[default]
     Plain,
     /// The value of the `?` with this index, a part of that value, or a node that stands for it.

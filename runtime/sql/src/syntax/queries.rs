@@ -48,9 +48,9 @@ pub(crate) struct Query {
     pub(crate) is_values: bool,
     /// Whether it is written as `UNNEST` or `GENERATE_SERIES`.
     pub(crate) is_function: bool,
-    /// In the outermost query: the views that the planner has written out.
+    /// The views that the planner has expanded. Only the outermost query has them.
     pub(crate) views: Vec<String>,
-    /// In the same: the features of the window functions that it has written out.
+    /// The features of the window functions that the planner has expanded. Only the outermost query has them.
     pub(crate) needs: Needs,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct SetOperation {
     pub(crate) kind: SetKind,
     /// `ALL`: equal rows stay.
     pub(crate) is_all: bool,
-    /// Of its word.
+    /// The span of the operation's keyword.
     pub(crate) span: Span,
     pub(crate) operands: Vec<Arc<Query>>,
 }
@@ -80,7 +80,7 @@ pub(super) struct NamedQuery {
 }
 
 impl Query {
-    /// Those of `FROM` and of the joins.
+    /// Returns the sources of `FROM` and of the joins.
     pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
         self.from.iter().chain(self.joins.iter().map(|join| &join.source))
     }
@@ -94,7 +94,7 @@ impl Query {
         std::iter::once(self).chain(self.inner_queries().into_iter().flat_map(Self::all_queries)).collect()
     }
 
-    /// Those of its own columns and clauses, in the order of the text.
+    /// Returns the expressions of the query's own columns and clauses, in the order of the text.
     pub(crate) fn expressions(&self) -> Vec<&Expr> {
         let items = self.distinct_on.iter().chain(self.items.iter().filter_map(SelectItem::value));
         let of_joins = self.join_conditions();

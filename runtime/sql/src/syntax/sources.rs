@@ -58,11 +58,11 @@ pub(crate) enum SourceInput {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Join {
-    /// Up to its condition.
+    /// The span of the join, up to its condition.
     pub(crate) span: Span,
     pub(crate) kind: JoinKindWord,
     pub(crate) source: Source,
-    /// Before and after.
+    /// The durations of `WITHIN`: before and after.
     pub(crate) within_ms: Option<(u64, u64)>,
     pub(crate) grace_ms: Option<u64>,
     pub(crate) condition: JoinCondition,
@@ -126,7 +126,7 @@ impl Parser<'_> {
         named
     }
 
-    /// Whether the token so many after the next one is an alias also without `AS`.
+    /// Whether the token `count` positions after the next one is an alias even without `AS`.
     pub(super) fn is_alias_ahead(&self, count: usize) -> bool {
         self.is_name_ahead(count) && !NO_ALIASES.iter().any(|word| self.ahead(count).is(word))
     }

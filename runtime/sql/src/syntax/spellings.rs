@@ -68,14 +68,13 @@ impl Parser<'_> {
         self.expect(")").and(Ok(call))
     }
 
-    /// From the token so many ahead to the end of the list that has it, the distances of the tokens outside inner
-    /// lists.
+    /// Returns the lookahead distance of each token from `first` to the end of its list, skipping inner lists.
     pub(super) fn rest_of_arguments(&self, first: usize) -> impl Iterator<Item = usize> {
         let places = std::iter::successors(Some(first), |ahead| Some(self.closing_ahead(*ahead) + 1));
         places.take_while(|ahead| !self.ahead(*ahead).is(")") && self.ahead(*ahead).kind != TokenKind::End)
     }
 
-    /// The distance of the token that closes the one so many ahead. A token that opens nothing closes itself.
+    /// Returns the distance of the token that closes the one at `opening`. A token that opens nothing closes itself.
     pub(super) fn closing_ahead(&self, opening: usize) -> usize {
         let mut open = 0;
         let closing = (opening..).find(|ahead| {
@@ -86,7 +85,7 @@ impl Parser<'_> {
         closing.unwrap_or(opening)
     }
 
-    /// Otherwise the word so many ahead is a name, or belongs to another operator.
+    /// Returns whether the word at `ahead` follows a value. If not, it is a name or belongs to another operator.
     fn follows_value(&self, ahead: usize) -> bool {
         let before = self.ahead(ahead - 1);
         match before.kind {

@@ -17,11 +17,11 @@ use crate::error::{Span, SqlError};
 
 #[derive(Clone, Debug)]
 pub struct Statement {
-    /// Its text, without `;` and without the comments around it. A last comment that gives a warning belongs to it.
+    /// The statement's text, without `;` and the comments around it. A last comment that gives a warning is included.
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
-    /// About words and comments that have another meaning in other dialects.
+    /// The warnings about words and comments that have another meaning in other dialects.
     pub warnings: Vec<String>,
     /// Whether it is a `SELECT` after `LIVE`. It has the plan of a bounded query.
     pub is_live: bool,
@@ -51,7 +51,7 @@ pub(crate) enum StatementKind {
         key: Vec<Name>,
         /// The columns after `SET`. `DO NOTHING` has none.
         assigned: Vec<Name>,
-        /// As for `UPDATE`. The planner adds the source `excluded`.
+        /// The same query as for `UPDATE`. The planner adds the source `excluded`.
         query: Box<Query>,
     },
     InsertQuery {
@@ -77,7 +77,7 @@ pub(crate) enum StatementKind {
         delete_topic: bool,
     },
     Show(ShowKind),
-    /// Without a name, it is `SHOW CREATE ALL`.
+    /// `SHOW CREATE`. Without a name, it is `SHOW CREATE ALL`.
     ShowCreate(Option<ObjectKind>, Option<Name>),
     Describe(Name),
     /// What the planner makes of `DESCRIBE`, if the name is a view: a query for all its columns.
@@ -105,7 +105,7 @@ pub(crate) struct Create {
     pub(crate) columns: Vec<ColumnDefinition>,
     pub(crate) properties: Vec<Property>,
     pub(crate) query: Option<Query>,
-    /// Only a materialized view has it. It is empty without `PRIMARY KEY`.
+    /// The key of a materialized view, which is empty without `PRIMARY KEY`. Other objects have `None`.
     pub(crate) view_key: Option<Vec<Name>>,
 }
 
@@ -123,7 +123,7 @@ pub(crate) struct Property {
     pub(crate) name: Name,
     /// The text of a string, a number or a word.
     pub(crate) value: String,
-    /// That of the value.
+    /// The span of the value.
     pub(crate) span: Span,
 }
 
@@ -318,7 +318,7 @@ impl Statement {
 }
 
 impl Property {
-    /// Its value as a duration in milliseconds, such as `'5 MINUTES'`.
+    /// Parses the value as a duration, such as `'5 MINUTES'`, and returns it in milliseconds.
     pub(crate) fn duration_ms(&self) -> Result<u64, SqlError> {
         Parser::whole(&self.value, Parser::duration, &mut Needs::default()).map_err(|_| {
             SqlError::invalid(self.span, format!("invalid {}: expected a duration, such as '5 MINUTES'", self.name))

@@ -26,7 +26,7 @@ pub struct Subquery {
 /// What an expression wants of its query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubqueryKind {
-    /// Its only value.
+    /// A scalar subquery, which gives its only value.
     Value,
     Exists,
     In,
@@ -143,7 +143,7 @@ impl Parser<'_> {
     }
 }
 
-/// For each row, the condition that it has these values.
+/// Builds, for each row, the condition that it has these values.
 fn equal_rows(values: &[Expr], rows: Vec<Vec<Expr>>, span: Span) -> Result<Vec<Expr>, SqlError> {
     if List(values).to_string().len() * rows.len() > SQL_TEXT_BYTES_MAX {
         return Err(SqlError::too_large(

@@ -167,8 +167,8 @@ impl Parser<'_> {
 }
 
 impl Expr {
-    /// If it is `AT TIME ZONE` of what its text shows as a moment: lets it convert a local time instead, and returns
-    /// true.
+    /// Makes `AT TIME ZONE` of what looks like a moment convert a local time instead. Returns whether it was such a
+    /// call.
     pub(crate) fn turn_to_moment(&mut self) -> bool {
         let ExprKind::Call { arguments, .. } = &mut self.kind else { return false };
         let is_turned = matches!(&arguments[..], [_, from, _] if from.provenance == Provenance::ImpliedZone);

@@ -198,7 +198,7 @@ impl Expr {
         }
     }
 
-    /// If it is a comparison or `BETWEEN`: each smaller value, its larger one, and whether the two must differ.
+    /// Splits a comparison or `BETWEEN` into inequalities: the smaller value, the larger one, and whether it is strict.
     pub(crate) fn orders(&self) -> Vec<(&Self, &Self, bool)> {
         match &self.kind {
             ExprKind::Binary { operator: Operator::Less, left, right } => vec![(left, right, true)],
@@ -288,7 +288,7 @@ impl Operator {
 }
 
 impl Precedence {
-    /// That of an operator's right operand: operators group from the left.
+    /// Returns the precedence of an operator's right operand. Operators are left-associative.
     pub(super) fn tighter(self) -> Self {
         match self {
             Self::Or => Self::And,

@@ -71,7 +71,7 @@ pub struct ReleasedTime {
     pub limit: Timestamp,
     /// Whether no later release applies to these records.
     pub is_last: bool,
-    /// With shared time: the stream time of all operator tasks, also of those without held records.
+    /// The stream time of all operator tasks, including those without held records, if time is shared.
     pub shared: Option<Timestamp>,
 }
 
@@ -103,7 +103,7 @@ pub(super) struct Hold<Time> {
     /// The age and the limit of the last release.
     released: (Duration, Timestamp),
     is_shared: bool,
-    /// With shared time: the latest time of all records so far.
+    /// The latest time of all records so far, if time is shared.
     reached: Option<Timestamp>,
 }
 

@@ -17,7 +17,7 @@ use levada_model::{Offset, Timestamp};
 use super::hold::HOLD_STEP;
 use super::{ClockTime, TaskClock};
 
-/// With fewer unread offsets, open windows cost less than a survey.
+/// The number of unread offsets below which open windows cost less than a survey.
 const SURVEY_OFFSETS_MIN: u64 = 10_000;
 /// A task whose stream time is further behind counts as silent. Its pending rows must not keep all later windows open.
 const SILENT_MS_MIN: i64 = 60 * 60 * 1_000;
@@ -28,7 +28,7 @@ const UNCHECKED: WriterLimits = WriterLimits { complete: Timestamp(0), pending: 
 /// records of timers. They are older than the rows before them.
 #[derive(Clone, Debug, Default)]
 pub struct PendingRows {
-    /// For each task that has some: its stream time, and the earliest time that they can have.
+    /// For each task with pending rows: its stream time, and the earliest time that these rows can have.
     pub tasks: Vec<(Timestamp, Timestamp)>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct MixedSources<Time> {
     asks_at: Option<Time>,
     /// The result of the last complete check.
     checked: WriterLimits,
-    /// For each source of a task.
+    /// The survey of each source of a task.
     surveys: Vec<Survey>,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct WriterLimits {
 /// A check in progress, with its time or its result.
 enum Check {
     Writers(Timestamp),
-    /// With the end of each source.
+    /// The check of the records, with the end offset of each source.
     Records(WriterLimits, Vec<Offset>),
 }
 

@@ -78,7 +78,7 @@ pub struct RoundClock<Time> {
     delayed: DelayedEnds<Time, Vec<Offset>>,
     /// The last ends whose delay was over when a round began.
     ripe: Vec<Offset>,
-    /// For each source.
+    /// The bounds of each source.
     bounds: Vec<RoundBounds>,
     /// When the last wait of this round began, and the rows that the writers still have. None unless the writers were
     /// done.

@@ -26,7 +26,7 @@ pub struct StageClock<Time> {
 }
 
 impl<Time: ClockTime> StageClock<Time> {
-    /// Until the caller [notes a wait](Self::note_writers), a round is taken to have all rows of the writers.
+    /// Creates a clock. Until [a wait is noted](Self::note_writers), a round is taken to have all rows of the writers.
     pub fn new(now: Time) -> Self {
         Self {
             hold: Hold::of_stage(),

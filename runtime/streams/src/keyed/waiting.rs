@@ -23,7 +23,7 @@ use crate::types::{Calls, KeyedRecord, LateRecord, Outcome, RecordPlace, TIMER_B
 const BUNDLE_RECORDS_MAX: usize = 64;
 const BUNDLE_BYTES_MAX: usize = 64 << 10;
 
-/// The start of a part has the *rank* of its source and partition above so many bits of its sequence number.
+/// The number of bits for the sequence number in a part's start. The *rank* of its source and partition is above them.
 const SEQUENCE_BITS: u32 = 44;
 /// The highest rank that fits.
 const LATE_RANK: i64 = (Bounds::FIRST_WAITING_START >> SEQUENCE_BITS) - 1;

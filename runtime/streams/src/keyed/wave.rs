@@ -29,13 +29,13 @@ use crate::types::{
     Calls, Emission, KeyedRecord, ProcessError, RecordPlace, Row, TIMER_BASE, WaitingRecord, WindowOptions,
 };
 
-/// A wave ends when one key has so many records. Each needs a call of its own, and a call may take long.
+/// The number of records of one key at which a wave ends. Each needs a call of its own, and a call may take long.
 const KEY_RECORDS_MAX: usize = 16;
 /// The calls at which a wave is too long, which only timers can cause.
 const CALLS_MAX: usize = 4 * KEY_RECORDS_MAX;
-/// The same for its events.
+/// The number of events at which a wave ends.
 const EVENTS_MAX: usize = 4 * STATEFUL_CALL_EVENTS_MAX;
-/// The same for the bytes of its records, states and results.
+/// The size of its records, states and results at which a wave ends.
 const BYTES_MAX: usize = 4 * WINDOW_PLAN_BYTES_MAX;
 
 pub(super) struct Wave<'a> {
@@ -43,7 +43,7 @@ pub(super) struct Wave<'a> {
     module: &'a StatefulAggregator,
     /// All of the run.
     records: &'a [KeyedRecord<'a>],
-    /// In a wave of the backlog, the inputs are these records.
+    /// The records that are the inputs in a wave of the backlog.
     pub(super) due_records: Vec<DueRecord>,
     times: Times,
     keys: Vec<Key>,
@@ -56,13 +56,13 @@ pub(super) struct Wave<'a> {
     emitted: Vec<(usize, Emission)>,
     has_hot_key: bool,
     call_count: usize,
-    /// Only in a wave of timers.
+    /// The bounds of the last timer, in a wave of timers.
     pub(super) last_timer: Option<Bounds>,
     pub(super) steps: usize,
-    /// Its records, with the skipped ones.
+    /// The number of records in the wave, including the skipped ones.
     pub(super) used: usize,
     pub(super) skipped: u64,
-    /// Those that have a result.
+    /// The number of events that have a result.
     pub(super) events: usize,
     pub(super) bytes: usize,
 }
@@ -95,11 +95,11 @@ impl Stop {
 pub(super) struct Key {
     name: GroupKey,
     pub(super) slot: Slot,
-    /// Those of its part in the store.
+    /// The bounds of the key's part in the store.
     pub(super) stored: Option<Bounds>,
     pub(super) state: Option<InlineBytes>,
     pub(super) timer: Option<i64>,
-    /// Without a timer: from when `ttl_ms` counts.
+    /// The time from which `ttl_ms` counts if the key has no timer.
     pub(super) span_start: i64,
     /// The number of its last timers that were due when a timer had set them.
     timers_behind: u32,
@@ -113,7 +113,7 @@ pub(super) struct Key {
 /// A record that waits for its event.
 struct Input {
     index: usize,
-    /// As [`Event::place`].
+    /// The value for [`Event::place`].
     place: u32,
     time: Timestamp,
     due: i64,
@@ -126,13 +126,13 @@ struct Input {
 struct Times {
     grace_ms: i64,
     ttl_ms: i64,
-    /// After its last record that is not held.
+    /// The time up to which timers are due after the wave's last record that is not held.
     due: i64,
     /// Spans that began before this time have expired, even if `ttl_ms` has grown since.
     gone_before: i64,
 }
 
-/// Filling.
+/// Methods that fill the wave.
 impl<'a> Wave<'a> {
     pub(super) fn new(calls: Calls<'a>, module: &'a StatefulAggregator, records: &'a [KeyedRecord<'a>]) -> Self {
         Self {
@@ -246,7 +246,7 @@ impl<'a> Wave<'a> {
     }
 }
 
-/// Calling.
+/// Methods that call the module.
 impl Wave<'_> {
     /// First fires the timers that come before the first record of their key. If the wave stops there, no record has
     /// had an effect.
@@ -417,7 +417,7 @@ impl Wave<'_> {
     }
 }
 
-/// Results.
+/// Methods that read the results.
 impl<'a> Wave<'a> {
     /// Removes the timer that has failed, and returns it as a row.
     pub(super) fn drop_timer(&mut self) -> Row {
@@ -440,7 +440,7 @@ impl<'a> Wave<'a> {
         self.emitted.drain(..).map(|(_, emission)| emission)
     }
 
-    /// Its records of the batch, without the skipped ones.
+    /// Returns the wave's records of the batch, without the skipped ones.
     pub(super) fn records(&self) -> impl Iterator<Item = &'a KeyedRecord<'a>> {
         let inputs = if self.due_records.is_empty() { &self.inputs[..] } else { &[] };
         inputs.iter().map(|input| &self.records[input.index])

@@ -14,7 +14,7 @@ use super::{Input, Planner, note_order};
 use crate::store::{Bounds, Group, Origin, Part, Slot};
 use crate::types::Emit;
 
-/// Most sliding windows that one record may change if they are deferred. One plan has them all in memory.
+/// The limit on the deferred sliding windows that one record may change. One plan has them all in memory.
 const DEFERRED_WINDOWS_PER_RECORD_MAX: usize = WINDOW_PLAN_ROWS_MAX;
 
 /// The folds and final rows that wait for the end of a plan.
@@ -26,7 +26,7 @@ pub(crate) struct DeferredFolds {
     closed: Vec<(Slot, Bounds)>,
     /// The ends of the windows of each group's last record.
     last_ends: BTreeMap<Slot, Range<i64>>,
-    /// At least the number of parts that the records change, without those of the first record.
+    /// An upper bound on the number of parts that the records change, without those of the first record.
     part_count: usize,
 }
 
@@ -53,8 +53,8 @@ impl DeferredFolds {
 }
 
 impl Planner<'_> {
-    /// As a window slides, its records change only where one enters or leaves it. A group has a part for each of these
-    /// ends, also where the window becomes empty. So a new window has the same records as the part before it.
+    /// Adds a record to sliding windows. A window's records change only where one enters or leaves it. A group has a
+    /// part for each of these ends, even an empty window's. So a new window has the same records as the part before it.
     pub(super) fn add_to_sliding(
         &mut self,
         input: Input,

@@ -19,10 +19,10 @@ use crate::inline::GroupKey;
 
 /// The memory at which one load ends. It is enough for a whole batch of small groups.
 const LOAD_BYTES: usize = WINDOW_PLAN_BYTES_MAX / 2;
-/// After so many keys in a row that are in memory, a load looks no further ahead. A few keys gain nothing from their
+/// The number of consecutive cache hits after which a load looks no further ahead. A few keys gain nothing from their
 /// order, and each record would be looked up twice.
 const HITS_AHEAD_MAX: usize = 8;
-/// A load may look so many keys ahead, however few records the last run has used.
+/// The number of keys that a load may look ahead, however few records the last run has used.
 const KEYS_AHEAD_MIN: usize = 16;
 /// The keys that one read of the index by end gives.
 pub(super) const PAGE_KEYS: usize = 1_024;
@@ -30,11 +30,11 @@ pub(super) const PAGE_KEYS: usize = 1_024;
 /// What a store knows about its file without a read.
 #[derive(Default)]
 pub(super) struct Cache {
-    /// By slot. Those after its end are [`Standing::New`].
+    /// The standing of each slot. Slots beyond the end are [`Standing::New`].
     standings: Vec<Standing>,
     /// The memory of the groups that equal their version in the file.
     same_bytes: usize,
-    /// Of all groups in the file, with their expired parts.
+    /// The size of all groups in the file, including their expired parts.
     pub(super) saved_groups: Size,
     /// The same without the groups that are in memory.
     pub(super) evicted: Size,
@@ -52,7 +52,7 @@ pub(super) struct Cache {
     pub(super) loaded_bytes: usize,
     /// The keys that the last run has used; none before the first run.
     last_used: Option<usize>,
-    /// After an eviction, a slot may be that of another group.
+    /// The number of evictions. After an eviction, a slot may belong to another group.
     pub(super) evictions: u64,
     /// Where the last eviction ended.
     next_slot: Slot,
@@ -75,7 +75,7 @@ pub(super) enum Standing {
 pub(super) struct Size {
     pub(super) groups: usize,
     pub(super) parts: usize,
-    /// Of keys and accumulators.
+    /// The size of the keys and accumulators.
     pub(super) bytes: usize,
 }
 
@@ -108,7 +108,7 @@ impl SubAssign for Size {
 }
 
 impl Standing {
-    /// That of a group for which the file has these parts.
+    /// Returns the standing of a group whose parts in the file have this size.
     pub(super) fn saved_with(size: Size) -> Self {
         match size.parts {
             0 => Self::New,
@@ -152,7 +152,7 @@ impl Store {
         self.saved.failure.get()
     }
 
-    /// After a failure of the file, nothing that was computed from the store may count.
+    /// Returns an error if the file has failed. Nothing that was computed from the store may count then.
     pub(crate) fn check_file(&self) -> Result<(), FileError> {
         self.file_failure().cloned().map_or(Ok(()), Err)
     }
@@ -196,7 +196,7 @@ impl Store {
     }
 }
 
-/// Loading.
+/// Methods that load groups.
 impl Store {
     /// Reads the first end in the file that is not before a time, unless it is known.
     pub(crate) fn find_saved_end(&mut self, from: i64) {
@@ -321,7 +321,7 @@ impl Store {
     }
 }
 
-/// Evicting.
+/// Methods that evict groups.
 impl Store {
     /// Drops groups that the file has, until this much memory is free. Returns how much is. The slots take turns.
     pub(crate) fn evict(&mut self, bytes: usize) -> usize {

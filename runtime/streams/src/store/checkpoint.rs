@@ -15,8 +15,8 @@ use super::{Bounds, Part, Slot, Store};
 use crate::file::{FileError, FileWriter, StateFile};
 use crate::inline::GroupKey;
 
-/// A checkpoint may remove so many expired parts and dropped entries, and two more for each key that it writes. So the
-/// removals keep up with any load, and the end of a huge window does not stop the task for long.
+/// The number of expired parts and dropped entries that a checkpoint may remove, plus two for each key that it writes.
+/// So the removals keep up with any load, and the end of a huge window does not stop the task for long.
 const REMOVALS_MIN: usize = 100_000;
 
 /// What a start needs to know about the tables.
@@ -175,7 +175,7 @@ impl<'a> Checkpoint<'a> {
         Ok(())
     }
 
-    /// Only of evicted groups: one in memory counts as changed when it loses a part.
+    /// Removes the expired parts of evicted groups. A group in memory counts as changed when it loses a part.
     fn remove_expired_parts(&mut self, writer: &mut dyn FileWriter, count: usize) -> Result<(), FileError> {
         let store = self.store;
         let mut keys = Vec::new();

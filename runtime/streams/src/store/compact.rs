@@ -46,7 +46,7 @@ pub(super) fn put_part(bytes: &mut Vec<u8>, part: &Part) {
     }
 }
 
-/// None if the bytes are malformed.
+/// Decodes the next part. Returns `None` if the bytes are malformed.
 pub(super) fn take_part(rest: &mut &[u8]) -> Option<Part> {
     let flags = *rest.split_off_first()?;
     let mut bounds = Bounds::endless(varint::take(rest).ok()?.cast_signed());

@@ -21,7 +21,7 @@ const SET_DROPPED: u8 = 130;
 
 /// The new value of a part, or its removal.
 pub(crate) struct Change<'a> {
-    /// None if it is that of the previous change.
+    /// The group's key, or `None` if it is the same as in the previous change.
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) bounds: Bounds,
     pub(crate) part: Option<Part>,
@@ -115,7 +115,7 @@ pub(crate) fn is_set_change(rest: &[u8]) -> bool {
     rest.first().is_some_and(|first| *first >= ENTRY_PUT)
 }
 
-/// None if it is malformed.
+/// Decodes the next change of a set. Returns `None` if it is malformed.
 pub(crate) fn take_set_change<'a>(rest: &mut &'a [u8]) -> Option<(EntrySet, SetChange<'a>)> {
     let kind = rest.try_get_u8().ok()?;
     let set = EntrySet(rest.try_get_u64_le().ok()?.try_into().ok()?);

@@ -18,8 +18,8 @@ use crate::inline::InlineBytes;
 /// The memory of an entry without its bytes: in a tree whose nodes are two thirds full, and the allocator's share.
 pub(super) const ENTRY_BYTES: usize = 80;
 
-/// None hides an entry of an older layer. Without such an entry, a deleted key is not stored, so that scans need not
-/// pass it.
+/// The value of an entry. `None` is a tombstone that hides an entry of an older layer. Without such an entry, a deleted
+/// key is not stored, so that scans need not pass it.
 type Value = Option<InlineBytes>;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub(super) struct EntryLayers {
 #[derive(Default)]
 pub(super) struct Layer {
     pub(super) values: BTreeMap<Box<[u8]>, Value>,
-    /// Of all keys and values.
+    /// The size of all keys and values.
     pub(super) content_bytes: usize,
 }
 

@@ -23,14 +23,14 @@ pub(crate) struct Part {
     pub(crate) bounds: Bounds,
     /// False for a part that gives no row itself, such as a pane.
     pub(crate) is_window: bool,
-    /// Only in an SQL aggregate: whether its last row had a value.
+    /// Whether the part's last row had a value. Only an SQL aggregate uses it.
     pub(crate) is_in_sink: bool,
     /// In an aggregate that subtracts: the rows that the accumulator contains. For a timer: how many before it were due
     /// when they were set. For a waiting record: its [`item_index`](crate::KeyedRecord::item_index). For a failed row:
     /// how many equal rows have failed.
     pub(crate) row_count: u32,
     pub(crate) origin: Origin,
-    /// None without records.
+    /// The accumulator, or `None` if the part has no records.
     pub(crate) accumulator: Option<InlineBytes>,
     /// The set that its accumulator has. The set is dropped with the last part that has it.
     pub(crate) entries: Option<EntrySet>,
@@ -44,7 +44,7 @@ pub(crate) struct Part {
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
 pub(crate) struct Origin {
-    /// Their latest time. For a stateful module, it is the key's timer, or else the start of its span.
+    /// The latest time of the records. For a stateful module, it is the key's timer, or else the start of its span.
     pub(crate) newest: i64,
     pub(crate) first: Offset,
     pub(crate) last: Offset,
@@ -54,12 +54,12 @@ pub(crate) struct Origin {
 
 pub(crate) struct Group {
     pub(crate) key: GroupKey,
-    /// In order.
+    /// The parts, ordered by their bounds.
     pub(crate) parts: Parts,
 }
 
 impl Bounds {
-    /// Those of a running aggregate.
+    /// The bounds of a running aggregate.
     pub(crate) const ENDLESS: Self = Self::endless(0);
     /// Less than those of any part.
     pub(crate) const MIN: Self = Self { start: i64::MIN, end: i64::MIN };
@@ -133,17 +133,17 @@ impl Part {
         self.is_window && (self.planned.is_some() || self.accumulator.is_some())
     }
 
-    /// Only for a stateful module: the timer of its key. The part may end earlier.
+    /// Returns the timer of a stateful module's key. The part may end earlier.
     pub(crate) fn timer(&self) -> Option<i64> {
         (self.bounds.end >= TIMER_BASE).then_some(self.origin.newest)
     }
 
-    /// Only for a stateful module: the state of its key.
+    /// Returns the state of a stateful module's key.
     pub(crate) fn state(&self) -> Option<&InlineBytes> {
         self.accumulator.as_ref().filter(|state| !state.is_empty())
     }
 
-    /// Its newest accumulator.
+    /// Returns the handle of the part's newest accumulator.
     pub(crate) fn handle(&self, plan: &mut Plan) -> Option<Handle> {
         self.planned.or_else(|| Some(plan.load(self.accumulator.as_ref()?)))
     }

@@ -25,7 +25,7 @@ pub(super) struct Place {
     index: usize,
 }
 
-/// Reading.
+/// Methods that read the parts.
 impl Parts {
     pub(crate) fn is_empty(&self) -> bool {
         self.last.is_empty()
@@ -98,7 +98,7 @@ impl Parts {
     }
 }
 
-/// Changing.
+/// Methods that change the parts.
 impl Parts {
     /// No parts, with room for the first one.
     pub(super) fn new() -> Self {

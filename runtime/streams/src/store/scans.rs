@@ -15,9 +15,9 @@ use crate::inline::GroupKey;
 /// The next group of a scan. A group that leaves the first phase behind is in the file, so the second phase finds it.
 #[derive(Clone, Debug)]
 pub(crate) enum ScanPlace {
-    /// Among the groups that only memory has, in the order of slots.
+    /// A position among the groups that are only in memory, in slot order.
     Memory(Slot),
-    /// Among those that the file has, in the order of keys.
+    /// A position among the groups in the file, in key order.
     File(GroupKey),
     End,
 }
@@ -25,7 +25,7 @@ pub(crate) enum ScanPlace {
 /// The groups of a queue.
 pub(crate) enum Selection {
     All,
-    /// Those with a part that ends in a range of times, and is shorter than a length.
+    /// The groups with a part that ends in a time range and is shorter than a given length.
     Ending {
         ends: Range<i64>,
         shorter_than: i64,
@@ -39,7 +39,7 @@ pub(crate) struct KeyQueue {
     after: Option<GroupKey>,
     /// The groups in memory, each with the bounds of one selected part. The next group is the last one.
     groups: Vec<(Bounds, Slot)>,
-    /// They include the file's groups up to this key.
+    /// The key up to which `groups` includes the file's groups.
     read_to: Option<GroupKey>,
     has_unread: bool,
     /// The store's evictions when the slots were found.

@@ -281,7 +281,7 @@ fn a_state_in_memory_counts_its_values() {
     assert!((4_000_000..4_300_000).contains(&memory_bytes_of("MEDIAN(x)")));
 }
 
-/// For 2,000 different values of 1,000 bytes.
+/// Returns the memory that the call's state uses for 2,000 distinct values of 1,000 bytes.
 fn memory_bytes_of(call: &str) -> usize {
     let sql = aggregator("STRING", call, false);
     let mut state = sql.new_state();

@@ -19,7 +19,7 @@ pub(super) type RowSpan = [f64; 2];
 #[derive(Default)]
 pub(super) struct Key {
     pub(super) parts: Vec<[Bound; 2]>,
-    /// For each part, whether NULL equals NULL.
+    /// For each part of the key, whether NULL equals NULL.
     pub(super) matches_null: Vec<bool>,
 }
 
@@ -28,20 +28,20 @@ pub(super) struct Key {
 pub(super) struct Index {
     buckets: HashMap<Box<[u8]>, u32>,
     key_bytes: usize,
-    /// Before [`sort`](Self::sort): each row with its bucket.
+    /// Each row with its bucket, until [`sort`](Self::sort) is called.
     unsorted: Vec<(u32, u32)>,
     /// The rows by their buckets, then by the [`length_class`] of their spans, and then by their spans.
     rows: Vec<u32>,
     /// Where the rows of each bucket end.
     ends: Vec<u32>,
-    /// For each of `rows`, if there are spans.
+    /// The reach of each of `rows`, if there are spans.
     reaches: Vec<Reach>,
 }
 
 struct Reach {
     class: u16,
     start: f64,
-    /// Of the rows in the same bucket and class, up to this row.
+    /// The largest span end among the rows in the same bucket and class, up to this row.
     largest_end: f64,
 }
 
@@ -79,7 +79,7 @@ impl Index {
         self.unsorted.push((bucket as u32, row as u32));
     }
 
-    /// After the last row. `spans` has that of each row, or is empty.
+    /// Builds the index after the last row was added. `spans` has the span of each row, or is empty.
     pub(super) fn sort(&mut self, spans: &[RowSpan]) {
         let unsorted = std::mem::take(&mut self.unsorted);
         let mut places = vec![0; self.buckets.len() + 1];

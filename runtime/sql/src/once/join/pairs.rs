@@ -15,18 +15,18 @@ use crate::once::{OnceRow, Operator, Step};
 pub(super) struct Pairs {
     rules: PairRules,
     partners: Partners,
-    /// For [`JoinKey::Compared`].
+    /// The key for [`JoinKey::Compared`].
     compared: Key,
-    /// Of each side, what it has given until one has ended.
+    /// The rows that each side gave before one of them ended.
     rows: [KeptRows; 2],
     /// The side that has ended first.
     kept: Option<usize>,
     /// How many of the other side's `rows` have passed.
     passed: usize,
     probe: Probe,
-    /// For each kept row.
+    /// Whether each kept row has found a partner.
     has_partner: Vec<bool>,
-    /// At the end: how many kept rows were checked for a partner.
+    /// The number of kept rows that the final pass has checked for a partner.
     finished: usize,
     /// A buffer for keys.
     text: Vec<u8>,

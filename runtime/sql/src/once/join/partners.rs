@@ -20,7 +20,7 @@ use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
 use crate::value::{Value, decimal_to_double, parse_number};
 
-/// Most branches of an `OR` that get an index each.
+/// The maximum number of branches of an `OR` that get an index each.
 const INDEXES_MAX: usize = 8;
 /// The span of a row that can be a partner of any other.
 const WHOLE_SPAN: RowSpan = [f64::NEG_INFINITY, f64::INFINITY];
@@ -35,24 +35,24 @@ pub(super) struct Partners {
     orders: [Option<Order<Bound>>; 2],
     /// How much earlier and later the right row may be. It takes the place of `orders`.
     within_ms: Option<(u64, u64)>,
-    /// Over the values of the left side, and then those of the right side.
+    /// The condition, bound over the values of the left side followed by those of the right side.
     condition: Option<Bound>,
     /// One for each key.
     indexes: Vec<Index>,
-    /// Of each kept row, if the conditions have any order.
+    /// The span of each kept row, if the conditions have any order.
     spans: Vec<RowSpan>,
-    /// Of all kept rows in a row, if `keeps_values` is set.
+    /// The values of all kept rows, one row after the other, if `keeps_values` is set.
     values: Vec<Value<'static>>,
     keeps_values: bool,
     value_bytes: usize,
     count: usize,
 }
 
-/// It holds if `small <= large + gap`.
+/// An inequality that holds if `small <= large + gap`.
 struct Order<T> {
     small: T,
     large: T,
-    /// Only an order on the difference of both values has one.
+    /// The gap, which is set only for an inequality on the difference of both values.
     gap: Option<f64>,
 }
 
@@ -100,7 +100,7 @@ impl Partners {
         Ok(partners)
     }
 
-    /// Both values of a pair get the type in which they are compared.
+    /// Binds the join key. Both values of a pair get the type in which they are compared.
     pub(super) fn bind_key(&mut self, pairs: &[[Expr; 2]]) -> Result<Key, SqlError> {
         let [left, right] = &mut self.decoders;
         let mut key = Key { parts: Vec::new(), matches_null: vec![false; pairs.len()] };
@@ -118,7 +118,7 @@ impl Partners {
         Ok(key)
     }
 
-    /// Over the values of both sides. None without conditions.
+    /// Binds the conjunction of the conditions over the values of both sides. Returns `None` if there are none.
     pub(super) fn bind_all(&self, conditions: Vec<Expr>) -> Result<Option<Bound>, SqlError> {
         let Some(span) = conditions.first().map(|first| first.span) else { return Ok(None) };
         let mut both = RowDecoder::new(&[self.decoders[LEFT].columns(), self.decoders[RIGHT].columns()].concat());
@@ -150,13 +150,13 @@ impl Partners {
         self.count - 1
     }
 
-    /// After the last kept row.
+    /// Builds the indexes after the last kept row was added.
     pub(super) fn sort(&mut self) {
         let spans = std::mem::take(&mut self.spans);
         self.indexes.iter_mut().for_each(|index| index.sort(&spans));
     }
 
-    /// After the last search. Later stages can use the memory.
+    /// Frees the indexes and values after the last search, so that later stages can use the memory.
     pub(super) fn clear(&mut self) {
         self.indexes.fill_with(Index::default);
         self.values = Vec::new();

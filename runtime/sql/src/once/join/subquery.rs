@@ -27,10 +27,10 @@ use crate::value::Value;
 pub(super) struct Subquery {
     partners: Partners,
     result: Answer,
-    /// Those that have come before the right side has ended, and how many of them have passed.
+    /// The left rows that came before the right side ended. `passed` counts those that have been passed on.
     left: KeptRows,
     passed: usize,
-    /// If the left side has ended first: the hash of the key of each of its rows.
+    /// The key hash of each left row, if the left side ended first.
     wanted: Option<HashSet<u64>>,
     hasher: RandomState,
     has_all_right_rows: bool,
@@ -49,9 +49,9 @@ struct ExistsState {
     start: Vec<u8>,
     /// The values that `IN` compares. `EXISTS` has none.
     members: Key,
-    /// Over the values of both sides, for several members: whether they are equal.
+    /// The test whether several members are all equal, bound over the values of both sides.
     is_member: Option<Bound>,
-    /// By the key and the members.
+    /// The rows, indexed by the key and the members.
     with_members: Index,
     /// The rows that have a NULL among their members, by the key.
     with_null: Index,
@@ -67,7 +67,7 @@ struct Aggregates {
     keys: Option<Index>,
     groups: Vec<Group>,
     group_bytes: usize,
-    /// Otherwise, the right rows.
+    /// The right rows, if `keys` is not set.
     rows: KeptRows,
 }
 

@@ -26,7 +26,7 @@ use crate::plan::relations::shape::Shape;
 use crate::syntax::{Expr, ExprKind, SelectItem, Window, WindowKind};
 use crate::types::Type;
 
-/// Without `GRACE PERIOD`, a window accepts records until this long after its start, as in ksqlDB.
+/// The time after its start for which a window without `GRACE PERIOD` accepts records, as in ksqlDB.
 const DEFAULT_OPEN_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The parts of a document that aggregate.
@@ -35,9 +35,9 @@ pub(in crate::plan) struct Grouping {
     input: Outputs,
     group_by: GroupBy,
     aggregate: SqlAggregate,
-    /// Of the result.
+    /// The columns of the result.
     columns: Vec<Column>,
-    /// See [`Aggregate::items`].
+    /// The select list, as in [`Aggregate::items`].
     items: Vec<SelectItem>,
 }
 

@@ -35,7 +35,7 @@ pub(in crate::plan) struct JoinClause {
 
 /// What the rest of the `SELECT` needs of its joined rows.
 pub(in crate::plan) struct Reader {
-    /// Its expressions, without the conditions of `WHERE`.
+    /// The expressions of the `SELECT`, without the conditions of `WHERE`.
     pub(in crate::plan) values: Vec<Expr>,
     pub(in crate::plan) wish: Wish,
     /// Whether it aggregates, so that neither the keys of the rows nor their order show.
@@ -143,7 +143,7 @@ fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, name
     filter
 }
 
-/// The holder of a ticket must not try its values on the rows that the join drops.
+/// The bearer of a ticket must not try its values on the rows that the join drops.
 fn may_precede_join(condition: &Expr, names: &Names<'_>) -> bool {
     names.planner.ticket.as_ref().is_none_or(|ticket| !ticket.has_page_value(condition))
 }

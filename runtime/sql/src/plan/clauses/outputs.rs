@@ -52,7 +52,7 @@ enum Naming {
     Position,
 }
 
-/// In a join: the names before which `*` puts the alias of their source.
+/// The names in a join that `*` prefixes with the alias of their source.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Prefixes {
     None,
@@ -213,7 +213,7 @@ impl Outputs {
         List(&self.items()).to_string()
     }
 
-    /// For steps that no longer see the record: `*` becomes the fields of its value.
+    /// Returns the values for steps that no longer see the record, so `*` becomes the fields of the record's value.
     pub(in crate::plan) fn values_mut(&mut self) -> Vec<&mut Expr> {
         let mut values: Vec<_> = self.named.iter_mut().map(|output| &mut output.value).collect();
         for Spread { item, .. } in &mut self.open {

@@ -39,13 +39,13 @@ use crate::value::Value;
 pub(in crate::plan) struct Select<'a> {
     query: Arc<Query>,
     names: Names<'a>,
-    /// For each source; none for a stored one, and for a function of earlier ones.
+    /// The inner query of each source, or `None` for a stored source and for a function of earlier sources.
     inner: Vec<Option<Inner<'a>>>,
     joins: Vec<JoinClause>,
-    /// Those that no relation applies yet.
+    /// The conditions that no relation applies yet.
     conditions: Vec<Expr>,
     outputs: Outputs,
-    /// None unless it aggregates. If its window names a time, that is the last value.
+    /// The group keys, or `None` if the query does not aggregate. If its window names a time, that is the last value.
     groups: Option<Vec<Expr>>,
     /// The sets of `ROLLUP` and its like, as indexes of the groups.
     sets: Vec<Vec<usize>>,
@@ -133,8 +133,7 @@ impl<'a> Select<'a> {
         self.outputs.open.iter().map(|spread| spread.fields.clone()).collect()
     }
 
-    /// Its `LIMIT`, if the query ends after so many rows. With `ORDER BY`, a query that continues keeps its top
-    /// instead.
+    /// Returns the `LIMIT` if it ends the query. With `ORDER BY`, a continuous query keeps its top-N instead.
     pub(in crate::plan) fn ending_limit(&self) -> Option<u64> {
         if self.mode() == Mode::Bounded || self.order.is_empty() { self.limit } else { None }
     }
@@ -144,8 +143,8 @@ impl<'a> Select<'a> {
         self.groups.is_some() || !self.partition.is_empty()
     }
 
-    /// With `*`, a stream that is stored gets the values of `PARTITION BY` as columns. Its sink needs them by name. A
-    /// table whose columns come from a schema gets its `ROWKEY` in the same way.
+    /// Adds the values of `PARTITION BY` as columns to a stored stream that selects `*`, because its sink needs them by
+    /// name. A table whose columns come from a schema gets its `ROWKEY` in the same way.
     pub(in crate::plan) fn add_partition_columns(&mut self) -> Result<(), SqlError> {
         if self.mode() != Mode::Persistent
             || !self.query.items.iter().any(|item| matches!(item, SelectItem::All { .. }))
@@ -298,7 +297,7 @@ impl<'a> Select<'a> {
         }
     }
 
-    /// In `ORDER BY`, the name of a selected column wins over a column of a source.
+    /// Resolves an item of `ORDER BY`, where the name of a selected column wins over a column of a source.
     fn sort_value(&mut self, item: &Expr) -> Result<Expr, SqlError> {
         let selected = self.outputs.named.iter().map(|output| output.name.as_str());
         match item.as_column().map(|name| name.find(selected)).transpose()?.flatten() {

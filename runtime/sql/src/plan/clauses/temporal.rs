@@ -62,7 +62,7 @@ pub(in crate::plan) fn check_time(query: &Query, clause: &Join, names: &mut Name
     Ok(())
 }
 
-/// In the tree of a whole query, each join with these words must look up the rows of a table.
+/// Checks, in the tree of a whole query, that each join with these words looks up the rows of a table.
 pub(in crate::plan) fn check_joins(result: &Relation, planner: &Planner<'_>) -> Result<(), SqlError> {
     for span in planner.temporal_joins.borrow().iter().copied() {
         let mut relations = result.inputs_first().into_iter();

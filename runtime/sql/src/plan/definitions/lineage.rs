@@ -15,9 +15,9 @@ impl RoutingColumn {
     }
 }
 
-/// For a term on the result of a stage, the same term on the stage's source: the rows that the first selects depend
-/// only on the records that the second selects. None unless the stage passes the term's column unchanged, and combines
-/// only rows with one value in it.
+/// Translates a term on the result of a stage into the same term on the stage's source: the rows that the first selects
+/// depend only on the records that the second selects. Returns `None` unless the stage passes the term's column
+/// unchanged, and combines only rows with one value in it.
 pub fn term_at_source(term: &RoutingTerm, stage: &ProcessorDocument) -> Option<RoutingTerm> {
     let name = parse_expression(&term.column.to_string()).ok()?.as_column()?.clone();
     term.moved_to(&stage.row.clone().unwrap_or_default(), name_at_source(name, stage)?)
@@ -51,7 +51,7 @@ fn has_whole_key(row: &ProcessorRow, names: &[Name]) -> bool {
     key.peek().is_some() && key.all(|column| names.iter().any(|name| name.find([&*column.name.text]) == Ok(Some(0))))
 }
 
-/// It is the same column only if it has the same type.
+/// Returns a column's name in the source of a stage. It is the same column only if it has the same type.
 fn name_at_source(mut name: Name, stage: &ProcessorDocument) -> Option<Name> {
     let ProcessorDocument { join: None, rank: None, over: None, stateful: None, .. } = stage else { return None };
     if !stage.inputs.is_empty() || stage.table.as_ref().is_some_and(|table| table.old_rows) {
@@ -94,7 +94,7 @@ fn element_of_group(name: &Name, aggregate: &SqlAggregate, steps: &[ProcessorSte
     group_elements(key, steps)?.into_iter().nth(index.to_string().parse::<usize>().ok()?.checked_sub(1)?)?
 }
 
-/// For such a key, the column of the source that each element passes unchanged.
+/// Returns, for a group key that is an array, the source column that each element passes unchanged.
 fn group_elements(key: &Name, steps: &[ProcessorStep]) -> Option<Vec<Option<Name>>> {
     let (ProcessorStep::Select(last), earlier) = steps.split_last()? else { return None };
     let inputs = parse_select_list(last.columns.as_deref()?).ok()?;
@@ -103,7 +103,7 @@ fn group_elements(key: &Name, steps: &[ProcessorStep]) -> Option<Vec<Option<Name
     Some(columns.map(|column| before_steps(column?.clone(), earlier)).collect())
 }
 
-/// With `only`, a cast to any other type stays.
+/// Strips a cast. If `only` is set, a cast to any other type stays.
 fn without_cast<'e>(expr: &'e Expr, only: Option<&Type>) -> &'e Expr {
     match &expr.kind {
         ExprKind::Cast { value, to } if only.is_none_or(|only| only == to) => value,

@@ -8,18 +8,18 @@ use crate::plan::catalog::{Column, Declaration, Selected, columns_text};
 use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning};
 use crate::types::Type;
 
-/// The modifier of `char(n)` is so much more than its length.
+/// The amount by which the modifier of `char(n)` exceeds its length.
 const LENGTH_MODIFIER: i32 = 4;
 
 /// A column of a table in PostgreSQL.
 #[derive(Clone, Debug)]
 pub struct MirroredColumn {
-    /// Its exact name.
+    /// The column's exact name.
     pub name: String,
     pub sql_type: Type,
     /// The parts of a record's key have the order of their columns.
     pub is_key: bool,
-    /// Its type in the database.
+    /// The column's type in the database.
     pub database_type: DatabaseType,
 }
 
@@ -72,7 +72,7 @@ impl Declaration {
 }
 
 impl MirroredColumn {
-    /// None if SQL treats its values as the database does.
+    /// Returns the column's meaning, or `None` if SQL treats its values as the database does.
     fn meaning(&self) -> Option<Meaning> {
         let DatabaseType { name, is_enum, modifier } = &self.database_type;
         let has_only_ms = (0..=3).contains(modifier);

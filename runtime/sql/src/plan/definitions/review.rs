@@ -79,7 +79,7 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
     Review { meanings: planner.meanings_of(&select), faults, has_wrong_rows }
 }
 
-/// For a statement that only an earlier release can parse.
+/// Reviews a statement that only an earlier release can parse.
 fn of_rejected(statement: &str, remedy: &str) -> Review {
     let Some((word, instead)) = rejected_join(statement) else { return Review::default() };
     let fault = format!(

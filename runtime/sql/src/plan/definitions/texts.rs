@@ -94,7 +94,7 @@ impl Declaration {
         format!("CREATE {source}{kind} {}{columns}{with}", Name::exact(&self.name))
     }
 
-    /// Those that differ from the defaults.
+    /// Returns the properties that differ from the defaults.
     fn properties(&self) -> Vec<String> {
         let format = self.row.format;
         let usual = RowFormat::default();
@@ -123,7 +123,7 @@ impl Declaration {
 }
 
 impl FunctionDeclaration {
-    /// Its `CREATE FUNCTION`.
+    /// Returns the `CREATE FUNCTION` statement for this declaration.
     pub fn to_statement(&self) -> String {
         if let Some(FunctionScript { names, is_strict, body }) = &self.script {
             let parameters: Vec<_> = names

@@ -21,7 +21,7 @@ use crate::value::Value;
 #[derive(Clone, Debug)]
 pub struct EarliestTime(Vec<Expr>);
 
-/// For expressions that have no row.
+/// The scope of expressions that have no row.
 pub(in crate::plan) struct NoColumns;
 
 impl EarliestTime {
@@ -130,7 +130,7 @@ fn lower_limit(condition: &Expr) -> Option<&Expr> {
     bind(limit, &mut NoColumns).is_ok().then_some(limit)
 }
 
-/// None if the expression fails, so that the query reads the records and warns.
+/// Evaluates a time bound. Returns `None` if that fails, so that the query reads the records and warns.
 fn time_at(limit: &Expr, now: Timestamp) -> Option<Timestamp> {
     let bound = bind(limit, &mut NoColumns).ok()?;
     let mut faults = Faults::new(now);

@@ -46,7 +46,7 @@ pub struct ClockUse {
 #[derive(Clone)]
 pub struct ComparedColumn {
     pub topic: String,
-    /// Its routes are [times](crate::RouteValue::time_ms).
+    /// The column, whose routes are [times](crate::RouteValue::time_ms).
     pub column: RoutingColumn,
     /// Whether the comparison is NULL for each record whose route has no time.
     pub is_exact: bool,
@@ -57,9 +57,9 @@ pub struct ComparedColumn {
 pub enum GroupEffect {
     /// Nothing, because only the rest of the plan has it.
     None,
-    /// They are computed again.
+    /// The groups are computed again.
     Discards,
-    /// It is the start of a range in `WHERE`, which rows leave.
+    /// The value is the start of a range in `WHERE`, which rows leave.
     Expires {
         /// Whether a row with exactly that time has left.
         is_strict: bool,
@@ -158,7 +158,7 @@ fn uses_of(rows: &Relation) -> Vec<ClockUse> {
     uses
 }
 
-/// Those that it has as trees, and those that it has as text.
+/// Returns the expressions that an operation has as trees, and those that it has as text.
 fn expressions_of(operation: &Operation) -> (Vec<&Expr>, Vec<&String>) {
     let trees = match operation {
         Operation::Scan(_) | Operation::OneRow | Operation::Union { .. } | Operation::Sort(_) => Vec::new(),
@@ -207,7 +207,7 @@ fn add_uses(expr: &Expr, inputs: &[Relation], is_required: bool, uses: &mut Vec<
     }
 }
 
-/// None unless a stored column is compared with a time that needs no row.
+/// Returns `None` unless a stored column is compared with a time that needs no row.
 fn comparison(column: &Expr, value: &Expr, inputs: &[Relation], effect: GroupEffect) -> Option<ClockUse> {
     let (scan, stored) = stored_column(column, inputs)?;
     let TimeComparison { column, value, is_exact } = TimeComparison::new(stored, value, &scan.row)?;
@@ -234,7 +234,7 @@ fn input_with<'a>(column: &Expr, inputs: &'a [Relation]) -> Option<&'a Relation>
     inputs.iter().find(|rows| rows.columns.iter().any(|column| column.name == name.text))
 }
 
-/// None if it needs a row, or is a nested value. A series is cheaper to watch through its ends.
+/// Binds a scalar that needs no row, or returns `None`. A series is cheaper to watch through its ends.
 fn bind_small_value(expr: &Expr) -> Option<Bound> {
     if !trees::columns(expr).is_empty() {
         return None;

@@ -126,7 +126,7 @@ pub(in crate::plan) fn is_plain_equality(term: &Expr) -> bool {
     column_mut(&mut term.clone()).is_some()
 }
 
-/// For `value = constant` or `value IN (constants)`: the same term on another value.
+/// Rewrites `value = constant` or `value IN (constants)` into the same term on `other`.
 pub(in crate::plan) fn moved_equality(term: &Expr, value: &Expr, other: &Expr) -> Option<Expr> {
     let mut moved = term.clone();
     let compared = compared_mut(&mut moved).filter(|compared| compared.to_string() == value.to_string())?;

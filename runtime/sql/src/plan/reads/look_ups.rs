@@ -104,7 +104,7 @@ pub(super) fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<Routi
     Some(union)
 }
 
-/// For a join that has the current rows of a table on this side, or the first records of a stream in an order.
+/// Plans the lookup for a join side that has the current rows of a table, or the first records of an ordered stream.
 fn of_current_rows(
     plan: &QueryPlan,
     joining: &Stage,
@@ -144,7 +144,7 @@ fn of_current_rows(
     })
 }
 
-/// For a stream that gets the row of each record's time.
+/// Plans the lookup for a stream whose records each get the table's row of their time.
 fn of_versions(plan: &QueryPlan, stage: usize, join: &ProcessorJoin) -> Option<LookUp> {
     let ProcessorJoin { left, right, .. } = join;
     let Stage { document, reads, .. } = &plan.stages[stage];

@@ -27,11 +27,11 @@ use crate::value::Value;
 /// A column in whose order an index keeps the rows of a source.
 #[derive(Clone)]
 pub struct ReadOrder {
-    /// Its routes are [ranks](Rank::of_record).
+    /// The column, whose routes are [ranks](Rank::of_record).
     pub column: RoutingColumn,
     /// Whether the greatest value comes first.
     pub is_descending: bool,
-    /// None if the query needs all rows within the [range](Self::ranks_at) of its conditions.
+    /// The sort's limit, or `None` if the query needs all rows within the [range](Self::ranks_at) of its conditions.
     pub limit: Option<SortLimit>,
     allowed: Arc<Allowed>,
 }
@@ -52,7 +52,7 @@ enum Allowed {
     AtMost(Bound),
     /// No row passes unless this is true.
     If(Bound),
-    /// Without parts, it allows each value.
+    /// A conjunction. If it is empty, it allows every value.
     All(Vec<Allowed>),
     Any(Vec<Allowed>),
 }
@@ -93,8 +93,8 @@ impl ReadOrder {
         Rank::HALVES.map(|half| self.ranks(&self.allowed, &half, now).unwrap_or(Rank::LAST..=Rank::ALWAYS_READ))
     }
 
-    /// None if no row passes. A value that fails excludes nothing, so that the query warns of it. Nor does one of the
-    /// other half.
+    /// Returns the allowed ranks, or `None` if no row passes. A value that fails excludes nothing, so that the query
+    /// warns of it. Nor does a value of the other half.
     fn ranks(&self, allowed: &Allowed, half: &RangeInclusive<Rank>, now: Timestamp) -> Option<RangeInclusive<Rank>> {
         let mut faults = Faults::new(now);
         match allowed {
@@ -281,7 +281,7 @@ fn before_document(document: &ProcessorDocument, value: Expr) -> Option<(&String
     }
 }
 
-/// As [`before_steps`], but a column may also be a field of an earlier one.
+/// Traces a value like [`before_steps`], but a column may also be a field of an earlier one.
 fn before_lists(mut value: Expr, steps: &[ProcessorStep]) -> Option<Expr> {
     for step in steps.iter().rev() {
         value = match list_item(step, &value) {

@@ -21,7 +21,7 @@ use crate::types::Type;
 /// No row with a time outside of it passes `WHERE`.
 #[derive(Clone)]
 pub struct TimeRange {
-    /// Its routes are [times](crate::RouteValue::time_ms).
+    /// The column, whose routes are [times](crate::RouteValue::time_ms).
     pub column: RoutingColumn,
     limits: Arc<[Limit]>,
 }
@@ -37,7 +37,7 @@ pub(in crate::plan) struct TimeComparison {
 /// One comparison of the column.
 struct Limit {
     end: End,
-    /// It has no columns.
+    /// An expression without columns.
     value: Bound,
     reads_clock: bool,
 }

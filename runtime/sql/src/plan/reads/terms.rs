@@ -33,7 +33,7 @@ fn combined_term(document: &ProcessorDocument, topic: &str) -> Option<RoutingTer
     Some(first.and_all(conditions.iter().filter_map(|condition| term_of(condition, row)).collect()))
 }
 
-/// For an equality, an `OR` of equalities on one column, or a flag.
+/// Returns the term of an equality, an `OR` of equalities on one column, or a flag.
 fn term_of(condition: &Expr, row: &ProcessorRow) -> Option<RoutingTerm> {
     match union_of(condition, row) {
         Some(mut union) if union.len() == 1 => union.pop(),

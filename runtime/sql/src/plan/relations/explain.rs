@@ -8,7 +8,7 @@ use crate::once::{JoinResult, OnceJoin, OnceSort, PairRules};
 use crate::plan::expressions::trees::condition_text;
 use crate::syntax::{Expr, List, Name, SortItem};
 
-/// Most characters of the text of one relation.
+/// The maximum number of characters in the line of one relation.
 const LINE_CHARS_MAX: usize = 200;
 
 /// A relation, and below it the lines of its inputs.
@@ -66,7 +66,7 @@ fn describe_shape(Relation { shape, .. }: &Relation) -> String {
     if key.is_empty() { kind.to_owned() } else { format!("{kind}, key {key}") }
 }
 
-/// Which rows a join sees.
+/// Describes which rows a join sees.
 fn describe_rule(relation: &Relation) -> Option<String> {
     let within_ms = match &relation.operation {
         Operation::Join(join) if join.reads_table == [false, true] => {

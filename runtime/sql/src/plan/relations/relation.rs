@@ -34,7 +34,7 @@ pub(in crate::plan) const ENDLESS_MS: u64 = 3_650_000 * 24 * 60 * 60 * 1_000;
 pub(in crate::plan) struct Relation {
     pub(in crate::plan) operation: Operation,
     pub(in crate::plan) inputs: Vec<Relation>,
-    /// Those with a name. A scan and the last select list can have undeclared fields too.
+    /// The named columns. A scan and the last select list can have undeclared fields too.
     pub(in crate::plan) columns: Vec<Column>,
     pub(in crate::plan) shape: Shape,
 }
@@ -87,7 +87,7 @@ pub(in crate::plan) struct Aggregate {
     pub(in crate::plan) calls: SqlAggregate,
     pub(in crate::plan) window: Option<ProcessorWindow>,
     pub(in crate::plan) emit: Option<EmitWord>,
-    /// Its select list. The columns there are those before the step that computes its input.
+    /// The select list. Its columns are those before the step that computes the aggregate's input.
     pub(in crate::plan) items: Vec<SelectItem>,
     /// Whether it has no `GROUP BY` and no window.
     pub(in crate::plan) has_one_row: bool,
@@ -190,7 +190,7 @@ impl Relation {
         Self { shape, ..left.join(table, Join { reads_table: [true, true], keeps_left_time, ..join }) }
     }
 
-    /// For each loop that adds relations. Otherwise a short text could make a huge tree.
+    /// Checks the tree's size. Each loop that adds relations must call it, or a short query could make a huge tree.
     pub(in crate::plan) fn checked(self, span: Span) -> Result<Self, SqlError> {
         let is_too_large = self.height() > HEIGHT_MAX || self.inputs_first().len() > RELATIONS_MAX;
         if is_too_large { Err(too_many_stages(span)) } else { Ok(self) }
@@ -246,7 +246,7 @@ impl Relation {
         self.scans().find(|scan| scan.read.source == Some(0))
     }
 
-    /// See [`Scan::needs_history`].
+    /// Sets [`Scan::needs_history`] in all scans of the tree.
     pub(in crate::plan) fn include_history(&mut self) {
         if let Operation::Scan(scan) = &mut self.operation {
             scan.needs_history = true;
@@ -254,7 +254,7 @@ impl Relation {
         self.inputs.iter_mut().for_each(Self::include_history);
     }
 
-    /// See [`Scan::is_current`].
+    /// Sets [`Scan::is_current`] in all table scans of the tree.
     pub(in crate::plan) fn use_current_rows(&mut self) {
         if let Operation::Scan(scan) = &mut self.operation {
             scan.is_current = scan.read.is_table;
@@ -279,7 +279,7 @@ impl Relation {
         })
     }
 
-    /// If a column is a rank with a limit: that limit.
+    /// Returns the limit of a column that is a rank with a limit.
     pub(in crate::plan) fn largest_rank(&self, column: &str) -> Option<u64> {
         match &self.operation {
             Operation::Rank((name, _), top) if name == column => Some(top.limit),

@@ -15,16 +15,16 @@ use crate::types::Type;
 #[derive(Clone)]
 pub(in crate::plan) struct Shape {
     pub(in crate::plan) kind: Kind,
-    /// Empty if the key has no columns: for the one row of an aggregate, and for a key that only tells rows apart.
+    /// The key columns. There are none for the one row of an aggregate, and for a key that only tells rows apart.
     pub(in crate::plan) key: Vec<KeyPart>,
     pub(in crate::plan) key_format: KeyFormatWord,
-    /// If the key has a window too: the values that are its start, and those that are its end.
+    /// The values that are the window's start and those that are its end, if the key has a window too.
     pub(in crate::plan) window: Option<[Vec<Expr>; 2]>,
     /// The values that are the time of the row.
     pub(in crate::plan) times: Vec<Expr>,
 }
 
-/// It decides which rows of a table a join sees.
+/// The kind of a relation, which decides which rows of a table a join sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::plan) enum Kind {
     /// The records of stored streams. They may be filtered, computed, united, or joined with streams and the rows of
@@ -37,7 +37,7 @@ pub(in crate::plan) enum Kind {
     Table,
 }
 
-/// Only the declaration of a stream makes this value. So no other rows can become a stream.
+/// A token that only the declaration of a stream creates, so that no other rows can become a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::plan) struct Declared(());
 
@@ -47,7 +47,7 @@ pub(in crate::plan) struct KeyPart {
     /// Each has its value. There are none if the rows do not show it.
     pub(in crate::plan) values: Vec<Expr>,
     pub(in crate::plan) sql_type: Type,
-    /// Only the partition of a rank can be NULL.
+    /// Whether the part can be NULL, which is true only for the partition of a rank.
     pub(in crate::plan) is_nullable: bool,
 }
 
@@ -85,7 +85,8 @@ impl Shape {
         Ok(Self { key: key.collect::<Result<_, SqlError>>()?, ..Self::of_kind(kind) })
     }
 
-    /// Of a stream or table, with the names that the declaration has. A table without key columns has the key `ROWKEY`.
+    /// Returns the shape of a stream or table, with its declared names. A table without key columns is keyed by
+    /// `ROWKEY`.
     pub(in crate::plan) fn of_declaration(declaration: &Declaration, span: Span) -> Result<Self, SqlError> {
         let row = &declaration.row;
         let columns = declaration.columns()?;
@@ -133,7 +134,7 @@ impl Shape {
         shape
     }
 
-    /// After a join on the key of a table that follows the changes of both. With `is_final`, no result ever changes.
+    /// Returns the shape after a join on a table's key that follows both sides. With `is_final`, no result changes.
     pub(in crate::plan) fn joined_with_table(&self, is_final: bool, wish: Wish) -> Self {
         let kind = if is_final { Kind::Growing } else { Kind::Table };
         if self.is_table() {

@@ -73,8 +73,8 @@ impl<'a> Stages<'a> {
         self.add(draft, self.name.to_owned()).and(Ok(self.done))
     }
 
-    /// Only state knows whether a row that fails a condition has passed it before. A persistent query on stored tables
-    /// always has that state, so that it can get a condition later.
+    /// Ends a stage whose result is a table. Only state knows whether a row that fails a condition has passed it
+    /// before. A persistent query on stored tables always has that state, so that it can get a condition later.
     fn end_table(
         &mut self,
         mut draft: Draft,

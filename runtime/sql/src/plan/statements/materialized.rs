@@ -118,7 +118,7 @@ fn refresh_ms(properties: Properties<'_>) -> Result<Option<u64>, SqlError> {
     }
 }
 
-/// Only formats that can hold any row.
+/// Reads `VALUE_FORMAT`, and accepts only formats that can hold any row.
 fn value_format(properties: Properties<'_>, columns: &[Column]) -> Result<RowFormat, SqlError> {
     let format = properties.format(RowFormat::default())?;
     let Some(property) = properties.get("VALUE_FORMAT") else { return Ok(format) };
@@ -159,7 +159,7 @@ fn has_one_row(relation: &Relation) -> bool {
     }
 }
 
-/// With `*` over undeclared fields, any other name is a field.
+/// Resolves the stated key columns. With `*` over undeclared fields, any other name is a field.
 fn find_key(stated: &[Name], tree: &Tree) -> Result<Vec<String>, SqlError> {
     let names = tree.columns.iter().map(|column| column.name.as_str());
     let mut key = Vec::new();
@@ -177,7 +177,7 @@ fn find_key(stated: &[Name], tree: &Tree) -> Result<Vec<String>, SqlError> {
     Ok(key)
 }
 
-/// It has what the permissions, the waits for writers and the search for cycles need of any processor.
+/// Builds a definition with what permissions, waits for writers and cycle detection need of any processor.
 fn document(sources: &[QuerySource], view: &Declaration, schemas: &WrittenSchemas) -> ProcessorDocument {
     let mut topics: Vec<_> = sources.iter().map(|source| source.topic.clone()).collect();
     topics.sort_unstable();

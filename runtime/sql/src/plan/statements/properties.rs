@@ -9,7 +9,7 @@ use crate::error::{Span, SqlError};
 use crate::plan::catalog::{NamedSchema, NamedSchemas};
 use crate::syntax::Property;
 
-/// Those of a stream or table.
+/// The properties of a stream or table.
 pub(in crate::plan) const OF_DECLARATIONS: [&str; 16] = [
     "KAFKA_TOPIC",
     "PARTITIONS",
@@ -28,7 +28,7 @@ pub(in crate::plan) const OF_DECLARATIONS: [&str; 16] = [
     "VALUE_AVRO_SCHEMA_FULL_NAME",
     "CONNECT_TYPES",
 ];
-/// Those of a persistent query.
+/// The properties of a persistent query.
 pub(in crate::plan) const OF_QUERIES: [&str; 7] =
     ["START", "IDLE", "SHARED_TIME", "LATE_TOPIC", "ON_ERROR", "DEAD_LETTER_TOPIC", "TABLE_HISTORY"];
 
@@ -145,7 +145,7 @@ impl<'a> Properties<'a> {
         Ok(format)
     }
 
-    /// None unless one of the formats has schemas.
+    /// Reads the schema properties. Returns `None` unless one of the formats has schemas.
     pub(in crate::plan) fn schemas(self, format: RowFormat) -> Result<Option<NamedSchemas>, SqlError> {
         let [has_key, has_value] = format.schema_types().map(|kind| kind.is_some());
         let schemas = NamedSchemas { key: self.schema("KEY", has_key)?, value: self.schema("VALUE", has_value)? };

@@ -16,7 +16,7 @@ const WHOLE_PARTS: [&str; 2] = ["ROWKEY", "ROWVALUE"];
 /// The default full names of the schemas that statements register.
 const FULL_NAMES: [&str; 2] = ["levada.sql.Key", "levada.sql.Row"];
 
-/// Which schema a statement takes if its declaration names no id.
+/// The schema that a statement takes if its declaration names no id.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::plan) enum Choice {
     /// One that is made from the columns.
@@ -250,7 +250,7 @@ impl Declaration {
 }
 
 impl SchemaFacts {
-    /// None unless its values are records.
+    /// Returns the schema's fields. There are none unless its values are records.
     fn fields(&self) -> &[(String, Type)] {
         if let Type::Struct(fields) = &self.sql_type { fields } else { &[] }
     }

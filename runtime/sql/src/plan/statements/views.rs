@@ -134,7 +134,7 @@ pub(in crate::plan) fn find(name: &Name, catalog: &dyn Catalog) -> Result<Option
     Ok(exact.and_then(|exact| catalog.view(&exact).map(|statement| (exact, statement))))
 }
 
-/// For the statements that change rows.
+/// Rejects a view as the target of a statement that changes rows.
 pub(in crate::plan) fn reject_as_target(name: &Name, catalog: &dyn Catalog) -> Result<(), SqlError> {
     match find(name, catalog)? {
         Some(_) => {

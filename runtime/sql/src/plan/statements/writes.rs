@@ -41,7 +41,7 @@ use crate::value::Value;
 
 /// The rows of one statement usually share their mistake.
 const WARNINGS_MAX: usize = 3;
-/// Most columns that the warning about missing ones names.
+/// The maximum number of columns that the warning about missing ones names.
 const LISTED_COLUMNS_MAX: usize = 5;
 
 /// Where a value of `INSERT` goes.
@@ -73,7 +73,7 @@ struct Evaluator<'a> {
     names: Names<'a>,
     faults: Faults,
     bytes: usize,
-    /// About the first values that are probably not what was meant.
+    /// The warnings about the first values that are probably not what was meant.
     warnings: Vec<String>,
 }
 
@@ -98,7 +98,7 @@ pub(in crate::plan) fn insert(
     })
 }
 
-/// None unless the condition names whole keys and nothing else. Such a statement reads no row.
+/// Plans a `DELETE` that reads no row. Returns `None` unless the condition names whole keys and nothing else.
 fn delete_keys(
     name: &Name,
     query: &Query,

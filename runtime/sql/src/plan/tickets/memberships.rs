@@ -35,10 +35,10 @@ struct Memberships<'a> {
     catalog: &'a dyn Catalog,
     settings: &'a Settings<'a>,
     page_params: &'a [usize],
-    /// Those of the statement, and then a list for each of the types.
+    /// The parameters of the statement, followed by a list for each of the types.
     params: Vec<Box<RawValue>>,
     types: Vec<Type>,
-    /// Those of the lists, each after the memberships that it has itself.
+    /// The plans of the lists, each after the memberships that it has itself.
     plans: Vec<QueryPlan>,
     needs: Needs,
 }
@@ -49,7 +49,7 @@ pub(in crate::plan) struct Members<'a> {
     pub(in crate::plan) list: &'a str,
     pub(in crate::plan) sql_type: &'a Type,
     pub(in crate::plan) span: Span,
-    /// That of its values.
+    /// The provenance of the list's values.
     pub(in crate::plan) provenance: Provenance,
 }
 
@@ -95,7 +95,7 @@ impl Memberships<'_> {
         queries::of_tree(planner.tree(query, Wish::Any, None)?, query, &settings)
     }
 
-    /// From the inside, because a membership may depend on another one.
+    /// Extracts the memberships of a query, innermost first, because one may depend on another.
     fn take_from_query(&mut self, query: &mut Query) {
         query.inner_queries_mut().into_iter().for_each(|inner| self.take_from_query(inner));
         let Some(condition) = &query.condition else { return };
@@ -156,8 +156,8 @@ impl Memberships<'_> {
         self.plans.push(plan);
     }
 
-    /// None unless the ticket decides its values, a ticket accepts it alone, and JSON keeps the type of its column. The
-    /// page may choose among these values, in `WHERE`.
+    /// Plans a membership. Returns `None` unless the ticket decides its values, a ticket accepts it alone, and JSON
+    /// keeps the type of its column. The page may choose among these values, in `WHERE`.
     fn plan_inner(&mut self, query: &Query) -> Option<QueryPlan> {
         let mut has_ticket_value = false;
         let mut has_page_value = false;
@@ -187,7 +187,7 @@ impl Memberships<'_> {
 }
 
 impl<'a> Members<'a> {
-    /// None unless this list of an `IN` stands for a membership.
+    /// Returns `None` unless this list of an `IN` stands for a membership.
     pub(in crate::plan) fn of(list: &[Expr], planner: &'a Planner<'a>) -> Option<Self> {
         let &[Expr { kind: ExprKind::Parameter(index), span, .. }] = list else { return None };
         let params = planner.settings.params;
@@ -236,8 +236,8 @@ fn parameters(expr: &Expr) -> impl Iterator<Item = usize> {
         .filter_map(|part| if let ExprKind::Parameter(index) = part.kind { Some(index) } else { None })
 }
 
-/// For `EXISTS (SELECT 1 FROM m WHERE m.room = p.room AND …)`: `p.room IN (SELECT m.room FROM m WHERE …)`.
-/// It is true for the same rows, unless its query still names an outer column, and so cannot be planned alone.
+/// Rewrites `EXISTS (SELECT 1 FROM m WHERE m.room = p.room AND …)` as `p.room IN (SELECT m.room FROM m WHERE …)`. It is
+/// true for the same rows, unless its query still names an outer column, and so cannot be planned alone.
 fn exists_as_in(exists: &Subquery) -> Option<Subquery> {
     let query = &*exists.query;
     let Query { joins, group_by, window: None, having: None, qualify: None, limit: None, offset: None, .. } = query

@@ -55,7 +55,7 @@ struct Selection<'a> {
     derived: &'a [Derived],
     /// For each join, its sides whose rows count only with a partner.
     partners: Vec<Partners>,
-    /// That of each source's selector.
+    /// The strength of each source's selector.
     strengths: Vec<Strength>,
     /// The indexes of the `?` in the terms that a source tests, and that could be its selector.
     tested: Vec<usize>,
@@ -118,8 +118,8 @@ impl TicketValues {
         parameters_in(expr).any(|index| self.of_ticket.iter().any(|(own, _)| *own == index))
     }
 
-    /// None if a term cannot be a selector. A bad value in a second column would count also for a row that the first
-    /// one excludes.
+    /// Returns a term's strength, or `None` if it cannot be a selector. A bad value in a second column would also count
+    /// for a row that the first one excludes.
     fn strength_of(&self, term: &Expr) -> Option<Strength> {
         let columns = trees::columns(term);
         let has_one_column =

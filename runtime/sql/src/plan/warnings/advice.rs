@@ -10,9 +10,9 @@ use crate::syntax::{Expr, ExprKind, List, Name, Operator, Query, SelectItem, Sou
 pub(in crate::plan) const OR_LIVE: &str =
     ". Or write LIVE before the query in place of EMIT, which keeps its whole result up to date";
 
-/// For an aggregate with `column = ?`: the `CREATE TABLE` that keeps the groups of all values, and the query that reads
-/// those of one. None if the text is another statement, or has parameters that such a table cannot take. A push query
-/// that reads the clock gets its form with `LIVE`.
+/// Suggests, for an aggregate with `column = ?`, the `CREATE TABLE` that keeps the groups of all values and the query
+/// that reads those of one. Returns `None` for other statements, and for parameters that such a table cannot take. A
+/// push query that reads the clock gets its form with `LIVE`.
 pub fn table_for_parameters(text: &str) -> Option<String> {
     let statement = parse_statements(text).ok()?.pop()?;
     let query = statement.query()?;

@@ -47,15 +47,15 @@ pub(in crate::plan) struct Notes {
     pub(in crate::plan) is_corrected: Cell<bool>,
     /// Whether it must warn instead, because the rewritten query has no plan.
     pub(in crate::plan) forbids_corrections: bool,
-    /// By the index of the source.
+    /// The column meanings of stored sources, by the index of the source.
     stored: RefCell<HashMap<usize, Rc<ColumnMeanings>>>,
     /// The texts of the subtractions of `JSON` whose results the query uses as intervals.
     subtractions: RefCell<BTreeSet<Arc<str>>>,
-    /// Those that were known when this pass began. Only these get casts, so that equal texts stay equal.
+    /// The subtractions that were known when this pass began. Only these get casts, so that equal texts stay equal.
     known_subtractions: RefCell<BTreeSet<Arc<str>>>,
     pub(in crate::plan) corrections: RefCell<Vec<Correction>>,
     pub(in crate::plan) slips: RefCell<Vec<String>>,
-    /// See [`QueryPlan::needs`](crate::plan::QueryPlan::needs).
+    /// The features for [`QueryPlan::needs`](crate::plan::QueryPlan::needs).
     pub(in crate::plan) needs: RefCell<Needs>,
     /// The names of the columns of inner queries that read the clock.
     clock_columns: RefCell<BTreeSet<String>>,
@@ -74,7 +74,7 @@ pub(in crate::plan) struct Correction {
 }
 
 impl<'a> Planner<'a> {
-    /// For the query of a declaration.
+    /// Notes whether the query of a declaration continues an older one.
     pub(in crate::plan) fn continuing_older(mut self, older: Option<OlderQuery>) -> Self {
         self.notes.continues_older = older.is_some();
         self
@@ -227,7 +227,7 @@ impl Notes {
         result
     }
 
-    /// For a column that neither its own query has, nor the query directly around that.
+    /// Rejects a column that belongs to a query further out than the one directly around its own.
     pub(in crate::plan) fn check_not_far(&self, source: Option<&Name>, name: &Name) -> Result<(), SqlError> {
         let is_far = self.enclosing.borrow().iter().any(|outer| match source {
             Some(alias) => alias.find([&*outer.alias]) == Ok(Some(0)),

@@ -21,9 +21,9 @@ use crate::value::Value;
 
 /// The name for a value that is no object.
 const WHOLE_VALUE: &str = "ROWVALUE";
-/// Most bytes of the records that a sample keeps.
+/// The maximum size of the records that a sample keeps.
 const KEPT_BYTES_MAX: usize = 4 << 20;
-/// Most members and elements that are read at one place in the values.
+/// The maximum number of fields and elements that are read at one path in the values.
 const VALUES_MAX: usize = 100_000;
 
 /// Some records of a topic.
@@ -38,7 +38,7 @@ pub struct Sample {
 
 struct SampleRecord {
     key: Option<Vec<u8>>,
-    /// None unless it is JSON.
+    /// The record's value, if it is JSON.
     json: Option<String>,
 }
 
@@ -233,7 +233,7 @@ fn find_unknown(values: &[&str], paths: &[&[Name]], depth: usize, unknown: &mut 
 #[derive(Default)]
 struct Members<'a> {
     names: Vec<String>,
-    /// For each name.
+    /// The values for each of `names`.
     values: Vec<Vec<&'a str>>,
     count: usize,
     /// Whether there can be other names: beyond a limit, or in an element that is a string with JSON.

@@ -18,8 +18,8 @@ use crate::value::Value;
 const COLUMNS_MAX: usize = 8;
 
 impl RoutingTerm {
-    /// For a test without a value: `done`, `NOT done`, `done IS FALSE` or `closed_at IS NULL`. The column is the test
-    /// itself.
+    /// Builds the term of a test without a value: `done`, `NOT done`, `done IS FALSE` or `closed_at IS NULL`. The
+    /// column is the test itself.
     pub(crate) fn of_flag(test: &Expr, row: &ProcessorRow) -> Option<Self> {
         let tested: &Expr = match &test.kind {
             ExprKind::Not(value) | ExprKind::IsNull { value, .. } => value,

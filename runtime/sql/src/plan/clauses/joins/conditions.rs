@@ -44,7 +44,7 @@ impl SourceSet {
         Self::of_columns(value, names).is_some_and(|used| self.includes(used))
     }
 
-    /// As [`can_compute`](Self::can_compute), for a condition that needs several of these sources.
+    /// Tests like [`can_compute`](Self::can_compute), and also that the condition needs several of these sources.
     pub(super) fn can_join(self, condition: &Expr, names: &Names<'_>) -> bool {
         Self::of(condition, names).is_some_and(|used| self.includes(used) && used.0.count_ones() > 1)
     }

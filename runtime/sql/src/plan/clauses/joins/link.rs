@@ -43,7 +43,7 @@ pub(super) struct Link {
     method: Method,
     /// Whether a query that continues could have this join too.
     can_follow: bool,
-    /// Of the joined rows.
+    /// The shape of the joined rows.
     shape: Shape,
 }
 
@@ -78,7 +78,7 @@ enum Method {
     /// `looks_up`, each record of a stream gets the row that a stored table had at the record's time. Every other join
     /// has the current rows.
     Follows { is_swapped: bool, looks_up: bool },
-    /// It collects the rows of one side first.
+    /// The join collects the rows of one side first.
     Once(JoinKey),
     /// The next source is a function of the earlier rows. A select list adds its elements to these.
     Explodes,
@@ -111,7 +111,7 @@ impl Side {
         (self.has_versions || self.is_current) && self.shape.is_table()
     }
 
-    /// None unless the pairs have the whole key of a table on this side. One bound tells the windows of a key apart.
+    /// Returns `None` unless the pairs cover this side's whole table key. One bound tells the windows of a key apart.
     fn cover(&self, pairs: &[Pair], side: usize) -> Option<Cover> {
         let position = |values: &[Expr]| pairs.iter().position(|pair| has_value(values, &pair.values[side]));
         let mut cover: Cover =
@@ -187,7 +187,7 @@ impl Link {
         }
     }
 
-    /// For a bounded query. The rows and their keys stay the same, but only one side stays in memory.
+    /// Switches to the join of a bounded query. The rows and their keys stay the same, but only one side is in memory.
     pub(super) fn drop_operator(&mut self) {
         if self.follows() {
             self.method = Method::Once(match self.sides.each_mut().map(|side| side.own_key.take()) {
@@ -340,7 +340,7 @@ impl Link {
         self
     }
 
-    /// In an outer join whose kept rows have at most one partner: the side of that partner.
+    /// Returns the partner's side in an outer join whose kept rows have at most one partner.
     fn optional_side(&self) -> Option<usize> {
         (0..2).find(|side| self.keeps(1 - side) && !self.keeps(*side) && self.sides[*side].own_key.is_some())
     }
@@ -352,7 +352,7 @@ impl Link {
         self.sides[0].sources
     }
 
-    /// With `WITHIN`, rows that never change are no table.
+    /// Returns whether each side counts as a table. With `WITHIN`, rows that never change do not.
     pub(super) fn tables(&self) -> [bool; 2] {
         self.sides
             .each_ref()

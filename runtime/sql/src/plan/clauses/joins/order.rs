@@ -41,7 +41,7 @@ enum Connection {
 /// How many rows the conditions on one source probably leave, from the fewest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Share {
-    /// They name values.
+    /// The conditions name specific values.
     Few,
     Some,
     All,
@@ -111,7 +111,7 @@ impl Sources<'_> {
         Ok(chain)
     }
 
-    /// Also returns the conditions that no join has. None if the joins cannot change places, or cannot run.
+    /// Returns the reordered joins and the conditions left over, or `None` if the joins cannot be reordered or run.
     fn reordered(&self, conditions: &[Expr]) -> Option<(Chain, Vec<Expr>)> {
         let mut all = Vec::new();
         for JoinClause { clause, conditions, elements } in self.clauses {

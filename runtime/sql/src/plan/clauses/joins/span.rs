@@ -54,7 +54,7 @@ impl TimeSpan {
         self.least_ms.is_some() && self.most_ms.is_some()
     }
 
-    /// For each side, its column unless that is the time that its rows have.
+    /// Returns the time column of each side, or `None` where that is already the time of its rows.
     pub(super) fn other_times(&self, sides: &[Side; 2]) -> [Option<Expr>; 2] {
         [0, 1].map(|side| Some(self.times[side].clone()).filter(|time| !has_value(&sides[side].shape.times, time)))
     }
@@ -69,7 +69,7 @@ impl TimeSpan {
         (0..2).all(|side| has_value(&self.times[side..=side], &other.times[side]))
     }
 
-    /// For a sum that is at least 0.
+    /// Derives the span from a sum that is known to be at least 0.
     fn of_sum(sum: Sum, sides: &[Side; 2], names: &Names<'_>) -> Option<Self> {
         let mut columns = <[_; 2]>::try_from(sum.columns).ok()?;
         if sides[1].sources.can_compute(&columns[0].0, names) {
@@ -97,8 +97,8 @@ impl TimeSpan {
 }
 
 impl Sum {
-    /// It is at least 0 if `small` is below `large`. Times are whole milliseconds, so `gap_ms` is 1 for `<` and 0 for
-    /// `<=`.
+    /// Builds a sum that is at least 0 if `small` is below `large`. Times are whole milliseconds, so `gap_ms` is 1 for
+    /// `<` and 0 for `<=`.
     fn of_difference((small, sign): (&Expr, i64), large: &Expr, gap_ms: i64) -> Option<Self> {
         let mut sum = Self { ms: -gap_ms, ..Self::default() };
         sum.add(large, 1)?;
@@ -106,7 +106,7 @@ impl Sum {
         Some(sum)
     }
 
-    /// None if the value is no such sum.
+    /// Adds the terms of a value. Returns `None` if the value is not a sum of columns and constants.
     fn add(&mut self, value: &Expr, sign: i64) -> Option<()> {
         if trees::columns(value).is_empty() {
             return self.add_constant(value, sign);

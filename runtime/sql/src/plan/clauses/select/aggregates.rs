@@ -17,7 +17,7 @@ use crate::syntax::{Expr, ExprKind, Window, WindowKind};
 use crate::types::Type;
 
 impl Select<'_> {
-    /// Of the groups, before the select list.
+    /// Returns the shape of the groups, before the select list is applied.
     pub(super) fn shape_of_groups(&self) -> Result<Shape, SqlError> {
         let kind = if self.emit().is_some() { Kind::Growing } else { Kind::Table };
         let shape = Shape::keyed_by(self.keys_and_time().0, kind, &self.names)?;
@@ -136,7 +136,7 @@ impl Select<'_> {
         [starts, ends]
     }
 
-    /// As in Flink, the windows of a function give only their final rows to a reader that needs a stream.
+    /// Chooses what windows emit. As in Flink, a window function gives only final rows to a reader that needs a stream.
     fn emit(&self) -> Option<EmitWord> {
         let planner = self.names.planner;
         let needs_stream = planner.mode != Mode::Bounded && [self.wish, planner.wish].contains(&Wish::Stream);
@@ -145,7 +145,7 @@ impl Select<'_> {
         if is_final && self.query.window.is_some() { Some(EmitWord::Final) } else { None }
     }
 
-    /// In the groups of one set, the other keys are NULL. `GROUPING` has a bit for each argument, which says so.
+    /// Returns the outputs of one grouping set. Absent keys are NULL, and `GROUPING` has a bit for each that says so.
     fn parts_of_set(&self, parts: &Outputs, present: &[Expr], absent: &[Expr]) -> Result<Outputs, SqlError> {
         let mut outputs = Outputs::default();
         for part in &parts.named {

@@ -166,7 +166,7 @@ impl Select<'_> {
         })
     }
 
-    /// Before `*` becomes the fields of `ROWVALUE`.
+    /// Resolves `ROWVALUE` before `*` becomes its fields.
     fn name_whole_value(&mut self) -> Result<(), SqlError> {
         if self.outputs.open.iter().any(|spread| matches!(spread.item, SelectItem::All { .. })) {
             self.names.column_of(0, &Name::exact("ROWVALUE"), self.query.span)?;

@@ -195,7 +195,7 @@ pub(super) fn union(operands: Vec<Relation>, wish: Wish, mode: Mode) -> Relation
     Relation::union(operands, kind)
 }
 
-/// Only the wanted columns of an operand, with the types of the heading.
+/// Projects an operand to the wanted columns, with the types of the heading.
 fn in_common_types(
     rows: Relation,
     heading: &Heading,

@@ -19,9 +19,9 @@ use crate::types::Type;
 /// What the first value of `ORDER BY` has to do with time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TimeOrder {
-    /// It is the time that the rows have.
+    /// The value is already the time of the rows.
     Own,
-    /// It is a time, which the rows must get.
+    /// The value is another time, which the rows must get.
     Other,
     None,
 }
@@ -31,7 +31,7 @@ impl Select<'_> {
         !self.over_calls().is_empty()
     }
 
-    /// Only a rank with a limit can read a table.
+    /// Returns the kind of input that `OVER` needs. Only a rank with a limit can read a table.
     pub(super) fn wish_of_over(&self, wish: Wish) -> Wish {
         let has_only_ranks = self.over_calls().iter().all(|call| self.limit_of(call).is_some());
         if self.mode() == Mode::Bounded || (has_only_ranks && wish != Wish::Stream) { Wish::Any } else { Wish::Stream }
@@ -82,7 +82,7 @@ impl Select<'_> {
         self.keep_first(rows, call, self.limit.unwrap_or(0))
     }
 
-    /// Of the rows that are equal in the values of `DISTINCT ON`, the first one in the query's order.
+    /// Keeps the first row, in the query's order, of those that are equal in the values of `DISTINCT ON`.
     pub(super) fn add_distinct_on(&mut self, mut rows: Relation) -> Result<Relation, SqlError> {
         if self.outputs.explodes() {
             rows = self.compute_outputs(rows)?;
@@ -106,7 +106,7 @@ impl Select<'_> {
         distinct(rows, all.values(), span, &names)?.select(Vec::new(), all, &names)
     }
 
-    /// Each once.
+    /// Returns the distinct calls with `OVER`.
     fn over_calls(&self) -> Vec<OverCall> {
         let mut calls: Vec<OverCall> = Vec::new();
         for part in self.results().into_iter().flat_map(Expr::parts) {
@@ -216,8 +216,8 @@ impl Select<'_> {
         rank(rows, column, call, limit, &self.names)
     }
 
-    /// Of two records of a stored stream that are equal in a descending order, the later one is first. So the newest
-    /// row of a key is its last record, also within one millisecond.
+    /// Returns a tiebreaker that puts the later of two equal records of a stored stream first in a descending order. So
+    /// the newest row of a key is its last record, even within one millisecond.
     fn tie(&mut self, call: &OverCall, rows: &Relation) -> Result<Option<SortItem>, SqlError> {
         let has_offsets = matches!(rows.operation, Operation::Scan(_)) && rows.shape.kind.is_stream();
         match call.window.order_by.last() {

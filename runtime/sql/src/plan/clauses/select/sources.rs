@@ -117,7 +117,7 @@ impl Select<'_> {
         });
     }
 
-    /// In a bounded query, a source of a join must keep the history of its tables if another source may be a stream.
+    /// Returns what a bounded join needs of a source. Its tables keep their history if another source may be a stream.
     fn wish_of_side(&self, index: usize, wish: Wish) -> Wish {
         let mut others = self.names.sources.iter().enumerate().filter(|(other, _)| *other != index);
         let has_only_tables =
@@ -125,7 +125,7 @@ impl Select<'_> {
         if has_only_tables && wish != Wish::Table { Wish::Any } else { Wish::Table }
     }
 
-    /// As in ksqlDB, two stored tables with windows join the rows of the same window, unless the query says otherwise.
+    /// Joins two stored windowed tables on the same window, as ksqlDB does, unless the query says otherwise.
     fn match_windows(&mut self, next: usize) -> Result<(), SqlError> {
         let is_windowed = |index: &usize| self.names.sources[*index].is_windowed();
         let Some(earlier) = (0..next).find(is_windowed) else { return Ok(()) };

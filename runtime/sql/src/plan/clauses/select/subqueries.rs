@@ -33,7 +33,7 @@ struct Partners {
     values: Vec<Expr>,
     /// Whether the values have aggregates.
     is_aggregate: bool,
-    /// With `LIMIT 1`: the order that decides which row is the first.
+    /// The order that decides which row is the first, for a query with `LIMIT 1`.
     first_by: Option<Vec<SortItem>>,
 }
 
@@ -55,7 +55,7 @@ impl Select<'_> {
         })
     }
 
-    /// For a query in an expression. In SQL, an aggregate of only outer columns turns the outer query into an
+    /// Rejects a subquery's aggregate of only outer columns, which in SQL would turn the outer query into an
     /// aggregation.
     pub(in crate::plan) fn check_own_aggregates(&self) -> Result<(), SqlError> {
         let calls = self.results().into_iter().flat_map(Expr::parts).filter(|part| self.names.is_aggregate_call(part));

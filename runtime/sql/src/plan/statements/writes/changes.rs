@@ -28,13 +28,13 @@ const PLACE: [(&str, &str); 2] = [("ROWPARTITION", "at 0"), ("ROWOFFSET", "at 1"
 pub struct ChangePlan {
     pub name: String,
     pub topic: String,
-    /// Its columns and formats.
+    /// The target's columns and formats.
     pub row: ProcessorRow,
-    /// It has one row for each row to change.
+    /// The query that gives one row for each row to change.
     pub query: QueryPlan,
     /// No row with another key is among them, if the condition shows that.
     pub keys: Option<Vec<Vec<u8>>>,
-    /// None for `DELETE`.
+    /// The edit of an `UPDATE`, or `None` for `DELETE`.
     pub edit: Option<RowEdit>,
     /// Set for `INSERT … ON CONFLICT`.
     pub proposed: Option<ProposedRows>,
@@ -213,13 +213,13 @@ fn check_one_row(value: &Expr) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Such a value has the rules of `INSERT`. A call is none, because a module may answer otherwise for each row.
+/// Whether a value follows the rules of `INSERT`. A call does not, because a module may answer each row differently.
 fn is_literal(value: &Expr) -> bool {
     let parts = value.parts();
     !parts.iter().any(|part| matches!(part.kind, ExprKind::Column { .. } | ExprKind::Call { .. } | ExprKind::Query(_)))
 }
 
-/// For a `STRING` that is assigned to a `JSON` column. `CONCAT` has a warning of its own.
+/// Warns about a `STRING` that is assigned to a `JSON` column. `CONCAT` has a warning of its own.
 fn edited_text_warning(value: &Expr, column: &Name) -> Option<String> {
     let is_concat = matches!(&value.kind, ExprKind::Call { name, .. } if name.is("CONCAT") || name.is("CONCAT_WS"));
     let reads_column = value.parts().iter().any(|part| match &part.kind {

@@ -67,7 +67,7 @@ pub(super) enum NewValue {
 }
 
 impl RowEdit {
-    /// About how much a record grows by the values that are not in the query's row.
+    /// Estimates how much a record grows by the values that are not in the query's row.
     pub fn constant_bytes(&self) -> usize {
         let sizes = self.assignments.iter().map(|assignment| match &assignment.new {
             NewValue::Constant(value) => value.size_bytes(),
@@ -169,7 +169,7 @@ impl RowEdit {
         Ok(())
     }
 
-    /// Without a `field`, it is the whole value.
+    /// Encodes the new value of `field`, or the record's whole value if `field` is `None`.
     fn to_json(&self, field: Option<&str>, value: &Value<'_>, has_schema: bool) -> String {
         if !has_schema {
             return value.to_json();
@@ -216,7 +216,7 @@ impl Assignment {
 }
 
 impl RowTime {
-    /// None if the rows have their time from elsewhere.
+    /// Returns `None` unless the rows take their time from this column.
     pub(super) fn of(column: &Name, row: &ProcessorRow) -> Result<Option<Self>, SqlError> {
         if column.find(row.timestamp.as_deref())?.is_none() {
             return Ok(None);

@@ -21,7 +21,7 @@ const EXCLUDED: &str = "excluded";
 /// The rows after `VALUES`.
 #[derive(Clone, Debug)]
 pub struct ProposedRows {
-    /// In the order of the statement, each with another key.
+    /// The records in the order of the statement, each with a different key.
     pub records: Vec<NewRecord>,
     /// What their JSON is encoded with.
     pub schemas: WrittenSchemas,

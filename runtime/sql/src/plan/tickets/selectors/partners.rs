@@ -114,7 +114,7 @@ impl Selection<'_> {
         Ok(None)
     }
 
-    /// For the condition `? IN (SELECT member …)`: the term `member = ?` on the inner rows.
+    /// Derives the term `member = ?` on the inner rows from the condition `? IN (SELECT member …)`.
     pub(super) fn tested_members(&self, rows: &Relation) -> Vec<Expr> {
         let Operation::OnceJoin(join) = &rows.operation else { return Vec::new() };
         let JoinResult::Exists { values, is_required: true, .. } = &join.result else { return Vec::new() };
@@ -250,7 +250,7 @@ impl Selection<'_> {
     }
 }
 
-/// For `room = (SELECT room …)`: the value of the outer rows, and that of the inner ones.
+/// Returns the outer and the inner value of a term such as `room = (SELECT room …)`.
 fn equality_with_value(term: &Expr, join: &OnceJoin, outer: &Relation) -> Option<[Expr; 2]> {
     let ExprKind::Binary { operator: Operator::Equal, left, right } = &term.kind else { return None };
     let JoinResult::Aggregates { calls, .. } = &join.result else { return None };

@@ -46,8 +46,8 @@ fn hidden_positions(relation: &Relation, shown: Option<&[&str]>) -> Option<u64> 
     }
 }
 
-/// If it is a join that keeps the records of a stream, and follows the changes of an aggregate of that stream: the
-/// stream's name.
+/// Returns the stream's name if the relation is a join that keeps the records of a stream, and follows the changes of
+/// an aggregate of that stream.
 fn joined_with_own_aggregate(relation: &Relation) -> Option<&str> {
     let (Operation::Join(join), [left, right]) = (&relation.operation, &relation.inputs[..]) else { return None };
     if join.reads_table != [true, true] {

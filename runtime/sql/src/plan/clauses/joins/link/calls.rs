@@ -15,8 +15,8 @@ use crate::plan::relations::relation::Relation;
 use crate::syntax::Expr;
 
 impl Link {
-    /// As [`new`](Self::new). The key has calls of modules only if an operator needs them. Otherwise they follow the
-    /// join, where they get fewer rows, and where the stored queries of older releases have them.
+    /// Builds a join like [`new`](Self::new). The key has module calls only if an operator needs them. Otherwise they
+    /// follow the join, where they get fewer rows, and where the stored queries of older releases have them.
     pub(in crate::plan::clauses::joins) fn with_calls(
         clause: JoinClause,
         next: usize,
