@@ -124,7 +124,7 @@ impl ValueLayout {
                 out.push(b'}');
             }
             Self::Delimited(delimiter) => {
-                delimited::write(&mut columns.map(|column| column.2), delimited::Part::Value, delimiter, out)
+                delimited::write(&mut columns.map(|column| column.2), delimited::LineRole::Value, delimiter, out)
             }
             Self::Unwrapped | Self::Kafka => match columns.next().filter(|column| !column.2.is_null()) {
                 None => return false,

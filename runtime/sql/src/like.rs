@@ -11,10 +11,10 @@ use crate::value::Failure;
 const COMPARISONS_PER_BYTE: usize = 4;
 
 /// A pattern, divided at each `%`.
-pub(crate) struct LikePattern(Vec<Part>);
+pub(crate) struct LikePattern(Vec<PatternSegment>);
 
 #[derive(Default)]
-struct Part {
+struct PatternSegment {
     text: String,
     /// The positions in `text` of each `_` that is not escaped.
     wildcards: Vec<usize>,
@@ -23,7 +23,7 @@ struct Part {
 impl LikePattern {
     pub(crate) fn new(pattern: &str, escape: Option<char>) -> Result<Self, Failure> {
         let mut parts = Vec::new();
-        let mut part = Part::default();
+        let mut part = PatternSegment::default();
         let mut chars = pattern.chars();
         while let Some(char) = chars.next() {
             match char {
@@ -57,7 +57,7 @@ impl LikePattern {
     }
 }
 
-impl Part {
+impl PatternSegment {
     /// The rest of a text that begins with this part.
     fn strip<'a>(&self, mut text: &'a str) -> Option<&'a str> {
         let mut start = 0;

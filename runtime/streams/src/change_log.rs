@@ -1,4 +1,4 @@
-//! The change log, which is the only durable copy of the state: its commits and blocks.
+//! The changelog, which is the only durable copy of the state: its commits and blocks.
 //!
 //! `broker/docs/internals/formats/processor-state.md` describes the bytes. Not here: the topic and its transactions.
 
@@ -32,7 +32,7 @@ const CHANGE_BYTES: usize = 53;
 /// The same for an entry, whose key counts with its set.
 const ENTRY_CHANGE_BYTES: usize = 8;
 
-/// What a commit writes to the change log.
+/// What a commit writes to the changelog.
 #[derive(Clone, Debug)]
 pub struct Changes {
     /// The values of the records, in order. They must be in one transaction.
@@ -44,7 +44,7 @@ pub struct Changes {
     pub(crate) log_after: ChangeLog,
 }
 
-/// Joins the blocks of a change log to commits.
+/// Joins the blocks of a changelog to commits.
 #[derive(Debug, Default)]
 pub struct CommitReader {
     /// The blocks so far. None after a gap, until the next commit begins.
@@ -54,7 +54,7 @@ pub struct CommitReader {
     unfinished: Option<u64>,
 }
 
-/// A commit of a change log.
+/// A commit of a changelog.
 #[derive(Clone, Debug)]
 pub struct StoredCommit {
     /// What the task stored with it.

@@ -37,7 +37,7 @@ pub trait FileWriter {
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Vec<u8>>, FileError>;
 }
 
-/// Why a state file cannot be used. The change log still has the state.
+/// Why a state file cannot be used. The changelog still has the state.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FileError {
     /// A write has failed. The file can be opened again, with its earlier content.

@@ -20,7 +20,7 @@ use crate::inline::GroupKey;
 use crate::options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 use crate::pairs::Pair;
 use crate::state::{FanOut, Phase, Progress};
-use crate::store::{Bounds, KEYS_AHEAD, Origin, Part, Slot, Store};
+use crate::store::{Bounds, GroupPart, KEYS_AHEAD, Origin, Slot, Store};
 use crate::types::{KeyedRecord, Outcome, Role};
 
 /// The group with the row of a [`FanOut`]. All other groups of such a join begin with the tag of a side.
@@ -292,18 +292,18 @@ impl Side {
 }
 
 impl<'a> Probe<'a> {
-    fn stored(part: &'a Part) -> Self {
+    fn stored(part: &'a GroupPart) -> Self {
         Self { row: part.accumulator.as_deref(), time: part.origin.newest, record: None }
     }
 
     /// The part that stores it.
-    fn part(self, bounds: Bounds) -> Part {
+    fn part(self, bounds: Bounds) -> GroupPart {
         let origin = Origin { newest: self.time, ..Origin::NONE };
-        Part { is_window: false, origin, accumulator: self.row.map(Into::into), ..Part::empty(bounds) }
+        GroupPart { is_window: false, origin, accumulator: self.row.map(Into::into), ..GroupPart::empty(bounds) }
     }
 
     /// Pairs the probe with a row of the other side, at the later of their times.
-    fn pair(self, key: &'a str, side: Side, partner: Option<&'a Part>) -> Pair<'a> {
+    fn pair(self, key: &'a str, side: Side, partner: Option<&'a GroupPart>) -> Pair<'a> {
         let time = Timestamp(self.time.max(partner.map_or(0, |part| part.origin.newest)));
         let other = partner.and_then(|part| part.accumulator.as_deref());
         let (left, right) = if side == Side::Left { (self.row, other) } else { (other, self.row) };

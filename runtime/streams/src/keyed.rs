@@ -21,7 +21,7 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, MODULE_SLICE_MS, STATEFUL_CA
 
 use crate::calls::BatchSize;
 use crate::state::Progress;
-use crate::store::{Bounds, KEYS_AHEAD, Part, Slot, Store};
+use crate::store::{Bounds, GroupPart, KEYS_AHEAD, Slot, Store};
 use crate::types::{Calls, Emission, KeyedRecord, Outcome, ProcessError, TIMER_BASE, WindowOptions};
 pub(crate) use waiting::Arrivals;
 use wave::{DueRecord, Key, Stop, Wave};
@@ -176,7 +176,7 @@ impl KeyedRun<'_> {
         let Some(end) = part.timer().map(|timer| TIMER_BASE + timer).filter(|end| *end > stored.end) else {
             return false;
         };
-        let moved = Part { bounds: Bounds { start: self.progress.next_sequence(), end }, ..part.clone() };
+        let moved = GroupPart { bounds: Bounds { start: self.progress.next_sequence(), end }, ..part.clone() };
         self.store.remove(slot, stored);
         self.store.insert(slot, moved);
         true

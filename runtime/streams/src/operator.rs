@@ -129,7 +129,7 @@ impl Operator {
         self.plan_rows_max = rows.max(1);
     }
 
-    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the change log must know them.
+    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the changelog must know them.
     /// A bounded operator always allows them.
     pub fn allow_entries(&mut self) {
         self.allows_entries = true;

@@ -140,7 +140,7 @@ impl OperatorOptions {
         }
     }
 
-    /// The number in each block of its change log that says which kind of operator wrote the block.
+    /// The number in each block of its changelog that says which kind of operator wrote the block.
     pub(crate) fn store(&self) -> u16 {
         match self {
             Self::Windows(_) | Self::Query(_) | Self::Subtracting => 0,

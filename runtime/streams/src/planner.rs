@@ -17,7 +17,7 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
 use crate::options::OperatorOptions;
 use crate::plan::Plan;
 use crate::state::{Hops, Progress};
-use crate::store::{Bounds, KEYS_AHEAD, KeyQueue, Origin, Part, Selection, Slot, Store};
+use crate::store::{Bounds, GroupPart, KEYS_AHEAD, KeyQueue, Origin, Selection, Slot, Store};
 use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, Role, WindowOptions, Windows};
 
 pub(crate) use sink::SinkChanges;
@@ -201,7 +201,7 @@ impl Planner<'_> {
             sink.add_row(input.slot, part);
         }
         if from.is_none() {
-            let empty = Part { is_in_sink: part.is_in_sink, ..Part::empty(Bounds::ENDLESS) };
+            let empty = GroupPart { is_in_sink: part.is_in_sink, ..GroupPart::empty(Bounds::ENDLESS) };
             self.store.insert(input.slot, empty);
             sink.add_emptied(input.slot);
         }
@@ -223,7 +223,7 @@ impl Planner<'_> {
         late
     }
 
-    fn fold(&mut self, input: Input, bounds: Bounds) -> &mut Part {
+    fn fold(&mut self, input: Input, bounds: Bounds) -> &mut GroupPart {
         let (key, part) = self.store.edit(input.slot, bounds);
         note_order(self.kind, &mut self.outcome, input, part);
         let from = part.handle(&mut self.plan);
@@ -271,7 +271,7 @@ impl Planner<'_> {
             bounds = hops.first_ending_from(end);
             let group = self.store.group(slot);
             let panes = group.ending_in(bounds.start + 1..bounds.end + 1).filter(|part| !part.is_window);
-            let window = Part::merge(&mut self.plan, &group.key, bounds, panes);
+            let window = GroupPart::merge(&mut self.plan, &group.key, bounds, panes);
             self.store.insert(slot, window);
         }
         match &mut self.deferred {
@@ -301,7 +301,7 @@ impl Planner<'_> {
 }
 
 /// Notes a record of an SQL aggregate whose part already has a record with a later time.
-fn note_order(kind: OperatorOptions, outcome: &mut Outcome, input: Input, part: &Part) {
+fn note_order(kind: OperatorOptions, outcome: &mut Outcome, input: Input, part: &GroupPart) {
     if input.time < part.origin.newest
         && matches!(kind, OperatorOptions::Query(_))
         && outcome.overtaken.last() != Some(&input.index)

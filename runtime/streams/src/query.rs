@@ -15,7 +15,7 @@ use crate::inline::GroupKey;
 use crate::operator::Operator;
 use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Group, Part, ScanPlace, Slot};
+use crate::store::{Bounds, Group, GroupPart, ScanPlace, Slot};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// The groups and windows of one step of a search: a few milliseconds.
@@ -88,9 +88,9 @@ pub struct Search {
 
 /// What one step of a search has found.
 #[derive(Default)]
-struct Found {
+struct SearchMatches {
     /// The key and the committed parts of each group with such windows.
-    groups: Vec<(GroupKey, Vec<Part>)>,
+    groups: Vec<(GroupKey, Vec<GroupPart>)>,
     /// The windows that can be in the result, each with the index of its group.
     windows: Vec<(usize, Bounds)>,
     /// The keys of a stateful module, which has no windows.
@@ -164,7 +164,7 @@ impl Search {
         if !matches!(operator.kind.machine(), Machine::Planner | Machine::Keyed) {
             return Ok(true);
         }
-        let mut found = Found::default();
+        let mut found = SearchMatches::default();
         let place = match &self.query.key {
             Some(key) => {
                 if self.needs_key(key) {
@@ -200,7 +200,7 @@ impl Search {
     }
 
     /// Selects windows of the next groups, and returns where the next step begins.
-    fn scan(&self, operator: &Operator, found: &mut Found) -> ScanPlace {
+    fn scan(&self, operator: &Operator, found: &mut SearchMatches) -> ScanPlace {
         // In the order of keys, the groups after an unneeded one are not needed either.
         let is_ordered = matches!(self.place, ScanPlace::File(_));
         let windows_max = if is_ordered && !self.query.largest_first { self.query.limit.max(1) } else { usize::MAX };
@@ -222,7 +222,7 @@ impl Search {
     }
 
     /// Adds the windows of a group that can be in the result. Only a group in memory has a slot.
-    fn select(&self, operator: &Operator, group: &Group, slot: Option<Slot>, found: &mut Found) {
+    fn select(&self, operator: &Operator, group: &Group, slot: Option<Slot>, found: &mut SearchMatches) {
         let parts = slot.map_or_else(|| group.parts.iter().collect(), |slot| operator.store.committed_parts(slot));
         if matches!(operator.kind, OperatorOptions::Stateful { .. }) {
             return parts.into_iter().for_each(|part| self.select_key(operator, &group.key, part, found));
@@ -246,7 +246,7 @@ impl Search {
     }
 
     /// Adds the key of a stateful module, unless it has expired.
-    fn select_key(&self, operator: &Operator, key: &str, part: &Part, found: &mut Found) {
+    fn select_key(&self, operator: &Operator, key: &str, part: &GroupPart, found: &mut SearchMatches) {
         let has_expired = part.bounds.end < operator.committed.open_from - operator.options.retention();
         if has_expired || part.bounds.is_waiting_record() || !self.query.matches_window(key, Bounds::ENDLESS, 0) {
             return;
@@ -264,7 +264,12 @@ impl Search {
         });
     }
 
-    fn evaluate(&mut self, operator: &Operator, calls: Calls<'_>, found: &Found) -> Result<(), ModuleCallError> {
+    fn evaluate(
+        &mut self,
+        operator: &Operator,
+        calls: Calls<'_>,
+        found: &SearchMatches,
+    ) -> Result<(), ModuleCallError> {
         let mut plan = Plan::default();
         let mut planned = Vec::new();
         for of_group in found.windows.chunk_by(|one, next| one.0 == next.0) {
@@ -272,9 +277,12 @@ impl Search {
             for (_, bounds) in of_group {
                 let window = match parts.binary_search_by_key(bounds, |part| part.bounds) {
                     Ok(index) => parts[index].clone(),
-                    Err(_) => {
-                        Part::merge(&mut plan, key, *bounds, parts.iter().filter(|pane| bounds.contains(pane.bounds)))
-                    }
+                    Err(_) => GroupPart::merge(
+                        &mut plan,
+                        key,
+                        *bounds,
+                        parts.iter().filter(|pane| bounds.contains(pane.bounds)),
+                    ),
                 };
                 window.add_row(&mut plan, key);
                 planned.push(window);
@@ -292,10 +300,10 @@ impl Search {
         operator: &Operator,
         calls: Calls<'_>,
         mut plan: Plan,
-        windows: Vec<Part>,
+        windows: Vec<GroupPart>,
     ) -> Result<(), ModuleCallError> {
         let PlanRows { rows, errors } = plan.execute(calls, None, &[], FAILED_WINDOWS_MAX)?;
-        for (index, (row, Part { bounds, origin, .. })) in rows.into_iter().zip(windows).enumerate() {
+        for (index, (row, GroupPart { bounds, origin, .. })) in rows.into_iter().zip(windows).enumerate() {
             self.entries.push(StateEntry {
                 key: Arc::from(&*row.key),
                 window: row.window,
@@ -381,7 +389,7 @@ impl Recomputation {
         if let Some(whole) = parts.iter().find(|part| part.is_window && part.bounds == self.bounds) {
             parts = vec![whole];
         }
-        Part::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
+        GroupPart::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
         Ok(plan.execute(calls, None, &[], 0)?.rows.pop().and_then(|row| row.value))
     }
 }

@@ -13,7 +13,7 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
 
 use crate::options::OperatorOptions;
 use crate::state::Progress;
-use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::store::{Bounds, GroupPart, Origin, Slot, Store};
 use crate::types::{KeyedRecord, LateRecord, Outcome, Role, Row};
 
 /// One call of the operator.
@@ -155,7 +155,8 @@ impl Sequencer<'_> {
         if time >= self.progress.open_from {
             let bounds = Bounds { start: self.progress.next_sequence(), end: time };
             let origin = Origin { newest: time, first: record.offset, last: record.offset, ..Origin::NONE };
-            self.store.insert(slot, Part { origin, accumulator: Some(change.row.into()), ..Part::empty(bounds) });
+            self.store
+                .insert(slot, GroupPart { origin, accumulator: Some(change.row.into()), ..GroupPart::empty(bounds) });
             self.run.bytes += change.row.len();
         } else if last.is_some_and(|last| time < last + i64::from(waits_for_peers)) {
             self.run.outcome.late.push(LateRecord {
@@ -170,7 +171,7 @@ impl Sequencer<'_> {
         Ok(())
     }
 
-    fn close(&mut self, slot: Slot, parts: &[Part]) -> Result<(), ModuleCallError> {
+    fn close(&mut self, slot: Slot, parts: &[GroupPart]) -> Result<(), ModuleCallError> {
         let changes = parts.iter().map(|part| RowChange {
             row: part.accumulator.as_deref().unwrap_or_default(),
             time: Timestamp(part.bounds.end),
@@ -181,7 +182,7 @@ impl Sequencer<'_> {
     }
 
     /// Removes the first row of the backlog, together with the rows of its group that have the same time.
-    fn take_closing(&mut self) -> Option<(Slot, Vec<Part>)> {
+    fn take_closing(&mut self) -> Option<(Slot, Vec<GroupPart>)> {
         if !self.progress.has_backlog() {
             return None;
         }
@@ -226,7 +227,7 @@ impl Sequencer<'_> {
             let origin = Origin { newest: changes.last().map_or(0, |change| change.time.0), ..Origin::NONE };
             let accumulator = Some(state.bytes[..].into());
             let entries = state.set;
-            self.store.insert(slot, Part { origin, accumulator, entries, ..Part::empty(Bounds::ENDLESS) });
+            self.store.insert(slot, GroupPart { origin, accumulator, entries, ..GroupPart::empty(Bounds::ENDLESS) });
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ pub(crate) struct Progress {
     /// For a sorted stateful module: records before this time may be earlier than one that it has got without sorting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sorted_from: Option<i64>,
-    /// A bounded operator has no change log.
+    /// A bounded operator has no changelog.
     #[serde(skip)]
     pub(crate) phase: Phase,
 }

@@ -29,14 +29,14 @@ use crate::plan::{Handle, Plan};
 use cache::{Cache, Standing};
 use end_index::EndIndex;
 use entries::EntryLayers;
-use parts::Place;
+use parts::PartPosition;
 use saved::Saved;
 
 pub(crate) use encoding::{
     Change, SetChange, changes_in, flag, is_set_change, put_change, put_set_change, put_sized, take_change,
     take_set_change, take_sized,
 };
-pub(crate) use group::{Bounds, Group, Origin, Part};
+pub(crate) use group::{Bounds, Group, GroupPart, Origin};
 pub(crate) use parts::Parts;
 pub(crate) use scans::{KeyQueue, ScanPlace, Selection};
 
@@ -65,8 +65,8 @@ pub(crate) struct Store {
     cache: Cache,
     /// The groups that the next commit removes if they have no parts, besides the changed ones.
     new_groups: Vec<Slot>,
-    before_run: Vec<(Slot, Bounds, Option<Part>)>,
-    before_commit: BTreeMap<(Slot, Bounds), Option<Part>>,
+    before_run: Vec<(Slot, Bounds, Option<GroupPart>)>,
+    before_commit: BTreeMap<(Slot, Bounds), Option<GroupPart>>,
     run: u64,
     committed_run: u64,
     /// The number of parts. Like the following counts, it excludes evicted parts.
@@ -79,7 +79,7 @@ pub(crate) struct Store {
     old_bytes: usize,
     /// The place of the last edit in its group. The windows of a record are side by side, so the next one needs no
     /// search.
-    last_edited: Place,
+    last_edited: PartPosition,
 }
 
 /// Methods that read the store.
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// The parts of a group in memory at the last commit, in order.
-    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
+    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&GroupPart> {
         let unchanged = self.groups[slot].parts.iter().filter(|part| part.run <= self.committed_run);
         let mut parts: Vec<_> = unchanged.chain(self.old_parts(slot).flatten()).collect();
         parts.sort_by_key(|part| part.bounds);
@@ -184,7 +184,7 @@ impl Store {
             + self.entries.uncommitted.memory_bytes()
     }
 
-    fn old_parts(&self, slot: Slot) -> impl Iterator<Item = &Option<Part>> {
+    fn old_parts(&self, slot: Slot) -> impl Iterator<Item = &Option<GroupPart>> {
         self.before_commit.range((slot, Bounds::MIN)..(slot, Bounds::MAX)).map(|(_, part)| part)
     }
 
@@ -223,9 +223,9 @@ impl Store {
 
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its
     /// bounds or its stored accumulator.
-    pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut Part) {
+    pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut GroupPart) {
         let place = self.groups[slot].parts.find_after(self.last_edited, bounds).unwrap_or_else(|_| {
-            self.insert(slot, Part::empty(bounds));
+            self.insert(slot, GroupPart::empty(bounds));
             self.groups[slot].parts.find(bounds).expect("it was inserted")
         });
         self.last_edited = place;
@@ -241,9 +241,9 @@ impl Store {
     }
 
     /// Adds or replaces a part in this run.
-    pub(crate) fn insert(&mut self, slot: Slot, part: Part) {
+    pub(crate) fn insert(&mut self, slot: Slot, part: GroupPart) {
         let bounds = part.bounds;
-        let before = self.change(slot, bounds, Some(Part { run: self.run, ..part }));
+        let before = self.change(slot, bounds, Some(GroupPart { run: self.run, ..part }));
         self.before_run.push((slot, bounds, before));
     }
 
@@ -323,7 +323,7 @@ impl Store {
     }
 
     /// Sets or removes a part of a commit that is restored.
-    pub(crate) fn restore_part(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) {
+    pub(crate) fn restore_part(&mut self, slot: Slot, bounds: Bounds, part: Option<GroupPart>) {
         if part.is_none() {
             self.new_groups.push(slot);
         }
@@ -332,8 +332,8 @@ impl Store {
     }
 
     /// Sets or removes a part without keeping its old value, and returns that.
-    fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
-        self.content_bytes += part.as_ref().map_or(0, Part::size);
+    fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<GroupPart>) -> Option<GroupPart> {
+        self.content_bytes += part.as_ref().map_or(0, GroupPart::size);
         let group = &mut self.groups[slot];
         let before = match (group.parts.find(bounds), part) {
             (Ok(place), Some(part)) => Some(mem::replace(&mut group.parts[place], part)),
@@ -350,12 +350,12 @@ impl Store {
             }
             (Err(_), None) => None,
         };
-        self.content_bytes -= before.as_ref().map_or(0, Part::size);
+        self.content_bytes -= before.as_ref().map_or(0, GroupPart::size);
         before
     }
 
     /// Notes that a committed part has expired.
-    fn expire(&mut self, slot: Slot, part: &Part) {
+    fn expire(&mut self, slot: Slot, part: &GroupPart) {
         self.cache.note_change(slot);
         part.entries.into_iter().for_each(|set| self.entries.forget(set));
     }
@@ -372,11 +372,11 @@ impl Store {
         }
     }
 
-    fn change(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
+    fn change(&mut self, slot: Slot, bounds: Bounds, part: Option<GroupPart>) -> Option<GroupPart> {
         let is_removal = part.is_none();
         let before = self.set(slot, bounds, part);
         self.keep_committed(slot, bounds, before.as_ref());
-        // A session gets new bounds with each record. The change log does not need those between two commits.
+        // A session gets new bounds with each record. The changelog does not need those between two commits.
         if is_removal && matches!(self.before_commit.get(&(slot, bounds)), Some(None)) {
             self.before_commit.remove(&(slot, bounds));
         }
@@ -384,11 +384,11 @@ impl Store {
     }
 
     /// Keeps the value before a change, if it is the first change since the last commit.
-    fn keep_committed(&mut self, slot: Slot, bounds: Bounds, before: Option<&Part>) {
+    fn keep_committed(&mut self, slot: Slot, bounds: Bounds, before: Option<&GroupPart>) {
         if before.is_none_or(|part| part.run <= self.committed_run) {
             self.before_commit.entry((slot, bounds)).or_insert_with(|| {
-                self.old_bytes += before.map_or(0, Part::size);
-                self.unchanged_bytes -= before.map_or(0, Part::size);
+                self.old_bytes += before.map_or(0, GroupPart::size);
+                self.unchanged_bytes -= before.map_or(0, GroupPart::size);
                 before.cloned()
             });
         }

@@ -12,16 +12,16 @@ use crate::value::{Failure, Value};
 /// A field without its quotes; none if it is null.
 pub(crate) type Cell<'a> = Option<Cow<'a, str>>;
 
-/// What a line is of its record.
+/// Whether a line is the key or the value of its record.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum LineRole {
     /// The bytes of a key identify a row, so the string `NULL` stays as producers write it.
     Key,
     /// `NULL` and `\N` are null, as in the exports of databases.
     Value,
 }
 
-impl Part {
+impl LineRole {
     /// Whether a field without quotes is null.
     fn is_null(self, text: &str) -> bool {
         text.is_empty() || self == Self::Value && csv::is_null_word(text)
@@ -31,7 +31,7 @@ impl Part {
 /// Replaces `cells` by the fields of a line, which must have the expected number of them.
 pub(crate) fn split<'a>(
     line: &'a [u8],
-    part: Part,
+    role: LineRole,
     delimiter: u8,
     count: usize,
     cells: &mut Vec<Cell<'a>>,
@@ -42,7 +42,7 @@ pub(crate) fn split<'a>(
     let split = csv::split(line.unmarked().trim_end_matches(['\r', '\n']), delimiter, |cell| {
         found += 1;
         if found <= count {
-            cells.push((cell.is_quoted || !part.is_null(&cell.text)).then_some(cell.text));
+            cells.push((cell.is_quoted || !role.is_null(&cell.text)).then_some(cell.text));
         }
     });
     split.map_err(|error| error.to_string())?;
@@ -61,7 +61,7 @@ pub(crate) fn read<'a>(cell: &Cell<'a>, ty: &Type, doubts: &mut Doubts<'_>) -> R
     }
 }
 
-pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, part: Part, delimiter: u8, out: &mut Vec<u8>) {
+pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, role: LineRole, delimiter: u8, out: &mut Vec<u8>) {
     for (index, value) in values.enumerate() {
         if index > 0 {
             out.push(delimiter);
@@ -74,7 +74,7 @@ pub(super) fn write(values: &mut dyn Iterator<Item = &Value<'_>>, part: Part, de
         let cell = &out[start..];
         let has_special_byte = cell.iter().any(|byte| *byte == delimiter || matches!(byte, b'"' | b'\r' | b'\n'));
         if has_special_byte
-            || str::from_utf8(cell).is_ok_and(|text| part.is_null(text))
+            || str::from_utf8(cell).is_ok_and(|text| role.is_null(text))
             || cell.starts_with(BYTE_ORDER_MARK.as_bytes())
         {
             let cell = out.split_off(start);

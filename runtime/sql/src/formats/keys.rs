@@ -149,7 +149,7 @@ impl KeyLayout {
             _ if !self.is_declared => write_text_key(values, out),
             (KeyFormatWord::Kafka, _) => kafka::write(&values[0], &self.columns[0].1, out),
             (KeyFormatWord::Delimited, _) => {
-                delimited::write(&mut values.iter(), delimited::Part::Key, self.delimiter, out)
+                delimited::write(&mut values.iter(), delimited::LineRole::Key, self.delimiter, out)
             }
             (KeyFormatWord::Avro | KeyFormatWord::Protobuf | KeyFormatWord::JsonSr, _) => match self.is_record {
                 true => {
@@ -197,7 +197,7 @@ impl KeyLayout {
             _ if self.has_schema() && is_frame(key) => return Err(UNDECODED.to_owned()),
             KeyFormatWord::Delimited if self.is_declared => {
                 let mut cells = Vec::new();
-                delimited::split(key, delimited::Part::Key, self.delimiter, self.columns.len(), &mut cells)?;
+                delimited::split(key, delimited::LineRole::Key, self.delimiter, self.columns.len(), &mut cells)?;
                 for (cell, ty) in cells.iter().zip(types) {
                     values.push(delimited::read(cell, ty, doubts).map_err(describe)?);
                 }

@@ -27,7 +27,7 @@ use crate::types::Type;
 pub struct Settings<'a> {
     /// A value for each `?` of the whole text.
     pub params: &'a [Box<RawValue>],
-    /// Set for the query of a ticket: the indexes of the `params` that its holder fills. The planner then tests the
+    /// Set for the query of a ticket: the indexes of the `params` that its bearer fills. The planner then tests the
     /// ticket's own conditions first, and rejects a query that would reveal something of the rows that they exclude.
     pub page_params: Option<&'a [usize]>,
     /// Whether the ticket is being made, so that NULL stands for each value of the page.

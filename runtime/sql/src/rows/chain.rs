@@ -12,7 +12,7 @@ use levada_model::Needs;
 pub(crate) use self::scope::pseudo_column;
 use super::excess::may_have_excess;
 use super::fields::Fields;
-use super::program::{Column, Load, Operation, Place, Reader, Spread};
+use super::program::{Column, ColumnSource, Load, Operation, Reader, Spread};
 use crate::binder::bind_as;
 use crate::error::SqlError;
 use crate::expression::Bound;
@@ -76,7 +76,7 @@ pub(super) struct Unread {
     name: String,
     ty: Type,
     /// The column's location, or `None` for a field of the value, which is searched only if it is used.
-    place: Option<Place>,
+    place: Option<ColumnSource>,
     is_exact: bool,
 }
 
@@ -119,24 +119,24 @@ impl RowChain {
         for column in &columns {
             let name = &column.name.text;
             let ty = &column.sql_type;
-            let has_twin =
+            let has_case_variant =
                 columns.iter().any(|other| other.name.text != *name && differs_only_by_case(&other.name.text, name));
             let place = match (&column.role, value) {
                 // The text of a key does not say whether JSON was a string.
                 (ColumnRole::Key | ColumnRole::PrimaryKey, ValueLayout::Object) if is_text_key && *ty == Type::Json => {
-                    keys.next().map(|index| Place::MemberOrKeyColumn(chain.reader.fields.add(name, true), index))
+                    keys.next().map(|index| ColumnSource::MemberOrKeyColumn(chain.reader.fields.add(name, true), index))
                 }
-                (ColumnRole::Key | ColumnRole::PrimaryKey, _) => keys.next().map(Place::KeyColumn),
-                (ColumnRole::Headers, _) => Some(Place::Headers),
-                (ColumnRole::Header(name), _) => Some(Place::Header(name.clone())),
+                (ColumnRole::Key | ColumnRole::PrimaryKey, _) => keys.next().map(ColumnSource::KeyColumn),
+                (ColumnRole::Headers, _) => Some(ColumnSource::Headers),
+                (ColumnRole::Header(name), _) => Some(ColumnSource::Header(name.clone())),
                 (ColumnRole::Value, _) => values.next().and_then(|index| match value {
                     ValueLayout::Object => None,
-                    ValueLayout::Unwrapped => Some(Place::JsonValue),
-                    ValueLayout::Delimited(_) => Some(Place::Cell(index)),
-                    ValueLayout::Kafka => Some(Place::KafkaValue),
+                    ValueLayout::Unwrapped => Some(ColumnSource::JsonValue),
+                    ValueLayout::Delimited(_) => Some(ColumnSource::Cell(index)),
+                    ValueLayout::Kafka => Some(ColumnSource::KafkaValue),
                 }),
             };
-            let column = chain.declare(name, ty, place, column.name.is_quoted || has_twin);
+            let column = chain.declare(name, ty, place, column.name.is_quoted || has_case_variant);
             chain.items.push(Item::Column(column));
         }
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
@@ -321,7 +321,7 @@ impl RowChain {
 
     /// Adds all fields of the value to the row.
     fn open(&mut self) {
-        let slot = self.declare("ROWVALUE", &Type::Json, Some(Place::JsonValue), true).slot;
+        let slot = self.declare("ROWVALUE", &Type::Json, Some(ColumnSource::JsonValue), true).slot;
         self.items.push(Item::Spread(Spread { slot, prefix: String::new(), is_record: true }));
     }
 
@@ -330,17 +330,19 @@ impl RowChain {
         self.slots.len() - 1
     }
 
-    fn declare(&mut self, name: &str, ty: &Type, place: Option<Place>, is_exact: bool) -> Column {
+    fn declare(&mut self, name: &str, ty: &Type, place: Option<ColumnSource>, is_exact: bool) -> Column {
         self.slots.push(Some(Unread { name: name.to_owned(), ty: ty.clone(), place, is_exact }));
         Column { name: name.to_owned(), ty: ty.clone(), slot: self.slots.len() - 1 }
     }
 
     /// Prepares the reader for a column.
     fn load(&mut self, Unread { name, ty, place, is_exact }: &Unread) -> Load {
-        let place = place.clone().unwrap_or_else(|| Place::Member(self.reader.fields.add(name, *is_exact)));
+        let place = place.clone().unwrap_or_else(|| ColumnSource::Member(self.reader.fields.add(name, *is_exact)));
         match place {
-            Place::KeyColumn(_) | Place::MemberOrKeyColumn(..) => self.reader.key.clone_from(&self.key),
-            Place::Member(_) | Place::JsonValue => _ = self.reader.value.get_or_insert(ValueLayout::Object),
+            ColumnSource::KeyColumn(_) | ColumnSource::MemberOrKeyColumn(..) => self.reader.key.clone_from(&self.key),
+            ColumnSource::Member(_) | ColumnSource::JsonValue => {
+                _ = self.reader.value.get_or_insert(ValueLayout::Object)
+            }
             _ => (),
         }
         Load { place, ty: ty.clone(), label: excerpt(&Name::exact(name)), is_passed: false, cut_parts: BTreeSet::new() }

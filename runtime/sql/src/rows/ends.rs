@@ -118,7 +118,7 @@ impl RowChain {
                 }
             }
         }
-        // Each viewer of a push query keeps its programs.
+        // Each subscriber of a push query keeps its programs.
         self.operations.shrink_to_fit();
         let Self { reader, operations, steps, slots, needs, .. } = self;
         RowProgram {

@@ -25,7 +25,7 @@ pub(super) struct Fields {
 }
 
 /// The JSON text of the field that was found for each name.
-pub(super) type Found<'a> = Vec<Choice<'a, &'a str>>;
+pub(super) type FoundFields<'a> = Vec<Choice<'a, &'a str>>;
 
 #[derive(PartialEq)]
 struct Field {
@@ -57,7 +57,7 @@ impl Fields {
     /// Replaces `found`, and returns the JSON text of the whole value. It is not inlined, so that the scan has all
     /// registers.
     #[inline(never)]
-    pub(super) fn find<'a>(&self, value: &'a [u8], found: &mut Found<'a>) -> Result<&'a str, JsonError> {
+    pub(super) fn find<'a>(&self, value: &'a [u8], found: &mut FoundFields<'a>) -> Result<&'a str, JsonError> {
         found.clear();
         found.resize_with(self.list.len(), Choice::default);
         json::scan(value, &mut |member| {
@@ -69,7 +69,7 @@ impl Fields {
     }
 
     #[inline]
-    fn offer<'a>(&self, name: Cow<'a, str>, value: &'a str, found: &mut Found<'a>) {
+    fn offer<'a>(&self, name: Cow<'a, str>, value: &'a str, found: &mut FoundFields<'a>) {
         for (field, choice) in self.list.iter().zip(found) {
             if field.is_ascii && field.name.len() != name.len() {
                 continue;

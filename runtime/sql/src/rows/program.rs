@@ -57,7 +57,7 @@ pub(super) struct Reader {
 
 /// A column that is read from the record.
 pub(super) struct Load {
-    pub(super) place: Place,
+    pub(super) place: ColumnSource,
     pub(super) ty: Type,
     pub(super) label: String,
     /// Whether no expression uses it, so that it can keep NaN and the infinities, which no `DOUBLE` has.
@@ -67,7 +67,7 @@ pub(super) struct Load {
 }
 
 #[derive(Clone)]
-pub(super) enum Place {
+pub(super) enum ColumnSource {
     /// The member with this index in [`Reader::fields`].
     Member(usize),
     Cell(usize),

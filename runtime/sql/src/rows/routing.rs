@@ -18,7 +18,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::chain::RowChain;
 use super::joins::{RowJoin, bind_key};
-use super::program::{GroupEnd, KeyEnd, Operation, Place, RowProgram, ValueEnd};
+use super::program::{ColumnSource, GroupEnd, KeyEnd, Operation, RowProgram, ValueEnd};
 use super::ranks::Rank;
 use super::source_rows;
 use crate::binder::bind;
@@ -385,8 +385,8 @@ fn grouped_by(mut chain: RowChain, values: Vec<Bound>) -> RowProgram {
 fn needs_value(program: &RowProgram) -> bool {
     program.operations.iter().any(|operation| match operation {
         Operation::Load(_, load) => match load.place {
-            Place::KeyColumn(_) | Place::KeyText => false,
-            Place::Header(_) => program.reader.is_table,
+            ColumnSource::KeyColumn(_) | ColumnSource::KeyText => false,
+            ColumnSource::Header(_) => program.reader.is_table,
             _ => true,
         },
         Operation::Compute(..) => false,

@@ -11,15 +11,17 @@ use levada_model::json::{self, Choice};
 use levada_model::{Offset, Timestamp};
 
 use super::excess::{read_rest, subject_of_part, warn_of_cut_time, warn_of_lost_part, with_excess};
-use super::fields::Found;
+use super::fields::FoundFields;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
-use super::program::{GroupEnd, KeyEnd, Load, Operation, Place, Reader, RowProgram, Spread, ValueEnd, write_value};
+use super::program::{
+    ColumnSource, GroupEnd, KeyEnd, Load, Operation, Reader, RowProgram, Spread, ValueEnd, write_value,
+};
 use crate::cast::expected;
 use crate::connect::{PAYLOAD, Payloads};
 use crate::expression::Bound;
 use crate::faults::{Faults, excerpt};
-use crate::formats::delimited::{self, Cell, Part};
+use crate::formats::delimited::{self, Cell, LineRole};
 use crate::formats::{UNDECODED, ValueLayout, is_frame, kafka, read_window, write_partition_key};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::time_pattern::TimePattern;
@@ -49,7 +51,7 @@ pub(super) struct Run<'a> {
     partition: i64,
     headers: Vec<CallHeader<'a>>,
     json: &'a str,
-    found: Found<'a>,
+    found: FoundFields<'a>,
     payloads: Payloads<'a>,
     cells: Vec<Cell<'a>>,
     key_values: Vec<Value<'a>>,
@@ -203,8 +205,13 @@ impl<'a> Run<'a> {
         match layout {
             ValueLayout::Kafka => return Ok(()),
             ValueLayout::Delimited(delimiter) => {
-                let split =
-                    delimited::split(value, Part::Value, delimiter, reader.value_columns.unwrap_or(0), &mut self.cells);
+                let split = delimited::split(
+                    value,
+                    LineRole::Value,
+                    delimiter,
+                    reader.value_columns.unwrap_or(0),
+                    &mut self.cells,
+                );
                 return split.map_err(|cause| format!("the value does not fit the format DELIMITED: {cause}"));
             }
             ValueLayout::Object | ValueLayout::Unwrapped => (),
@@ -270,26 +277,26 @@ impl<'a> Run<'a> {
     fn load(&mut self, Load { place, ty, label, .. }: &Load) -> Result<Value<'a>, Failure> {
         let doubts = &mut doubts_of(label, &self.program.reader, &mut self.faults);
         match place {
-            Place::Member(index) => self.found[*index]
+            ColumnSource::Member(index) => self.found[*index]
                 .get()
                 .map_err(Failure::Invalid)?
                 .map_or(Ok(Value::Null), |json| Value::read_json(json, ty, doubts)),
-            Place::Cell(index) => delimited::read(&self.cells[*index], ty, doubts),
-            Place::KafkaValue => kafka::read(self.input.value.unwrap_or_default(), ty, doubts),
-            Place::JsonValue => Value::read_json(self.json, ty, doubts),
-            Place::MemberOrKeyColumn(index, _) if let Ok(Some(json)) = self.found[*index].get() => {
+            ColumnSource::Cell(index) => delimited::read(&self.cells[*index], ty, doubts),
+            ColumnSource::KafkaValue => kafka::read(self.input.value.unwrap_or_default(), ty, doubts),
+            ColumnSource::JsonValue => Value::read_json(self.json, ty, doubts),
+            ColumnSource::MemberOrKeyColumn(index, _) if let Ok(Some(json)) = self.found[*index].get() => {
                 Value::read_json(json, ty, doubts)
             }
-            Place::KeyColumn(index) | Place::MemberOrKeyColumn(_, index) => {
+            ColumnSource::KeyColumn(index) | ColumnSource::MemberOrKeyColumn(_, index) => {
                 Ok(self.key_values.get(*index).cloned().unwrap_or_default())
             }
-            Place::KeyText => kafka::read(self.input.key.ok_or(Failure::Null)?, &Type::String, doubts),
-            Place::Window(index) => Ok(Value::Int(read_window(self.input.key.ok_or(Failure::Null)?)?.1[*index])),
-            Place::Time => Ok(Value::Int(self.input.timestamp.0)),
-            Place::Partition => Ok(Value::Int(self.partition)),
-            Place::Offset => Ok(Value::Int(self.input.offset.0.cast_signed())),
-            Place::Headers => Value::Array(self.headers.iter().map(header_struct).collect()).convert(ty),
-            Place::Header(name) => {
+            ColumnSource::KeyText => kafka::read(self.input.key.ok_or(Failure::Null)?, &Type::String, doubts),
+            ColumnSource::Window(index) => Ok(Value::Int(read_window(self.input.key.ok_or(Failure::Null)?)?.1[*index])),
+            ColumnSource::Time => Ok(Value::Int(self.input.timestamp.0)),
+            ColumnSource::Partition => Ok(Value::Int(self.partition)),
+            ColumnSource::Offset => Ok(Value::Int(self.input.offset.0.cast_signed())),
+            ColumnSource::Headers => Value::Array(self.headers.iter().map(header_struct).collect()).convert(ty),
+            ColumnSource::Header(name) => {
                 let last = self.headers.iter().rfind(|header| header.0 == name);
                 let last = last.or_else(|| self.headers.iter().rfind(|header| header.0.eq_ignore_ascii_case(name)));
                 match last.and_then(|header| header.1).ok_or(Failure::Null)? {
@@ -321,7 +328,7 @@ impl<'a> Run<'a> {
     }
 
     fn warn_of_json_null(&mut self, load: &Load) {
-        if let (Place::Member(index), Type::Json) = (&load.place, &load.ty)
+        if let (ColumnSource::Member(index), Type::Json) = (&load.place, &load.ty)
             && matches!(self.found[*index].get(), Ok(Some(&"null")))
         {
             let reason = "that is JSON's null, which counts as NULL here, unlike in PostgreSQL";
@@ -358,8 +365,8 @@ impl<'a> Run<'a> {
     fn warn_of_cut_times(&mut self, load: &Load) {
         for path in &load.cut_parts {
             let written = match load.place {
-                Place::Member(index) if let Ok(Some(json)) = self.found[index].get() => *json,
-                Place::JsonValue => self.json,
+                ColumnSource::Member(index) if let Ok(Some(json)) = self.found[index].get() => *json,
+                ColumnSource::JsonValue => self.json,
                 _ => return,
             };
             warn_of_cut_time(&load.label, &load.ty, written, path, &mut self.faults);
@@ -369,7 +376,9 @@ impl<'a> Run<'a> {
     /// The JSON of a column, if it is a payload that its schema changes.
     fn decode_payload(&mut self, load: &Load) -> Option<String> {
         match load.place {
-            Place::Member(index) if self.program.reader.decodes_payload && load.label.eq_ignore_ascii_case(PAYLOAD) => {
+            ColumnSource::Member(index)
+                if self.program.reader.decodes_payload && load.label.eq_ignore_ascii_case(PAYLOAD) =>
+            {
                 let stored = self.found[index].get().ok()??;
                 self.payloads.decode(self.json, stored, &load.ty, &mut self.faults.stated_times)
             }
@@ -380,7 +389,11 @@ impl<'a> Run<'a> {
     /// What a column has that does not fit its type.
     #[cold]
     fn example(&mut self, load: &Load) -> Value<'a> {
-        let ty = if matches!(load.place, Place::Member(_) | Place::JsonValue) { Type::Json } else { Type::String };
+        let ty = if matches!(load.place, ColumnSource::Member(_) | ColumnSource::JsonValue) {
+            Type::Json
+        } else {
+            Type::String
+        };
         self.load(&load.with_type(ty)).unwrap_or_default()
     }
 

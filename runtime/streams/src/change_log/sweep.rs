@@ -1,4 +1,4 @@
-//! The *sweep* that keeps a change log short. It writes each part and each entry again, some with each commit. Then the
+//! The *sweep* that keeps a changelog short. It writes each part and each entry again, some with each commit. Then the
 //! log before the sweep is not needed any more.
 
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ use levada_model::limits::GROUP_KEY_BYTES_MAX;
 use super::{Joiner, Probe, Side, tombstone};
 use crate::options::JoinShape;
 use crate::pairs::Pair;
-use crate::store::{Bounds, Part, Slot, put_sized, take_sized};
+use crate::store::{Bounds, GroupPart, Slot, put_sized, take_sized};
 
 const ROW: Bounds = Bounds::ENDLESS;
 const REFERRERS: Range<Bounds> = Bounds::endless(1)..Bounds::MAX;
@@ -122,7 +122,7 @@ impl Joiner<'_> {
 }
 
 /// The key and the row.
-fn split_referrer(part: &Part) -> (&str, &[u8]) {
+fn split_referrer(part: &GroupPart) -> (&str, &[u8]) {
     let mut row = part.accumulator.as_deref().unwrap_or_default();
     let key = take_sized(&mut row).ok().and_then(|key| str::from_utf8(key).ok());
     (key.expect("a referrer begins with its key"), row)

@@ -8,7 +8,7 @@ use levada_model::Timestamp;
 
 use super::{Joiner, Probe, Side};
 use crate::pairs::Pair;
-use crate::store::{Bounds, Part};
+use crate::store::{Bounds, GroupPart};
 
 impl Joiner<'_> {
     /// Joins a record of the stream. If the row of its time is gone, it gets the current row.
@@ -42,7 +42,7 @@ impl Joiner<'_> {
             Some(current) if current.bounds.is_endless() => {
                 let time = probe.time.max(current.origin.newest);
                 self.store.remove(slot, current.bounds);
-                self.store.insert(slot, Part { bounds: Bounds { end: time, ..current.bounds }, ..current });
+                self.store.insert(slot, GroupPart { bounds: Bounds { end: time, ..current.bounds }, ..current });
                 (time, time)
             }
             Some(deleted) => {
@@ -60,6 +60,6 @@ impl Joiner<'_> {
     }
 }
 
-fn is_copy_of(part: &Part, probe: Probe<'_>) -> bool {
+fn is_copy_of(part: &GroupPart, probe: Probe<'_>) -> bool {
     part.bounds == Bounds::ENDLESS && part.origin.newest == 0 && part.accumulator.as_deref() == probe.row
 }

@@ -9,7 +9,7 @@ use levada_model::Timestamp;
 
 use super::{Joiner, Probe, Side};
 use crate::options::JoinKind;
-use crate::store::{Bounds, Part, Slot};
+use crate::store::{Bounds, GroupPart, Slot};
 use crate::types::LateRecord;
 
 impl Joiner<'_> {
@@ -32,7 +32,7 @@ impl Joiner<'_> {
         if time + after >= open_from {
             let slot = self.open(side.tag(), key);
             let bounds = Bounds { start: self.progress.next_sequence(), end: time + after };
-            self.store.insert(slot, Part { is_window: is_unmatched, ..probe.part(bounds) });
+            self.store.insert(slot, GroupPart { is_window: is_unmatched, ..probe.part(bounds) });
         } else if is_unmatched {
             self.outcome.pairs.push(probe.pair(key, side, None));
         }

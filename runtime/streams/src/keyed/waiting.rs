@@ -16,7 +16,7 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, PARTITIONS_MAX, PROCESSOR_SO
 use levada_model::{Header, PartitionIndex, Record, Timestamp};
 
 use crate::state::Progress;
-use crate::store::{Bounds, Origin, Part, Slot, Store, put_sized, take_sized};
+use crate::store::{Bounds, GroupPart, Origin, Slot, Store, put_sized, take_sized};
 use crate::types::{Calls, KeyedRecord, LateRecord, Outcome, RecordPlace, TIMER_BASE, WaitingRecord, WindowOptions};
 
 /// The records, and the bytes, at which a bundle is full.
@@ -66,7 +66,8 @@ impl Arrivals<'_> {
                     let bounds = self.next_bounds(record.time, place, &mut outcome);
                     let origin = Origin { newest: record.time.0, first: place.offset, ..Origin::NONE };
                     let accumulator = Some(encoded[..].into());
-                    let part = Part { origin, accumulator, row_count: record.item_index, ..Part::empty(bounds) };
+                    let part =
+                        GroupPart { origin, accumulator, row_count: record.item_index, ..GroupPart::empty(bounds) };
                     self.insert(part, &mut bundle);
                     self.progress.note_record(record, self.calls.moment.time, &self.options, self.store);
                 }
@@ -97,7 +98,7 @@ impl Arrivals<'_> {
         bounds
     }
 
-    fn insert(&mut self, part: Part, bundle: &mut Option<Bundle>) {
+    fn insert(&mut self, part: GroupPart, bundle: &mut Option<Bundle>) {
         bundle.take_if(|bundle| bundle.records >= BUNDLE_RECORDS_MAX || bundle.bytes >= BUNDLE_BYTES_MAX);
         let bundle = bundle.get_or_insert_with(|| {
             // A key may have this name too. The two then share a group, and the bounds tell their parts apart.
@@ -111,7 +112,7 @@ impl Arrivals<'_> {
 }
 
 /// The record of a part. Its key and its values share the part's memory.
-pub(super) fn read(part: &Part) -> WaitingRecord {
+pub(super) fn read(part: &GroupPart) -> WaitingRecord {
     let bytes = part.accumulator.clone().map(Bytes::from_owner);
     bytes.and_then(|bytes| decode(&bytes, part)).expect("`encode` has written it")
 }
@@ -129,7 +130,7 @@ fn encode(record: &KeyedRecord<'_>, place: RecordPlace<'_>, bytes: &mut Vec<u8>)
     }
 }
 
-fn decode(bytes: &Bytes, part: &Part) -> Option<WaitingRecord> {
+fn decode(bytes: &Bytes, part: &GroupPart) -> Option<WaitingRecord> {
     let rest = &mut &bytes[..];
     Some(WaitingRecord {
         time: Timestamp(part.origin.newest),

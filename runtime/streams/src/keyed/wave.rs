@@ -24,7 +24,7 @@ use levada_model::{Record, Timestamp};
 use crate::calls::with_key;
 use crate::inline::{GroupKey, InlineBytes};
 use crate::state::Progress;
-use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::store::{Bounds, GroupPart, Origin, Slot, Store};
 use crate::types::{
     Calls, Emission, KeyedRecord, ProcessError, RecordPlace, Row, TIMER_BASE, WaitingRecord, WindowOptions,
 };
@@ -227,13 +227,13 @@ impl<'a> Wave<'a> {
         let group = store.group(slot);
         let index = self.keys.len();
         let part = group.parts.iter().rfind(|part| !part.bounds.is_waiting_record());
-        self.bytes += group.key.len() + part.map_or(0, Part::size);
+        self.bytes += group.key.len() + part.map_or(0, GroupPart::size);
         self.keys.push(Key {
             name: group.key.clone(),
             slot,
             stored: part.map(|part| part.bounds),
-            state: part.and_then(Part::state).cloned(),
-            timer: part.and_then(Part::timer),
+            state: part.and_then(GroupPart::state).cloned(),
+            timer: part.and_then(GroupPart::timer),
             span_start: part.map_or(0, |part| part.bounds.end),
             timers_behind: part.map_or(0, |part| part.row_count),
             is_changed: false,
@@ -448,12 +448,12 @@ impl<'a> Wave<'a> {
 }
 
 impl Key {
-    pub(super) fn part(&self, bounds: Bounds) -> Part {
+    pub(super) fn part(&self, bounds: Bounds) -> GroupPart {
         // The origin is stored only with an accumulator, so a key without state has an empty one.
         let accumulator = Some(self.state.clone().unwrap_or_else(|| [].as_slice().into()));
         let row_count = if self.timer.is_some() { self.timers_behind } else { 0 };
         let origin = Origin { newest: self.timer.unwrap_or(self.span_start), ..Origin::NONE };
-        Part { origin, accumulator, row_count, ..Part::empty(bounds) }
+        GroupPart { origin, accumulator, row_count, ..GroupPart::empty(bounds) }
     }
 
     fn end_timer(&mut self, time: i64) {

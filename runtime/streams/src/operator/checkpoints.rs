@@ -11,7 +11,7 @@ use crate::file::{FileError, StateFile};
 use crate::inline::GroupKey;
 use crate::state::Progress;
 
-/// A file of another format is dropped, since the change log has the state. So a new format needs no migration.
+/// A file of another format is dropped, since the changelog has the state. So a new format needs no migration.
 const FILE_FORMAT: u32 = 1;
 
 /// What a checkpoint has beside the groups and entries.

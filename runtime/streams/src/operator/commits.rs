@@ -34,7 +34,7 @@ impl Operator {
         self.commit_in_memory();
     }
 
-    /// The commit of an operator without a change log. It frees the old values, and the parts that have expired.
+    /// The commit of an operator without a changelog. It frees the old values, and the parts that have expired.
     pub fn commit_in_memory(&mut self) {
         self.store.commit(self.progress.gone_before);
         self.continue_from(self.progress.clone());
@@ -48,7 +48,7 @@ impl Operator {
         self.continue_from(self.committed.clone());
     }
 
-    /// Applies the next commit of the change log to a new operator.
+    /// Applies the next commit of the changelog to a new operator.
     ///
     /// # Errors
     /// If the log is damaged, or the state file fails. The operator is then unusable.
@@ -67,7 +67,7 @@ impl Operator {
         self.log.check_ends(&reader)
     }
 
-    /// Sets by how much the change log may exceed twice the state before a sweep begins. It must exceed a commit
+    /// Sets by how much the changelog may exceed twice the state before a sweep begins. It must exceed a commit
     /// without changes. Tests use it to get sweeps with little data.
     pub fn set_log_slack(&mut self, bytes: usize) {
         self.log.slack_bytes = bytes;

@@ -9,7 +9,7 @@ use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 use super::Operator;
 use crate::calls::{Caller, with_key};
 use crate::inline::GroupKey;
-use crate::store::{Group, KeyQueue, Part, ScanPlace, Selection};
+use crate::store::{Group, GroupPart, KeyQueue, ScanPlace, Selection};
 use crate::types::{Calls, ProcessError};
 
 /// Accumulators that a migration converts together.
@@ -27,7 +27,7 @@ pub struct MigrationCursor {
 /// Copies of the parts that are converted together, each with the key of its group.
 #[derive(Default)]
 struct Portion {
-    parts: Vec<(GroupKey, Part)>,
+    parts: Vec<(GroupKey, GroupPart)>,
     bytes: usize,
 }
 
@@ -139,7 +139,7 @@ impl Portion {
 
 /// Repeats a call that fails or is too slow for each half. An error names the first part that fails alone.
 fn convert_parts(
-    parts: &[(GroupKey, Part)],
+    parts: &[(GroupKey, GroupPart)],
     calls: Calls<'_>,
     from_version: u32,
 ) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -159,7 +159,7 @@ fn convert_parts(
 }
 
 fn call_migrate(
-    parts: &[(GroupKey, Part)],
+    parts: &[(GroupKey, GroupPart)],
     calls: Calls<'_>,
     from_version: u32,
 ) -> Result<Vec<Bytes>, ModuleCallError> {

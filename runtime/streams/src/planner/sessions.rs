@@ -12,7 +12,7 @@ use levada_extension::{GroupWindow, ModuleCallError};
 use super::{Input, Planner};
 use crate::calls::EntryCalls;
 use crate::state::SessionMerge;
-use crate::store::{Bounds, Origin, Part, Slot};
+use crate::store::{Bounds, GroupPart, Origin, Slot};
 use crate::types::Emit;
 
 impl Planner<'_> {
@@ -21,7 +21,7 @@ impl Planner<'_> {
         let Input { slot, time, .. } = input;
         let group = self.store.group(slot);
         let open = group.ending_in((time - gap).max(self.progress.open_from)..i64::MAX);
-        let joined: Vec<&Part> = open.take_while(|session| session.bounds.start <= time + gap).collect();
+        let joined: Vec<&GroupPart> = open.take_while(|session| session.bounds.start <= time + gap).collect();
         let bounds = Bounds {
             start: joined.first().map_or(time, |first| first.bounds.start.min(time)),
             end: joined.last().map_or(time, |last| last.bounds.end.max(time)),
@@ -35,7 +35,7 @@ impl Planner<'_> {
             let handles = joined.iter().filter_map(|session| session.handle(&mut self.plan)).collect();
             let planned = self.plan.merge_sessions(&group.key, handles, in_steps);
             let origin = joined.iter().fold(Origin::NONE, |origin, session| origin.union(session.origin));
-            let mut merged = Part { origin, planned, is_window: !in_steps, ..Part::empty(bounds) };
+            let mut merged = GroupPart { origin, planned, is_window: !in_steps, ..GroupPart::empty(bounds) };
             if in_steps {
                 let group = String::from(&*group.key);
                 self.progress.merge = Some(Box::new(SessionMerge { group, sessions, bounds, next_key: Bytes::new() }));
@@ -70,7 +70,7 @@ impl Planner<'_> {
             }
         }
         self.remove_sessions(slot, &merge.sessions);
-        self.store.insert(slot, Part { is_window: true, ..merged });
+        self.store.insert(slot, GroupPart { is_window: true, ..merged });
         if self.options.emit == Emit::Changes {
             self.add_row(slot, merge.bounds);
             // The windows that have closed during the merge must give no final rows.

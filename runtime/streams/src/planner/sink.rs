@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::mem;
 
-use crate::store::{Bounds, Part, Slot, Store};
+use crate::store::{Bounds, GroupPart, Slot, Store};
 use crate::types::Row;
 
 /// What a plan leaves for the time after its execution.
@@ -18,7 +18,7 @@ pub(crate) struct SinkChanges {
 }
 
 impl SinkChanges {
-    pub(super) fn add_row(&mut self, slot: Slot, part: &Part) {
+    pub(super) fn add_row(&mut self, slot: Slot, part: &GroupPart) {
         self.sources.push((slot, part.bounds, part.is_in_sink));
     }
 

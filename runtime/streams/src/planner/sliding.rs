@@ -11,7 +11,7 @@ use levada_extension::{GroupWindow, ModuleCallError, merge_into_ranges};
 use levada_model::limits::{WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 
 use super::{Input, Planner, note_order};
-use crate::store::{Bounds, Group, Origin, Part, Slot};
+use crate::store::{Bounds, Group, GroupPart, Origin, Slot};
 use crate::types::Emit;
 
 /// The limit on the deferred sliding windows that one record may change. One plan has them all in memory.
@@ -112,9 +112,9 @@ impl Planner<'_> {
         let part = match self.store.group(slot).ending_in(bounds.start..bounds.end + 1).next_back() {
             Some(same) if same.bounds == bounds && (same.is_window || !is_window) => return false,
             Some(before) => before.clone(),
-            None => Part::empty(bounds),
+            None => GroupPart::empty(bounds),
         };
-        self.store.insert(slot, Part { bounds, is_window, is_in_sink: false, ..part });
+        self.store.insert(slot, GroupPart { bounds, is_window, is_in_sink: false, ..part });
         is_window
     }
 

@@ -13,7 +13,7 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::entries::ENTRY_BYTES;
-use super::{Bounds, GROUP_BYTES, PART_BYTES, Part, Slot, Store};
+use super::{Bounds, GROUP_BYTES, GroupPart, PART_BYTES, Slot, Store};
 use crate::file::FileError;
 use crate::inline::GroupKey;
 
@@ -81,7 +81,7 @@ pub(super) struct Size {
 
 impl Size {
     /// A group without parts does not count.
-    pub(super) fn of<'a>(key: &GroupKey, parts: impl IntoIterator<Item = &'a Part>) -> Self {
+    pub(super) fn of<'a>(key: &GroupKey, parts: impl IntoIterator<Item = &'a GroupPart>) -> Self {
         let (count, bytes) = parts.into_iter().fold((0, 0), |(count, bytes), part| (count + 1, bytes + part.size()));
         if count == 0 { Self::default() } else { Self { groups: 1, parts: count, bytes: key.len() + bytes } }
     }

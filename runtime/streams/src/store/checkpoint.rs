@@ -11,7 +11,7 @@ use super::cache::{Size, Standing};
 use super::compact::put_part;
 use super::entries::Layer;
 use super::saved::{OPERATOR_HEAD, STORE_HEAD, end_key, entry_key, group_key, key_after, split_entry_key};
-use super::{Bounds, Part, Slot, Store};
+use super::{Bounds, GroupPart, Slot, Store};
 use crate::file::{FileError, FileWriter, StateFile};
 use crate::inline::GroupKey;
 
@@ -222,7 +222,12 @@ impl<'a> Checkpoint<'a> {
         result
     }
 
-    fn set_group(&mut self, writer: &mut dyn FileWriter, key: &GroupKey, parts: &[&Part]) -> Result<(), FileError> {
+    fn set_group(
+        &mut self,
+        writer: &mut dyn FileWriter,
+        key: &GroupKey,
+        parts: &[&GroupPart],
+    ) -> Result<(), FileError> {
         self.value.clear();
         parts.iter().for_each(|part| put_part(&mut self.value, part));
         let old = writer.set(&group_key(key), (!parts.is_empty()).then_some(&self.value))?;

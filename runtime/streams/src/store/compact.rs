@@ -1,11 +1,11 @@
 //! The bytes of a part in the state file. A checkpoint writes most pages of the file again, so its cost follows the
-//! file's size. A count needs 23 bytes here, and 57 in the change log. Not here: those bytes (`encoding`).
+//! file's size. A count needs 23 bytes here, and 57 in the changelog. Not here: those bytes (`encoding`).
 
 use levada_extension::EntrySet;
 use levada_model::{Offset, varint};
 
 use super::encoding::flag;
-use super::{Bounds, Origin, Part};
+use super::{Bounds, GroupPart, Origin};
 
 /// The flags of a part.
 const HAS_END: u8 = 1;
@@ -15,8 +15,8 @@ const HAS_ACCUMULATOR: u8 = 8;
 const HAS_ROW_COUNT: u8 = 16;
 const HAS_ENTRIES: u8 = 32;
 
-pub(super) fn put_part(bytes: &mut Vec<u8>, part: &Part) {
-    let Part { bounds, origin, .. } = *part;
+pub(super) fn put_part(bytes: &mut Vec<u8>, part: &GroupPart) {
+    let GroupPart { bounds, origin, .. } = *part;
     bytes.push(
         flag(HAS_END, !bounds.is_endless())
             | flag(IS_WINDOW, part.is_window)
@@ -47,14 +47,17 @@ pub(super) fn put_part(bytes: &mut Vec<u8>, part: &Part) {
 }
 
 /// Decodes the next part. Returns `None` if the bytes are malformed.
-pub(super) fn take_part(rest: &mut &[u8]) -> Option<Part> {
+pub(super) fn take_part(rest: &mut &[u8]) -> Option<GroupPart> {
     let flags = *rest.split_off_first()?;
     let mut bounds = Bounds::endless(varint::take(rest).ok()?.cast_signed());
     if flags & HAS_END != 0 {
         bounds.end = bounds.start.wrapping_add(varint::take(rest).ok()?.cast_signed());
     }
-    let mut part =
-        Part { is_window: flags & IS_WINDOW != 0, is_in_sink: flags & IS_IN_SINK != 0, ..Part::empty(bounds) };
+    let mut part = GroupPart {
+        is_window: flags & IS_WINDOW != 0,
+        is_in_sink: flags & IS_IN_SINK != 0,
+        ..GroupPart::empty(bounds)
+    };
     if flags & HAS_ACCUMULATOR != 0 {
         let newest = varint::take(rest).ok()?.cast_signed();
         let first = varint::take(rest).ok()?.wrapping_sub(1);

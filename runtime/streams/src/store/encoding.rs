@@ -1,10 +1,10 @@
-//! The bytes of parts and entries in the change log.
+//! The bytes of parts and entries in the changelog.
 
 use bytes::{Buf, BufMut, TryGetError};
 use levada_extension::EntrySet;
 use levada_model::Offset;
 
-use super::{Bounds, Origin, Part};
+use super::{Bounds, GroupPart, Origin};
 
 /// The flags of a change.
 const HAS_KEY: u8 = 1;
@@ -24,7 +24,7 @@ pub(crate) struct Change<'a> {
     /// The group's key, or `None` if it is the same as in the previous change.
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) bounds: Bounds,
-    pub(crate) part: Option<Part>,
+    pub(crate) part: Option<GroupPart>,
 }
 
 /// A change of a set of entries.
@@ -36,7 +36,7 @@ pub(crate) enum SetChange<'a> {
     Dropped,
 }
 
-pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds, part: Option<&Part>) {
+pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds, part: Option<&GroupPart>) {
     let part_flags = part.map_or(0, |part| {
         HAS_PART
             | flag(IS_WINDOW, part.is_window)
@@ -51,7 +51,7 @@ pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds
     }
     bytes.put_i64_le(bounds.start);
     bytes.put_i64_le(bounds.end);
-    if let Some(Part { origin, accumulator: Some(accumulator), .. }) = part {
+    if let Some(GroupPart { origin, accumulator: Some(accumulator), .. }) = part {
         bytes.put_i64_le(origin.newest);
         bytes.put_u64_le(origin.first.0);
         bytes.put_u64_le(origin.last.0);
@@ -71,10 +71,10 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
     let flags = rest.try_get_u8()?;
     let key = (flags & HAS_KEY != 0).then(|| take_sized(rest)).transpose()?;
     let bounds = Bounds { start: rest.try_get_i64_le()?, end: rest.try_get_i64_le()? };
-    let mut part = (flags & HAS_PART != 0).then(|| Part {
+    let mut part = (flags & HAS_PART != 0).then(|| GroupPart {
         is_window: flags & IS_WINDOW != 0,
         is_in_sink: flags & IS_IN_SINK != 0,
-        ..Part::empty(bounds)
+        ..GroupPart::empty(bounds)
     });
     if flags & HAS_ACCUMULATOR != 0
         && let Some(part) = &mut part

@@ -19,7 +19,7 @@ pub(crate) struct Bounds {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Part {
+pub(crate) struct GroupPart {
     pub(crate) bounds: Bounds,
     /// False for a part that gives no row itself, such as a pane.
     pub(crate) is_window: bool,
@@ -114,7 +114,7 @@ impl Origin {
     }
 }
 
-impl Part {
+impl GroupPart {
     pub(crate) fn empty(bounds: Bounds) -> Self {
         Self {
             bounds,
@@ -175,12 +175,12 @@ impl Part {
 }
 
 impl Group {
-    pub(crate) fn get(&self, bounds: Bounds) -> Option<&Part> {
+    pub(crate) fn get(&self, bounds: Bounds) -> Option<&GroupPart> {
         self.parts.find(bounds).ok().map(|place| &self.parts[place])
     }
 
     /// The parts that end in a range of times.
-    pub(crate) fn ending_in(&self, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &Part> {
+    pub(crate) fn ending_in(&self, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &GroupPart> {
         self.parts.range(Bounds::ending_in(ends))
     }
 

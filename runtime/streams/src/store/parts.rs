@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::{Index, IndexMut, Range};
 
-use super::{Bounds, Part};
+use super::{Bounds, GroupPart};
 
 /// A chunk that reaches this size is cut in half.
 const CHUNK_PARTS_MAX: usize = 512;
@@ -13,14 +13,14 @@ const CHUNK_PARTS_MAX: usize = 512;
 /// No chunk is empty, unless it is the only one.
 #[derive(Default)]
 pub(crate) struct Parts {
-    last: VecDeque<Part>,
+    last: VecDeque<GroupPart>,
     #[expect(clippy::box_collection, reason = "few groups need it, and so a group has the size of a cache line")]
-    earlier: Option<Box<Vec<VecDeque<Part>>>>,
+    earlier: Option<Box<Vec<VecDeque<GroupPart>>>>,
 }
 
 /// The position of a part. It is valid until the next insertion or removal.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct PartPosition {
     chunk: usize,
     index: usize,
 }
@@ -31,15 +31,15 @@ impl Parts {
         self.last.is_empty()
     }
 
-    pub(crate) fn last(&self) -> Option<&Part> {
+    pub(crate) fn last(&self) -> Option<&GroupPart> {
         self.last.back()
     }
 
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Part> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &GroupPart> {
         self.earlier().iter().flatten().chain(&self.last)
     }
 
-    pub(crate) fn range(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = &Part> {
+    pub(crate) fn range(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = &GroupPart> {
         self.slices(bounds).flat_map(|(chunk, indexes)| chunk.range(indexes))
     }
 
@@ -48,39 +48,39 @@ impl Parts {
         self.slices(bounds).map(|(_, indexes)| indexes.len()).sum()
     }
 
-    /// The place of a part, or else the one where it belongs.
+    /// The position of a part, or else the one where it belongs.
     #[inline]
-    pub(super) fn find(&self, bounds: Bounds) -> Result<Place, Place> {
-        let end = Place { chunk: self.earlier().len(), index: self.last.len() };
+    pub(super) fn find(&self, bounds: Bounds) -> Result<PartPosition, PartPosition> {
+        let end = PartPosition { chunk: self.earlier().len(), index: self.last.len() };
         match self.last().map(|last| last.bounds.cmp(&bounds)) {
             None | Some(Ordering::Less) => Err(end),
-            Some(Ordering::Equal) => Ok(Place { index: end.index - 1, ..end }),
+            Some(Ordering::Equal) => Ok(PartPosition { index: end.index - 1, ..end }),
             Some(Ordering::Greater) => {
-                let place = self.search(bounds);
-                if self[place].bounds == bounds { Ok(place) } else { Err(place) }
+                let position = self.search(bounds);
+                if self[position].bounds == bounds { Ok(position) } else { Err(position) }
             }
         }
     }
 
-    /// The same without a search, if the part follows a place. That place may be of another group.
+    /// The same without a search, if the part follows a position. That position may be of another group.
     #[inline]
-    pub(super) fn find_after(&self, place: Place, bounds: Bounds) -> Result<Place, Place> {
-        let next = Place { chunk: place.chunk.min(self.earlier().len()), index: place.index + 1 };
+    pub(super) fn find_after(&self, position: PartPosition, bounds: Bounds) -> Result<PartPosition, PartPosition> {
+        let next = PartPosition { chunk: position.chunk.min(self.earlier().len()), index: position.index + 1 };
         // The last part comes first, because only it is likely to be in the CPU's cache.
         let is_next = self.last().is_some_and(|last| last.bounds > bounds)
             && self.chunk(next.chunk).get(next.index).is_some_and(|part| part.bounds == bounds);
         if is_next { Ok(next) } else { self.find(bounds) }
     }
 
-    /// The place of the first part that is not before some bounds.
+    /// The position of the first part that is not before some bounds.
     #[inline(never)]
-    fn search(&self, bounds: Bounds) -> Place {
+    fn search(&self, bounds: Bounds) -> PartPosition {
         let chunk = self.earlier().partition_point(|chunk| chunk[chunk.len() - 1].bounds < bounds);
-        Place { chunk, index: self.chunk(chunk).partition_point(|part| rank(part.bounds) < rank(bounds)) }
+        PartPosition { chunk, index: self.chunk(chunk).partition_point(|part| rank(part.bounds) < rank(bounds)) }
     }
 
     /// The chunks of a range, each with the indexes that are in it.
-    fn slices(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = (&VecDeque<Part>, Range<usize>)> {
+    fn slices(&self, bounds: Range<Bounds>) -> impl DoubleEndedIterator<Item = (&VecDeque<GroupPart>, Range<usize>)> {
         let [from, to] = [bounds.start, bounds.end.max(bounds.start)].map(|bounds| self.search(bounds));
         (from.chunk..to.chunk + 1).map(move |number| {
             let chunk = self.chunk(number);
@@ -89,11 +89,11 @@ impl Parts {
         })
     }
 
-    fn earlier(&self) -> &[VecDeque<Part>] {
+    fn earlier(&self) -> &[VecDeque<GroupPart>] {
         self.earlier.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    fn chunk(&self, number: usize) -> &VecDeque<Part> {
+    fn chunk(&self, number: usize) -> &VecDeque<GroupPart> {
         self.earlier().get(number).unwrap_or(&self.last)
     }
 }
@@ -106,33 +106,33 @@ impl Parts {
     }
 
     /// Takes parts that are in order, and that are only read.
-    pub(super) fn from_sorted(parts: Vec<Part>) -> Self {
+    pub(super) fn from_sorted(parts: Vec<GroupPart>) -> Self {
         Self { last: parts.into(), earlier: None }
     }
 
     #[inline]
-    pub(super) fn insert(&mut self, place: Place, part: Part) {
-        let chunk = self.chunk_mut(place.chunk);
+    pub(super) fn insert(&mut self, position: PartPosition, part: GroupPart) {
+        let chunk = self.chunk_mut(position.chunk);
         // Most groups have one or two parts. The usual growth would reserve four.
         if chunk.len() < 4 && chunk.len() == chunk.capacity() {
             chunk.reserve_exact(1);
         }
-        chunk.insert(place.index, part);
+        chunk.insert(position.index, part);
         if chunk.len() == CHUNK_PARTS_MAX {
             let first_half = chunk.drain(..CHUNK_PARTS_MAX / 2).collect();
-            self.earlier.get_or_insert_default().insert(place.chunk, first_half);
+            self.earlier.get_or_insert_default().insert(position.chunk, first_half);
         }
     }
 
-    pub(super) fn remove(&mut self, place: Place) -> Option<Part> {
-        let chunk = self.chunk_mut(place.chunk);
+    pub(super) fn remove(&mut self, position: PartPosition) -> Option<GroupPart> {
+        let chunk = self.chunk_mut(position.chunk);
         chunk.shrink_to(4 * chunk.len().next_power_of_two());
-        let part = chunk.remove(place.index);
+        let part = chunk.remove(position.index);
         if chunk.is_empty()
             && let Some(earlier) = &mut self.earlier
         {
-            match place.chunk < earlier.len() {
-                true => drop(earlier.remove(place.chunk)),
+            match position.chunk < earlier.len() {
+                true => drop(earlier.remove(position.chunk)),
                 false => self.last = earlier.pop().unwrap_or_default(),
             }
             self.earlier.take_if(|earlier| earlier.is_empty());
@@ -140,22 +140,22 @@ impl Parts {
         part
     }
 
-    fn chunk_mut(&mut self, number: usize) -> &mut VecDeque<Part> {
+    fn chunk_mut(&mut self, number: usize) -> &mut VecDeque<GroupPart> {
         self.earlier.as_mut().and_then(|earlier| earlier.get_mut(number)).unwrap_or(&mut self.last)
     }
 }
 
-impl Index<Place> for Parts {
-    type Output = Part;
+impl Index<PartPosition> for Parts {
+    type Output = GroupPart;
 
-    fn index(&self, place: Place) -> &Part {
-        &self.chunk(place.chunk)[place.index]
+    fn index(&self, position: PartPosition) -> &GroupPart {
+        &self.chunk(position.chunk)[position.index]
     }
 }
 
-impl IndexMut<Place> for Parts {
-    fn index_mut(&mut self, place: Place) -> &mut Part {
-        &mut self.chunk_mut(place.chunk)[place.index]
+impl IndexMut<PartPosition> for Parts {
+    fn index_mut(&mut self, position: PartPosition) -> &mut GroupPart {
+        &mut self.chunk_mut(position.chunk)[position.index]
     }
 }
 
@@ -178,9 +178,9 @@ mod tests {
             for step in 0..COUNT {
                 let bounds = Bounds { start: 0, end: step * stride % COUNT };
                 match (parts.find(bounds), list.binary_search(&bounds)) {
-                    (Ok(place), Ok(index)) => assert_eq!(parts.remove(place).unwrap().bounds, list.remove(index)),
-                    (Err(place), Err(index)) => {
-                        parts.insert(place, Part::empty(bounds));
+                    (Ok(position), Ok(index)) => assert_eq!(parts.remove(position).unwrap().bounds, list.remove(index)),
+                    (Err(position), Err(index)) => {
+                        parts.insert(position, GroupPart::empty(bounds));
                         list.insert(index, bounds);
                     }
                     _ => panic!("{bounds:?} is in only one of them"),

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use levada_extension::EntrySet;
 
 use super::compact::take_part;
-use super::{Bounds, Part};
+use super::{Bounds, GroupPart};
 use crate::file::{FileError, StateFile};
 use crate::inline::GroupKey;
 
@@ -56,7 +56,7 @@ impl Saved {
     }
 
     /// The parts of a group, also those that have expired.
-    pub(super) fn parts_of(&self, key: &str) -> Option<Vec<Part>> {
+    pub(super) fn parts_of(&self, key: &str) -> Option<Vec<GroupPart>> {
         self.get(&group_key(key), |value| self.decode_parts(value))
     }
 
@@ -97,7 +97,7 @@ impl Saved {
         });
     }
 
-    pub(super) fn decode_parts(&self, mut value: &[u8]) -> Vec<Part> {
+    pub(super) fn decode_parts(&self, mut value: &[u8]) -> Vec<GroupPart> {
         let mut parts = Vec::with_capacity(1);
         while !value.is_empty()
             && let Continue(part) = self.expect(take_part(&mut value))

@@ -9,7 +9,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
 
 use super::cache::{PAGE_KEYS, Standing};
-use super::{Bounds, Group, Part, Parts, Slot, Store};
+use super::{Bounds, Group, GroupPart, Parts, Slot, Store};
 use crate::inline::GroupKey;
 
 /// The next group of a scan. A group that leaves the first phase behind is in the file, so the second phase finds it.
@@ -92,7 +92,7 @@ impl Store {
         }
     }
 
-    fn unexpired(&self, key: &str, mut parts: Vec<Part>) -> Group {
+    fn unexpired(&self, key: &str, mut parts: Vec<GroupPart>) -> Group {
         parts.retain(|part| part.bounds.end >= self.cache.gone_before);
         Group { key: key.into(), parts: Parts::from_sorted(parts) }
     }

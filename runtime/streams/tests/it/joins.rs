@@ -1,4 +1,4 @@
-//! Joins and tables: worked examples, time, large groups, memory, and the change log. `random_joins` checks them
+//! Joins and tables: worked examples, time, large groups, memory, and the changelog. `random_joins` checks them
 //! against a model.
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Single rules: idle time, limits, failures of the aggregator, migration, memory, and damaged or long change logs.
+//! Single rules: idle time, limits, failures of the aggregator, migration, memory, and damaged or long changelogs.
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, NativeAggregator};

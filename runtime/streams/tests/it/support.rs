@@ -1,4 +1,4 @@
-//! Shared by the tests: an aggregator that shows its records, and a task with its change log.
+//! Shared by the tests: an aggregator that shows its records, and a task with its changelog.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};

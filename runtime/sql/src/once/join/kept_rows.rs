@@ -7,7 +7,7 @@ use crate::once::OnceRow;
 #[derive(Default)]
 pub(super) struct KeptRows {
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    entries: Vec<RowEntry>,
 }
 
 /// A row that is kept, or that has just come.
@@ -19,7 +19,7 @@ pub(super) struct RowRef<'a> {
 }
 
 /// The bytes of a row are its key and then its value. They begin where those of the row before it end.
-struct Place {
+struct RowEntry {
     time: Timestamp,
     end: usize,
     key_bytes: Option<u32>,
@@ -29,7 +29,7 @@ impl KeptRows {
     pub(super) fn push(&mut self, row: RowRef<'_>) {
         self.bytes.extend_from_slice(row.key.unwrap_or_default());
         self.bytes.extend_from_slice(row.value);
-        self.places.push(Place {
+        self.entries.push(RowEntry {
             time: row.time,
             end: self.bytes.len(),
             key_bytes: row.key.map(|key| key.len() as u32),
@@ -37,18 +37,18 @@ impl KeptRows {
     }
 
     pub(super) fn get(&self, index: usize) -> RowRef<'_> {
-        let Place { time, end, key_bytes } = self.places[index];
-        let start = index.checked_sub(1).map_or(0, |before| self.places[before].end);
+        let RowEntry { time, end, key_bytes } = self.entries[index];
+        let start = index.checked_sub(1).map_or(0, |before| self.entries[before].end);
         let (key, value) = self.bytes[start..end].split_at(key_bytes.unwrap_or(0) as usize);
         RowRef { time, key: key_bytes.and(Some(key)), value }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&self.places[..])
+        self.bytes.len() + size_of_val(&self.entries[..])
     }
 }
 

@@ -321,7 +321,7 @@ impl<'a> Select<'a> {
             Some(Value::Int(count @ 0..)) => Ok(count.cast_unsigned()),
             // Each run checks the page's value.
             Some(Value::Null) if parameter.is_some() && self.names.planner.settings.lacks_page_values => Ok(1),
-            // The holder of a ticket sees only an error at a `?`.
+            // The bearer of a ticket sees only an error at a `?`.
             _ => Err(SqlError::invalid(
                 parameter.unwrap_or(count).span,
                 format!("invalid {clause}: expected a whole number from 0"),

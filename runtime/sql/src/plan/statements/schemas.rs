@@ -123,10 +123,10 @@ pub(in crate::plan) fn written(
         let is_record = is_record(target.row.format, part, own.len());
         let named = target.named_schema(part);
         let present = present_schema(target, part, choice, catalog, span)?;
-        let (schema, new) = match present.map(|schema| (misfit(&schema, &own, is_record), schema)) {
+        let (schema, new) = match present.map(|schema| (mismatch(&schema, &own, is_record), schema)) {
             Some((None, schema)) => (schema, None),
-            Some((Some(misfit), schema)) if named.id.is_some() => {
-                return Err(SqlError::invalid(span, format!("the {part} schema {} {misfit}", schema.id)));
+            Some((Some(mismatch), schema)) if named.id.is_some() => {
+                return Err(SqlError::invalid(span, format!("the {part} schema {} {mismatch}", schema.id)));
             }
             _ => {
                 // As in JSON, a value also has the key columns.
@@ -344,14 +344,14 @@ fn present_schema(
 }
 
 /// Why a schema cannot take these columns, with the remedy.
-fn misfit(schema: &SchemaFacts, columns: &[&Column], is_record: bool) -> Option<String> {
+fn mismatch(schema: &SchemaFacts, columns: &[&Column], is_record: bool) -> Option<String> {
     let stored = SchemaFacts { sql_type: schema.stored_type.clone(), ..schema.clone() };
     columns
         .iter()
-        .find_map(|column| column_misfit(&stored, column, is_record).and(column_misfit(schema, column, is_record)))
+        .find_map(|column| column_mismatch(&stored, column, is_record).and(column_mismatch(schema, column, is_record)))
 }
 
-fn column_misfit(schema: &SchemaFacts, column: &Column, is_record: bool) -> Option<String> {
+fn column_mismatch(schema: &SchemaFacts, column: &Column, is_record: bool) -> Option<String> {
     let name = Name::exact(&column.name);
     let field = if is_record { schema.field(&column.name).map(|field| &field.1) } else { Some(&schema.sql_type) };
     match field {

@@ -46,7 +46,7 @@ const LISTED_COLUMNS_MAX: usize = 5;
 
 /// Where a value of `INSERT` goes.
 #[derive(Clone, PartialEq)]
-enum Place {
+enum InsertTarget {
     /// A declared column, by its index.
     Column(usize),
     /// A field of a row without declared columns.
@@ -64,7 +64,7 @@ struct Inserter {
     target: Declaration,
     columns: Vec<Column>,
     layout: Layout,
-    places: Vec<(Place, Type)>,
+    places: Vec<(InsertTarget, Type)>,
     schemas: WrittenSchemas,
 }
 
@@ -176,34 +176,36 @@ impl Inserter {
         Ok(inserter)
     }
 
-    fn place(&self, name: &Name, written: &[Column]) -> Result<(Place, Type), SqlError> {
+    fn place(&self, name: &Name, written: &[Column]) -> Result<(InsertTarget, Type), SqlError> {
         let is_open = self.target.row.columns.is_none();
         Ok(match column_index(name, written) {
             Ok(index) => {
                 let index = column_index(&Name::exact(&written[index].name), &self.columns)?;
-                (Place::Column(index), self.columns[index].sql_type.clone())
+                (InsertTarget::Column(index), self.columns[index].sql_type.clone())
             }
-            Err(_) if name.is("ROWTIME") => (Place::Time, Type::Json),
+            Err(_) if name.is("ROWTIME") => (InsertTarget::Time, Type::Json),
             Err(_) if name.is("ROWKEY") && !self.columns.iter().any(|column| column.is_key) => {
-                (Place::Key, Type::String)
+                (InsertTarget::Key, Type::String)
             }
-            Err(_) if name.is("ROWVALUE") && is_open => (Place::Value, Type::Json),
-            Err(_) if is_open => (Place::Field(name.text.clone()), Type::Json),
+            Err(_) if name.is("ROWVALUE") && is_open => (InsertTarget::Value, Type::Json),
+            Err(_) if is_open => (InsertTarget::Field(name.text.clone()), Type::Json),
             Err(error) => return Err(error),
         })
     }
 
     /// The indexes of the declared columns that the statement names.
     fn named_indexes(&self) -> impl Iterator<Item = usize> {
-        self.places.iter().filter_map(|(place, _)| if let Place::Column(index) = place { Some(*index) } else { None })
+        self.places
+            .iter()
+            .filter_map(|(place, _)| if let InsertTarget::Column(index) = place { Some(*index) } else { None })
     }
 
     /// A key has the rules of a query, so that the same expression finds its row again.
-    fn json_target(&self, place: &Place) -> Option<JsonTarget> {
+    fn json_target(&self, place: &InsertTarget) -> Option<JsonTarget> {
         match place {
-            Place::Column(index) => (!self.columns[*index].is_key).then_some(JsonTarget::Column),
-            Place::Field(_) | Place::Value => Some(JsonTarget::Field),
-            Place::Key | Place::Time => None,
+            InsertTarget::Column(index) => (!self.columns[*index].is_key).then_some(JsonTarget::Column),
+            InsertTarget::Field(_) | InsertTarget::Value => Some(JsonTarget::Field),
+            InsertTarget::Key | InsertTarget::Time => None,
         }
     }
 
@@ -262,7 +264,7 @@ impl Inserter {
                 values.push(evaluator.evaluate(&expr, sql_type)?);
             }
             if let Some((index, time)) = &time_column {
-                let given = self.places.iter().position(|(place, _)| *place == Place::Column(*index));
+                let given = self.places.iter().position(|(place, _)| *place == InsertTarget::Column(*index));
                 // A schema may have a default for a column that is left out.
                 if given.map_or(self.schemas[1].is_none(), |given| !time.accepts(&values[given])) {
                     let column = Name::exact(&self.columns[*index].name);
@@ -289,12 +291,12 @@ impl Inserter {
         let mut fields = Vec::new();
         for (value, (place, _)) in values.into_iter().zip(&self.places) {
             match (place, value) {
-                (Place::Column(index), value) => row[*index] = value,
-                (Place::Field(name), value) => fields.push((name.as_str().into(), value)),
-                (Place::Value, value) => record.value = Some(value.to_json().into_bytes()),
-                (Place::Key, Value::String(text)) => record.key = Some(text.into_owned().into_bytes()),
-                (Place::Key | Place::Time, Value::Null) => {}
-                (Place::Key | Place::Time, value) => match value.change_type(
+                (InsertTarget::Column(index), value) => row[*index] = value,
+                (InsertTarget::Field(name), value) => fields.push((name.as_str().into(), value)),
+                (InsertTarget::Value, value) => record.value = Some(value.to_json().into_bytes()),
+                (InsertTarget::Key, Value::String(text)) => record.key = Some(text.into_owned().into_bytes()),
+                (InsertTarget::Key | InsertTarget::Time, Value::Null) => {}
+                (InsertTarget::Key | InsertTarget::Time, value) => match value.change_type(
                     &Type::Timestamp,
                     true,
                     &mut Doubts::counted(Role::Column, "ROWTIME", faults),
@@ -344,7 +346,7 @@ impl Inserter {
     }
 }
 
-impl Place {
+impl InsertTarget {
     fn overlaps(&self, other: &Self) -> bool {
         self == other || matches!((self, other), (Self::Field(_), Self::Value) | (Self::Value, Self::Field(_)))
     }

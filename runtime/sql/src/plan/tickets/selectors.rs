@@ -1,9 +1,9 @@
-//! The conditions in the query of a ticket, whose holder must learn nothing of the rows that they exclude.
+//! The conditions in the query of a ticket, whose bearer must learn nothing of the rows that they exclude.
 //!
 //! Each source tests the ticket's terms before anything else reads its rows, and one of them first: its *selector*. So
 //! a row that the selector excludes causes no warning and no error, and no value of the page meets a row that the
 //! ticket excludes. Not here: the queries for which that is not enough (`check`), and the selectors that follow from a
-//! join with the holder's rows (`partners`).
+//! join with the bearer's rows (`partners`).
 
 mod check;
 mod current_rows;

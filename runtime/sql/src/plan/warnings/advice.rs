@@ -1,4 +1,4 @@
-//! What makes a query costly for many viewers, and the statements that avoid it. Not here: routing terms (`rows`).
+//! What makes a query costly for many subscribers, and the statements that avoid it. Not here: routing terms (`rows`).
 
 use levada_api::EmitWord;
 

@@ -13,19 +13,19 @@ use crate::expression::Bound;
 use crate::formats::{Layout, ValueLayout, invalid};
 use crate::functions::exploded_type;
 use crate::limits::SQL_COLUMNS_MAX;
-use crate::rows::program::{Column, Operation, Place, Spread};
+use crate::rows::program::{Column, ColumnSource, Operation, Spread};
 use crate::syntax::{ColumnDefinition, ColumnRole, Expr, ExprKind, Name, SelectItem};
 use crate::types::Type;
 
 /// The columns that each record has. Those of windows are last.
-static PSEUDO_COLUMNS: [(&str, Type, Place); 7] = [
-    ("ROWTIME", Type::BigInt, Place::Time),
-    ("ROWPARTITION", Type::Int, Place::Partition),
-    ("ROWOFFSET", Type::BigInt, Place::Offset),
-    ("ROWKEY", Type::String, Place::KeyText),
-    ("ROWVALUE", Type::Json, Place::JsonValue),
-    ("WINDOWSTART", Type::BigInt, Place::Window(0)),
-    ("WINDOWEND", Type::BigInt, Place::Window(1)),
+static PSEUDO_COLUMNS: [(&str, Type, ColumnSource); 7] = [
+    ("ROWTIME", Type::BigInt, ColumnSource::Time),
+    ("ROWPARTITION", Type::Int, ColumnSource::Partition),
+    ("ROWOFFSET", Type::BigInt, ColumnSource::Offset),
+    ("ROWKEY", Type::String, ColumnSource::KeyText),
+    ("ROWVALUE", Type::Json, ColumnSource::JsonValue),
+    ("WINDOWSTART", Type::BigInt, ColumnSource::Window(0)),
+    ("WINDOWEND", Type::BigInt, ColumnSource::Window(1)),
 ];
 
 impl RowChain {
@@ -39,7 +39,7 @@ impl RowChain {
         let pseudo = find_pseudo_column(name, self.key.as_ref().is_some_and(|key| key.is_windowed));
         let spreads: Vec<_> = self.spreads().cloned().collect();
         let (text, ty, place) = match (pseudo, &spreads[..]) {
-            (Some((_, _, Place::JsonValue)), _)
+            (Some((_, _, ColumnSource::JsonValue)), _)
                 if matches!(self.reader.value, Some(ValueLayout::Delimited(_) | ValueLayout::Kafka)) =>
             {
                 return Err(SqlError::invalid(name.span, "ROWVALUE needs the VALUE_FORMAT JSON: name the columns"));
@@ -203,8 +203,10 @@ pub(crate) fn pseudo_column(name: &Name, is_windowed: bool) -> Option<(&'static 
     find_pseudo_column(name, is_windowed).map(|(name, ty, _)| (*name, ty.clone()))
 }
 
-fn find_pseudo_column(name: &Name, is_windowed: bool) -> Option<&'static (&'static str, Type, Place)> {
-    PSEUDO_COLUMNS.iter().find(|(word, _, place)| name.is(word) && (is_windowed || !matches!(place, Place::Window(_))))
+fn find_pseudo_column(name: &Name, is_windowed: bool) -> Option<&'static (&'static str, Type, ColumnSource)> {
+    PSEUDO_COLUMNS
+        .iter()
+        .find(|(word, _, place)| name.is(word) && (is_windowed || !matches!(place, ColumnSource::Window(_))))
 }
 
 fn unknown_source(source: &Name) -> SqlError {

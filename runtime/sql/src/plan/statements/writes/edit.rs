@@ -11,7 +11,7 @@ use levada_model::json;
 
 use crate::error::SqlError;
 use crate::faults::excerpt;
-use crate::formats::delimited::{self, Part};
+use crate::formats::delimited::{self, LineRole};
 use crate::formats::{ValueLayout, encoded};
 use crate::rows::to_time;
 use crate::syntax::Name;
@@ -98,7 +98,7 @@ impl RowEdit {
             (ValueLayout::Delimited(delimiter), _) => {
                 let columns = self.columns.as_deref().unwrap_or_default();
                 let mut cells = Vec::new();
-                delimited::split(old, Part::Value, delimiter, columns.len(), &mut cells)?;
+                delimited::split(old, LineRole::Value, delimiter, columns.len(), &mut cells)?;
                 let mut cells: Vec<_> = cells.into_iter().map(|cell| cell.map_or(Value::Null, Value::String)).collect();
                 for (assignment, value) in self.assignments.iter().zip(values) {
                     if let Slot::Cell(index) = assignment.slot {

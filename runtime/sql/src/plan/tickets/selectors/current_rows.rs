@@ -1,5 +1,5 @@
-//! The tables that decide whether a record of a stream belongs to the holder: those with a selector, and those on the
-//! way to the holder's own rows. They show their current rows, because an earlier row may have left the customer.
+//! The tables that decide whether a record of a stream belongs to the bearer: those with a selector, and those on the
+//! way to the bearer's own rows. They show their current rows, because an earlier row may have left the customer.
 
 use std::collections::BTreeSet;
 

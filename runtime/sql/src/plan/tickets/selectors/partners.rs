@@ -1,4 +1,4 @@
-//! An equality with the holder's own rows selects a source, in a join and in an inner query alike. In
+//! An equality with the bearer's own rows selects a source, in a join and in an inner query alike. In
 //! `posts p JOIN members b ON b.room = p.room WHERE b.member = ?`, the side with the members runs first, and its rooms
 //! become the selector `p.room IN (…)`. The join stays as it is, so the selector only drops rows that would find no
 //! partner.
@@ -23,7 +23,7 @@ use crate::types::Type;
 
 /// One side of a join, in each copy of the tree.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct JoinSideId {
     /// The indexes of the sources of both sides.
     sources: [Vec<usize>; 2],
     pub(super) side: usize,
@@ -31,18 +31,18 @@ pub(super) struct Place {
 
 /// A side of a join whose rows count only if they have a partner.
 pub(super) struct Partners {
-    place: Place,
+    place: JoinSideId,
     /// The equalities, each with the side's own value first.
     pairs: Vec<[Expr; 2]>,
 }
 
 /// The terms that a side has got from its partners.
 pub(super) struct Derived {
-    pub(super) place: Place,
+    pub(super) place: JoinSideId,
     pub(super) terms: Vec<Expr>,
 }
 
-impl Place {
+impl JoinSideId {
     pub(super) fn is_in(&self, join: &Relation) -> bool {
         matches!(join.operation, Operation::OnceJoin(_))
             && join.inputs.iter().zip(&self.sources).all(|(input, sources)| input.sources().eq(sources.iter().copied()))
@@ -70,7 +70,7 @@ impl Partners {
                 _ => deciding_equalities(join, side).into_iter().cloned().collect(),
             };
             let pairs = pairs.into_iter().map(|pair: [Expr; 2]| [pair[side].clone(), pair[1 - side].clone()]);
-            Self { place: Place { sources: sources.clone(), side }, pairs: pairs.collect() }
+            Self { place: JoinSideId { sources: sources.clone(), side }, pairs: pairs.collect() }
         });
         sides.collect()
     }
@@ -129,7 +129,7 @@ impl Selection<'_> {
     /// Copies the page's equalities to the selected sides of a join, so that these find fewer partners. A page that
     /// shows one room then reads the posts of only that room.
     pub(super) fn narrow_by_page(&self, join: &mut Relation, sides: &[Partners], terms: &[Expr]) {
-        for Partners { place: Place { side, .. }, pairs } in sides {
+        for Partners { place: JoinSideId { side, .. }, pairs } in sides {
             let rows = &join.inputs[*side];
             let other = &join.inputs[1 - side];
             if !self.has_source(rows, Strength { is_equality: true, has_ticket_value: true }) {
@@ -146,7 +146,7 @@ impl Selection<'_> {
         }
     }
 
-    /// Whether a side of a join reads the rows of all customers, and the other side only those of the holder.
+    /// Whether a side of a join reads the rows of all customers, and the other side only those of the bearer.
     fn needs_selector(&self, join: &Relation, side: usize, needed: Strength) -> bool {
         let other = &join.inputs[1 - side];
         self.check_sources(&join.inputs[side], needed).is_err()
