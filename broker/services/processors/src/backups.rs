@@ -21,7 +21,7 @@ use crate::tasks::task::stage_rows::delete_before;
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Processors {
-    /// See [`BackupStep`] for the results.
+    /// Performs one step of a backup. [`BackupStep`] describes the results.
     pub(crate) async fn follow_backup(self: &Arc<Self>, step: BackupStep) -> Option<HeldProcessors> {
         match step {
             BackupStep::Hold { id, keep, compacted } => {
@@ -54,8 +54,8 @@ impl Processors {
         Some(())
     }
 
-    /// None if a task still works. A task without a ticket may have left a transaction, also on another node: the fence
-    /// ends that, and waits for its markers.
+    /// Returns `None` if a task is still working. A task without a ticket may have left a transaction open, also on
+    /// another node, so this fences the task and waits for the transaction's markers.
     async fn bring_to_rest(
         &self,
         definition: Definition,

@@ -25,24 +25,24 @@ pub enum CatalogEntry {
 pub struct StoredView {
     /// The sources and views that its query named when it was created, also through other views.
     pub reads: Vec<String>,
-    /// Its `CREATE VIEW`.
+    /// The view's `CREATE VIEW` statement.
     pub statement: String,
-    /// Always true, and the last member: earlier releases know a view by the end of its text.
+    /// A marker that is always true and must be the last field: earlier releases recognize a view by how its text ends.
     is_view: bool,
 }
 
 /// One way in which a persistent query depends on a name.
 #[derive(Clone, Copy, Debug)]
 pub enum Dependency<'a> {
-    /// It reads this stream, table or view.
+    /// The query reads this stream, table or view.
     Reads(&'a str),
-    /// It reads this topic, with any declaration or with none.
+    /// The query reads this topic, with any declaration or with none.
     ReadsTopic(&'a str),
-    /// It writes this stream or table, as the query after `AS` or as an `INSERT`.
+    /// The query writes this stream or table, as the query after `AS` or as an `INSERT`.
     Writes(&'a str),
-    /// It is an `INSERT` into this stream.
+    /// The query is an `INSERT` into this stream.
     Inserts(&'a str),
-    /// It calls this function, or the module of this function.
+    /// The query calls this function, or the module of this function.
     Calls(&'a str),
 }
 

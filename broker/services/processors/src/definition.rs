@@ -58,7 +58,7 @@ pub(crate) struct Definition {
     /// The version of its aggregator's module.
     pub(crate) aggregator: Option<ModuleDigest>,
     pub(crate) locations: Arc<BTreeMap<TaskId, TaskLocation>>,
-    /// For each operator task, the partition whose leader runs it.
+    /// The input partition of each operator task. The partition's leader runs the task.
     inputs: Arc<[Arc<PartitionImage>]>,
 }
 
@@ -111,7 +111,7 @@ impl Definition {
         })
     }
 
-    /// As [`find`](Self::find), with the error for an operator.
+    /// Finds a definition as [`find`](Self::find) does, but returns the user's error if there is none.
     pub(crate) fn get(metadata: &Image, name: &ProcessorName) -> Result<Self, ProcessorError> {
         Self::find(metadata, name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
     }
@@ -272,7 +272,7 @@ fn locate_forward_tasks(metadata: &Image, sources: &[TopicName]) -> BTreeMap<Tas
     locations.collect_tree()
 }
 
-/// It follows the first partition of the view's topic, because a view need not have a source.
+/// Puts the task at the leader of the first partition of the view's topic, because a view need not have a source.
 fn locate_view_task(metadata: &Image, sink: &TopicName) -> BTreeMap<TaskId, TaskLocation> {
     let first = metadata.topics.get(sink).and_then(|topic| topic.partitions.first());
     first.map(|row| (TaskId::View, TaskLocation::at_leader(row))).into_iter().collect_tree()

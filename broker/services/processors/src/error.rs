@@ -19,7 +19,7 @@ pub enum ProcessorError {
     /// Fields of the document are wrong, or name something that does not exist: JSON pointers, each with the reason.
     #[error("{} fields of the definition are wrong", .0.len())]
     Document(Vec<(String, String)>),
-    /// With this document, records would return to a topic from which they came.
+    /// The definition would send records back to a topic from which they came.
     #[error("{reason}")]
     Cycle {
         /// A JSON pointer into the document.
@@ -38,7 +38,7 @@ pub enum ProcessorError {
         /// Why, and what to do.
         reason: String,
     },
-    /// Only a statement changes the document of a stage.
+    /// The processor is a stage of a query, so only a statement can change its definition.
     #[error(
         "processor {name} belongs to the query {query}: change it with CREATE OR REPLACE, or end it with TERMINATE"
     )]
@@ -55,7 +55,7 @@ pub enum ProcessorError {
     /// The call needs a processor with an aggregate.
     #[error("processor {0} has no aggregate, so it has no state that can be queried")]
     Stateless(ProcessorName),
-    /// Only the value of an aggregate can be computed again from its records.
+    /// The processor is no aggregate, so its values cannot be recomputed from their records.
     #[error("processor {0} has a stateful module, whose state cannot be explained: query its state, or try a dry run")]
     NoExplanation(ProcessorName),
     /// A query of the state has a condition for windows.
@@ -89,7 +89,7 @@ pub enum ProcessorError {
     /// This broker runs no modules, and the document names some.
     #[error("this broker runs no modules")]
     NoHost,
-    /// Its coordinator is loading, the host is busy, or its tasks need more time; try again.
+    /// The processor's coordinator is loading, the host is busy, or the tasks need more time. The caller may retry.
     #[error("{reason}")]
     Busy {
         reason: String,

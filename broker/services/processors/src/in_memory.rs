@@ -55,14 +55,14 @@ pub struct MemoryRun {
     slices: Slices,
     user: ModuleUser,
     mode: RunMode,
-    /// See [`stop_clock`](Self::stop_clock).
+    /// The time set by [`stop_clock`](Self::stop_clock).
     stopped_at: Option<Timestamp>,
-    /// For each source topic.
+    /// The steps of each source topic.
     steps: Vec<(TopicName, Steps)>,
     inputs: Vec<Input>,
     operator: Option<OperatorPart>,
     tally: Arc<Mutex<Tally>>,
-    /// See [`trace_flaws`](Self::trace_flaws).
+    /// The result that [`trace_flaws`](Self::trace_flaws) traces.
     traced: Option<Box<TracedResult>>,
     /// The number of records for the sink so far.
     given: u64,

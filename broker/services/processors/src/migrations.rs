@@ -32,7 +32,7 @@ pub(crate) fn migrations_for<'a>(
     (reads.contains(table) && others.all(|other| other.topic != table.as_str())).then_some(migrations)
 }
 
-/// In the order of their offsets.
+/// Returns the ranges that the query must not read, in offset order.
 pub(crate) fn incompatible_ranges(spec: &ProcessorSpec, migrations: &Migrations) -> Vec<IncompatibleRange> {
     let document = spec.document.parse::<ProcessorDocument>().ok();
     let mut ranges = Vec::new();

@@ -72,7 +72,7 @@ pub(crate) struct NodeReports {
 struct MergedLog {
     name: LogName,
     lines: LineLog,
-    /// For each node, its last page without the lines.
+    /// The last page of each node, without its lines.
     copied: Mutex<BTreeMap<NodeId, TracedPage>>,
 }
 

@@ -44,7 +44,7 @@ pub(crate) const QUIET_WRITER: &str = "with a time more than an hour after a qui
 pub(crate) struct OperatorPlan {
     pub(crate) spec: OperatorSpec,
     pub(crate) properties: OperatorProperties,
-    /// Only an aggregate has windows.
+    /// The window options. Only an aggregate has windows.
     pub(crate) window_options: WindowOptions,
     pub(crate) options: OperatorOptions,
     /// The pipeline for the [results](ResultForm::records): the steps after a join, and the sink's row.
@@ -119,8 +119,8 @@ impl OperatorPlan {
         self.properties.stream_time == StreamTime::Shared
     }
 
-    /// With the wall clock, or with [times of pages](crate::PageTimes), lets no record advance stream time beyond the
-    /// present.
+    /// Keeps records from advancing stream time beyond the present, if the operator uses the wall clock or [times of
+    /// pages](crate::PageTimes).
     pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp, has_page_times: bool) {
         if has_page_times || self.has_wall_clock() {
             records.iter_mut().for_each(|record| record.advances_to = record.advances_to.min(now));
@@ -147,7 +147,7 @@ impl OperatorPlan {
         self.window_options.next_close_after(with_grace).map_or(with_grace < stream_time, |close| close <= stream_time)
     }
 
-    /// With `idle_ms`, and after the first record: from when the stream time of an operator follows the clock.
+    /// Returns when stream time begins to follow the clock, or `None` without `idle_ms` and before the first record.
     pub(crate) fn idle_at(&self, operator: &Operator) -> Option<Timestamp> {
         Some(Timestamp(operator.last_record_at()?.0.saturating_add_unsigned(self.spec.idle_ms?)))
     }

@@ -30,7 +30,8 @@ pub(crate) struct RangeReader<'a> {
 }
 
 impl RangeReader<'_> {
-    /// None at the end. The last read can have records after it.
+    /// Reads the next batches, or returns `None` at the end of the range. The last read can have records beyond the
+    /// end.
     pub(crate) async fn next_batches(&mut self) -> Result<Option<Fetched>, Halt> {
         let from = self.offsets.start.max(self.partition.log_start());
         if from >= self.offsets.end {

@@ -60,13 +60,13 @@ pub(crate) struct Runner {
     /// The tasks that came to this node, and may have an open transaction from before.
     unfenced: BTreeSet<TaskId>,
     stores: Option<Arc<Stores>>,
-    /// For each of these stores that has a role on this node.
+    /// The keeper of each store that has a role on this node.
     keepers: BTreeMap<PartitionIndex, Keeper>,
     /// Whether a task has panicked since the stores were created. Its windows may be half changed.
     has_panicked: bool,
     /// Whether an operator task has found a group of another task.
     must_regroup: bool,
-    /// For changes of its topics.
+    /// The waiters for changes of the processor's topics.
     waiters: Vec<WaitingReader>,
 }
 
@@ -166,7 +166,7 @@ impl Runner {
         }
     }
 
-    /// If tasks have left this node, stops all tasks, and forgets those that have left.
+    /// Stops all tasks if some have left this node, and forgets those that have left.
     async fn release_moved(&mut self, engine: &EngineHandle, next: &Definition) {
         let node = engine.node();
         let current = self.current.clone();

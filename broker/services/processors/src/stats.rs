@@ -25,7 +25,7 @@ pub struct ProcessorStats {
     pub processor_commits: Durations,
     /// The memory of the state of all processors.
     pub processor_state_bytes: u64,
-    /// Its limit.
+    /// The limit for that memory.
     pub processor_state_bytes_max: u64,
     /// The size of the open state files of tasks and standbys.
     pub processor_state_file_bytes: u64,

@@ -19,9 +19,9 @@ pub(crate) struct Failure {
 
 /// How a task has ended.
 pub(crate) enum TaskEnd {
-    /// It was stopped, or has nothing left to do. Its work is committed unless the engine closes.
+    /// The task was stopped, or has nothing left to do. Its work is committed unless the engine closes.
     Stopped,
-    /// Its work is committed, and the processor must regroup its records from here on.
+    /// The task's work is committed, and the processor must regroup its records from here on.
     Regroup,
     /// The processor must stop.
     Failed(Failure),
@@ -30,14 +30,14 @@ pub(crate) enum TaskEnd {
 /// Why a task does not continue with the next batch.
 #[derive(Debug)]
 pub(crate) enum Halt {
-    /// It starts again at its committed position.
+    /// The task starts again at its committed position.
     Restart(String),
-    /// It continues after a wait. Nothing after its position is stored.
+    /// The task continues after a wait. Nothing after its position is stored.
     Backoff(String),
     /// The processor must stop.
     Failed(Failure),
-    /// It has nothing left to do: the partition was dropped or has no committed position, or the task has moved. The
-    /// runner decides what follows.
+    /// The task has nothing left to do: the partition was dropped or has no committed position, or the task has moved.
+    /// The runner decides what follows.
     Finished,
     /// The next records have a group that belongs to another task.
     Regroup,
@@ -51,7 +51,7 @@ impl Halt {
         Self::Failed(Failure { reason: reason.to_string(), at: None })
     }
 
-    /// For work that is no task, and only reports why it cannot continue.
+    /// Returns the reason, for work that is not a task and only reports why it cannot continue.
     pub(crate) fn into_reason(self) -> String {
         match self {
             Self::Restart(reason) | Self::Backoff(reason) | Self::Failed(Failure { reason, .. }) => reason,
@@ -154,7 +154,7 @@ impl From<DeadLetterError> for Halt {
     }
 }
 
-/// Without the wait, which differs each time: each new reason is a line of the log.
+/// The reason omits the wait, which differs each time, because each new reason adds a line to the log.
 impl From<QuotaExceeded> for Halt {
     fn from(QuotaExceeded { quota, limit, .. }: QuotaExceeded) -> Self {
         Self::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))

@@ -14,7 +14,7 @@ pub struct ProcessorInfo {
     pub owner: Principal,
     /// Counts its documents from 1.
     pub version: u64,
-    /// Its document, JSON text.
+    /// The processor's definition as JSON text.
     pub document: String,
     /// The persistent query of which it is a stage.
     pub query: Option<QuerySpec>,
@@ -22,7 +22,7 @@ pub struct ProcessorInfo {
     pub is_view: bool,
     /// The rebuild of that query that runs, or that has failed.
     pub rebuild: Option<RebuildStatus>,
-    /// Only if it has failed, and continues without a resume.
+    /// The fix that a failed processor waits for, if it then continues without a resume.
     pub waits_for: Option<AwaitedFix>,
     /// What its last rebuild has changed, if it writes a table.
     pub last_rebuild: Option<RebuiltTable>,
@@ -44,7 +44,7 @@ pub struct ProcessorProgress {
     pub state: ProcessorState,
     /// Records that were read from the sources. The sum over all tasks would count repartitioned records twice.
     pub records_in: u64,
-    /// As [`ProcessorInfo::tasks`].
+    /// The same as [`ProcessorInfo::tasks`].
     pub tasks: Vec<ProcessorTask>,
 }
 
@@ -54,7 +54,7 @@ pub enum ProcessorState {
     Running,
     /// An operator paused it.
     Paused,
-    /// It stopped because of an error, or for as long as its owner lacks a permission.
+    /// The processor stopped because of an error, or for as long as its owner lacks a permission.
     Failed {
         reason: String,
         /// The record that failed, if it is one.
@@ -68,7 +68,7 @@ pub struct FailedRecord {
     pub topic: TopicName,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// Its timestamp and the record; none if the stored batch cannot be read.
+    /// The timestamp and the record, or `None` if the stored batch cannot be read.
     pub record: Option<(Timestamp, Record)>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct ProcessorWaiting {
 }
 
 impl ProcessorWaiting {
-    /// For a reason that is no record.
+    /// Creates a wait whose cause is not a record.
     pub(crate) fn because(reason: String) -> Self {
         Self { reason, offset: None, attempts: None }
     }
@@ -94,7 +94,7 @@ impl ProcessorWaiting {
 pub struct ProcessorReset {
     /// Where it begins.
     pub start: StartPosition,
-    /// Only return the positions.
+    /// Whether the call only returns the positions.
     pub dry_run: bool,
 }
 
@@ -110,7 +110,7 @@ pub struct ResetOutcome {
 }
 
 impl ProcessorInfo {
-    /// Its own warnings as one text.
+    /// Returns the processor's own warnings as one string.
     pub fn warning(&self) -> Option<String> {
         Warning::join(&self.warnings)
     }

@@ -63,7 +63,7 @@ pub enum ViewError {
 #[derive(Clone, Copy)]
 pub struct RowHasher(pub(crate) TopicId);
 
-/// It is printed as 32 hexadecimal digits.
+/// The hash of a row, printed as 32 hexadecimal digits.
 pub struct RowHash(u128);
 
 impl RowHasher {

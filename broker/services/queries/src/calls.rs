@@ -34,7 +34,7 @@ impl QueryService {
         self.run_with(who, request, SqlWriteOptions::default()).await
     }
 
-    /// As [`run`](Self::run). A statement that cannot honour one of the options fails.
+    /// Runs a request as [`run`](Self::run) does. A statement that cannot honour one of the options fails.
     #[boxed]
     pub async fn run_with(
         self: &Arc<Self>,
@@ -45,7 +45,7 @@ impl QueryService {
         self.run_request(RequestContext { options, ..RequestContext::new(who, request) }, false).await
     }
 
-    /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
+    /// Runs a read-only request as [`run`](Self::run) does: one `SELECT`, after any `SET`.
     #[boxed]
     pub async fn query(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
         self.run_request(RequestContext::new(who, request), true).await

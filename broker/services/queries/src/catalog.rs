@@ -32,7 +32,7 @@ use crate::service::QueryService;
 pub(crate) struct Planned {
     pub(crate) image: Arc<Image>,
     pub(crate) plan: Plan,
-    /// See [`levada_processors::StatementChange::used_names`].
+    /// The names for [`levada_processors::StatementChange::used_names`].
     pub(crate) used_names: BTreeSet<String>,
     /// Whether the plan depends on [`Settings::sampled_fields`].
     pub(crate) is_sampled: bool,
@@ -119,7 +119,7 @@ pub(crate) fn describe_unreadable(name: &str) -> String {
 }
 
 impl QueryService {
-    /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
+    /// Returns the value for [`Settings::sampled_fields`]. A topic that cannot be read has no fields.
     #[boxed]
     pub(crate) async fn sampled_fields(
         &self,

@@ -45,7 +45,7 @@ use crate::tombstones::key_form;
 
 /// A row is read at most so often.
 const READS_MAX: u32 = 50;
-/// After so many of these reads, it waits before each further one, so that it outlasts the burst of a producer.
+/// The number of reads without a wait. Later reads back off, so that the statement outlasts a producer's burst.
 const READS_AT_ONCE: u32 = 10;
 const READ_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 /// One append has at most so many rows, and about so many bytes.
@@ -71,7 +71,7 @@ struct Change<'a> {
     pending_rows: usize,
     changed_rows: u64,
     returning: Option<&'a mut Returning>,
-    /// With `RETURNING`: the changed rows, each with its key.
+    /// The changed rows for `RETURNING`, each with its key.
     returned: Vec<(Vec<u8>, ChangedRow)>,
     warnings: Vec<Warning>,
 }
@@ -88,7 +88,7 @@ enum Action {
     },
 }
 
-/// Which request has changed the rows.
+/// The request that has changed the rows.
 enum ChangedBy {
     This,
     /// One with the same `Idempotency-Key`.
@@ -99,7 +99,7 @@ enum ChangedBy {
 struct Row {
     partition: PartitionIndex,
     offset: Offset,
-    /// In the form of the key index.
+    /// The key, in the form of the key index.
     key: Vec<u8>,
     /// The row of the query, with the values that it has computed.
     values: String,
@@ -272,7 +272,7 @@ impl Change<'_> {
         }
     }
 
-    /// About the size of a row's record after the change.
+    /// Estimates the size of a row's record after the change.
     fn new_bytes(&self, row: &Row) -> usize {
         row.record_bytes + row.values.len() + self.plan.edit.as_ref().map_or(0, RowEdit::constant_bytes)
     }
@@ -344,7 +344,7 @@ impl Change<'_> {
     }
 }
 
-/// For a query that may run only after the first write, or never.
+/// Checks the permissions of a query that may run only after the first write, or never.
 fn check_permissions(service: &QueryService, who: &Principal, query: &PreparedQuery) -> Result<(), QueryCause> {
     let checked = permissions(service, who, query, false).check();
     checked.map_err(|denied| service.engine.access().reject(denied).into())

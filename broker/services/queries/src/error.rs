@@ -67,7 +67,7 @@ pub enum QueryCause {
     /// An `UPDATE` or a `DELETE` of several rows has failed while it wrote them.
     #[error("the statement has ended early, and has changed {rows} of its rows: {cause}")]
     EndedEarly {
-        /// So many are changed. If the cause leaves a doubt, the rows of one more append may be.
+        /// The number of changed rows. If the cause leaves a doubt, the rows of one more append may be changed too.
         rows: u64,
         cause: Box<QueryCause>,
     },

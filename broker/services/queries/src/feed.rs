@@ -66,7 +66,7 @@ struct Feed {
 
 #[derive(Default)]
 struct State {
-    /// None while the feed does not read.
+    /// The last reads, or `None` while the feed does not read.
     tail: Option<Tail>,
     unrouted: UnroutedSubscriptions,
     routers: Vec<Router>,

@@ -37,7 +37,7 @@ pub(crate) struct HiddenSearch<'a> {
 pub(crate) struct HiddenRecord {
     pub(crate) key: KeyHash,
     pub(crate) offset: Offset,
-    /// None outside a transaction.
+    /// The producer, or `None` outside a transaction.
     producer: Option<ProducerId>,
 }
 

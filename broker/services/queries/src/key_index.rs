@@ -53,12 +53,12 @@ pub(crate) use stream::{RecordSelection, TimeSelection};
 
 /// One read of a build.
 const READ_SIZE: ReadSize = ReadSize { records: 10_000, bytes: 1 << 20 };
-/// So many records or keys are too little work for a slice.
+/// The largest number of records or keys that is too little work for a slice.
 const IN_PLACE_MAX: usize = 256;
-/// About the memory of the compiled columns of an index. It bounds the number of indexes without rows.
+/// The approximate memory of an index's compiled columns. It bounds the number of indexes without rows.
 const COLUMNS_BYTES: usize = 8 << 10;
-/// After so long without a use, an index gives way to the copies of rows. Before that, its build would cost more than
-/// they save.
+/// The idle time after which an index yields its memory to the copies of rows. Before that, rebuilding it would cost
+/// more than the copies save.
 const IDLE_TIME: Duration = Duration::from_secs(300);
 /// An index that lacks at most so many offsets is ready.
 const READY_LAG_MAX: u64 = 10_000;
@@ -77,7 +77,7 @@ struct KnownIndex {
     topic: Arc<Topic>,
     form: IndexForm,
     used_at: Instant,
-    /// For the form.
+    /// The memory share of the form.
     _share: Share,
     /// A mutex with the type of index for the kind of its form.
     index: Arc<dyn Any + Send + Sync>,
@@ -147,8 +147,8 @@ impl KeyIndexes {
             .map_err(|_| QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())))?
     }
 
-    /// Like [`find`](Self::find), for a request that can do without a result. For a large topic, it neither builds an
-    /// index, nor waits for one, nor keeps one in use.
+    /// Searches as [`find`](Self::find) does, for a request that can do without a result. For a large topic, it neither
+    /// builds an index, nor waits for one, nor keeps one in use.
     pub(crate) async fn find_if_ready(
         self: &Arc<Self>,
         who: &Principal,
@@ -248,7 +248,7 @@ impl KeyIndexes {
         if is_usable { known.index.clone().downcast().ok() } else { None }
     }
 
-    /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
+    /// Returns a topic's index. A schema change gives it a new one, and only the index of stored keys stays beside it.
     fn index_of<T: Send + 'static>(
         &self,
         topic: &Arc<Topic>,
@@ -307,7 +307,7 @@ pub(crate) fn twin_warning(who: &Principal, topic: &TopicName, place: Place) -> 
     Warning::new(WarningCode::SplitKey, remedy).about(topic, effect)
 }
 
-/// Empty for the holder of a ticket, to whom an offset would tell how much others write.
+/// Describes a location, except to the bearer of a ticket, to whom an offset would tell how much others write.
 fn describe_place(who: &Principal, what: &str, place: Place) -> String {
     if who.acts_for_ticket() {
         String::new()

@@ -29,12 +29,12 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub struct SqlLines {
     first: Option<SqlChunk>,
     is_push: bool,
-    /// None without a query, and after its end.
+    /// The viewer, or `None` without a query and after the query's end.
     viewer: Option<AnyViewer>,
 }
 
 enum AnyViewer {
-    /// Of a bounded query or a push query.
+    /// The viewer of a bounded query or a push query.
     Plain(Box<Viewer>),
     Live(Box<LiveViewer>),
 }
@@ -45,7 +45,7 @@ pub(crate) struct Permissions {
     pub(crate) who: Principal,
     pub(crate) topics: Arc<[TopicName]>,
     pub(crate) modules: Vec<ModuleName>,
-    /// For [`QueryError::is_partial`].
+    /// The value for [`QueryError::is_partial`].
     pub(crate) is_partial: bool,
 }
 

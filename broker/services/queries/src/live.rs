@@ -39,13 +39,13 @@ use members::Outer;
 pub(crate) use owned::OwnedRun;
 pub(crate) use start::start;
 
-/// After some work, a run rests so many times its CPU time. So it takes at most a fifth of a core.
+/// The rest after some work, as a multiple of its CPU time. A run thus takes at most a fifth of a core.
 const REST_FACTOR: u32 = 4;
 /// The waits after a missing leader, or after full memory.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// How often a run asks whether a writer is still behind.
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);
-/// About the memory of a waiting run, that of each stage of its plan, and that for each byte of its request.
+/// The approximate memory of a waiting run, of each stage of its plan, and for each byte of its request.
 const RUN_BYTES: usize = 7 << 10;
 const STAGE_BYTES: usize = 4 << 10;
 const BYTES_PER_REQUEST_BYTE: usize = 16;
@@ -72,11 +72,11 @@ struct LiveQuery {
     context: RequestContext,
     statement: Arc<Statement>,
     prepared: Arc<PreparedQuery>,
-    /// Those that its own computations read.
+    /// The topics that the query's own computations read.
     topics: Arc<[TopicName]>,
-    /// For a plan with memberships, when it has their values.
+    /// The member in the outer run, once a plan with memberships has their values.
     outer: Option<Outer>,
-    /// Until then, its plan keeps the joins of its memberships.
+    /// The time until which the plan keeps the joins of its memberships.
     joins_end: Instant,
     alarm: Arc<Alarm>,
     /// One for each of the topics, from its first computation on.
@@ -86,13 +86,13 @@ struct LiveQuery {
     must_check_writers: bool,
     writer_lag: Option<WriterLag>,
     mirror_lag: Option<Box<MirrorLag>>,
-    /// For each of the [`computed_queries`], while memory is plentiful.
+    /// The compiled stages of each of the [`computed_queries`], kept while memory is plentiful.
     compiled: Vec<Arc<CompiledStages>>,
     /// The groups of the last computation.
     kept: Option<Box<KeptAggregate>>,
-    /// Which rows it has given, until the owner of the run takes this.
+    /// The extent of the last computation's rows, until the owner of the run takes it.
     extent: Option<Extent>,
-    /// Those of the last computation.
+    /// The flawed values of the last computation.
     flawed_values: FlawedValues,
     /// The warnings of that computation.
     warnings: Vec<Warning>,
@@ -301,8 +301,8 @@ impl LiveQuery {
         self.share.set(needed, owner, &|| self.service.indexes.drop_oldest())
     }
 
-    /// For one of the [`computed_queries`]. The runs of a principal share each equal document, which one of them
-    /// compiles.
+    /// Returns the stages of one of the [`computed_queries`]. The runs of a principal share equal definitions, and one
+    /// of the runs compiles each.
     fn compiled_stages(&mut self, index: usize) -> Arc<CompiledStages> {
         let Self { service, context, prepared, audience, compiled, .. } = self;
         for query in &computed_queries(prepared, *audience)[compiled.len()..] {
@@ -320,7 +320,7 @@ impl LiveQuery {
         compiled[index].clone()
     }
 
-    /// For a computation or a version.
+    /// Creates the memory share for a computation or a version.
     fn new_share(&self) -> Share {
         let mut share = self.service.indexes.memory.for_query(&self.context.who);
         // Otherwise the subject of the first viewer could stop the run for all others.

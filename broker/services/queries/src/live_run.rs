@@ -42,7 +42,7 @@ pub(crate) struct LiveRun {
 pub(crate) struct LiveMember {
     pub(crate) run: Arc<LiveRun>,
     first: Arrival,
-    /// Its last sync, or else the same as `first`.
+    /// The viewer's last sync, or else the same as `first`.
     last: Arrival,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct LiveCounts {
     pub(crate) memory_bytes: usize,
     /// Whether the last computation has left its groups to the next one.
     pub(crate) has_groups: bool,
-    /// Its part of the CPU time of the runs that it shares with other members.
+    /// The run's part of the CPU time of the runs that it shares with other members.
     pub(crate) outer_time: Duration,
 }
 
@@ -81,7 +81,7 @@ struct State {
     /// The plan of the present version.
     prepared: Arc<PreparedQuery>,
     present: Option<Present>,
-    /// Since when the next version is due.
+    /// The time since which the next version is due.
     due_since: Option<Instant>,
     /// The run whose versions this one passes on.
     outer: Option<Arc<LiveRun>>,
@@ -131,13 +131,13 @@ impl LiveRuns {
         run.for_viewers.notify_waiters();
     }
 
-    /// In no order.
+    /// Returns all runs, in no particular order.
     pub(crate) fn to_vec(&self) -> Vec<Arc<LiveRun>> {
         self.0.lock().values().cloned().collect()
     }
 }
 
-/// For the task.
+/// The methods for the run's task.
 impl LiveRun {
     fn new(hash: KeyHash, who: &Principal, prepared: &Arc<PreparedQuery>, since: Timestamp) -> Self {
         let state = State {
@@ -200,7 +200,7 @@ impl LiveRun {
         }
     }
 
-    /// From now on, the present version is at least as old as that of this run.
+    /// Follows an outer run. From now on, the present version is at least as old as that of the outer run.
     pub(crate) fn follow(&self, outer: Option<Arc<LiveRun>>) {
         self.state.lock().outer = outer;
     }
@@ -211,7 +211,7 @@ impl LiveRun {
     }
 }
 
-/// For all others.
+/// The methods for all other callers.
 impl LiveRun {
     pub(crate) fn prepared(&self) -> Arc<PreparedQuery> {
         self.state.lock().prepared.clone()
@@ -230,7 +230,7 @@ impl LiveRun {
         self.state.lock().viewers.values().take(count).cloned().collect()
     }
 
-    /// For how long the next version has been due.
+    /// Returns how long the next version has been due.
     pub(crate) fn age(&self) -> Duration {
         let state = self.state.lock();
         let own = state.due_since.map(|since| since.elapsed());
@@ -252,7 +252,7 @@ impl LiveMember {
         self.last
     }
 
-    /// Its next version must have all that is stored now.
+    /// Requires the viewer's next version to have all that is stored now.
     pub(crate) fn sync(&mut self) {
         self.last = self.run.state.lock().arrive();
         self.run.for_task.notify_waiters();

@@ -19,7 +19,7 @@ use crate::service::QueryService;
 pub struct LookedUp {
     /// The last committed record of the key, as a read of one record; none if the key is missing or deleted.
     pub record: Option<Fetched>,
-    /// About the key, the retention of its table, and its mirror. What processors have left out is not among them.
+    /// Warnings about the key, its table's retention and its mirror, but not about what processors have left out.
     pub warnings: Vec<Warning>,
 }
 
@@ -105,7 +105,7 @@ async fn find(
     }
 }
 
-/// None if compaction or retention has removed the record since the index has read it.
+/// Reads a record, or returns `None` if compaction or retention has removed it since it was indexed.
 async fn read(
     service: &QueryService,
     who: &Principal,

@@ -44,7 +44,7 @@ impl Memory {
         }
     }
 
-    /// For a few bytes that an index has from its start. They count also if the memory is full.
+    /// Creates a share for the few bytes that an index has from its start. They count even if the memory is full.
     pub(crate) fn for_columns(&self, bytes: usize) -> Share {
         let mut share = self.for_index();
         let _ = share.held.set(bytes);

@@ -58,7 +58,7 @@ pub(crate) use table_scan::GAP_OFFSETS_MAX;
 const BACKLOG_PART: usize = 8;
 /// A run that has scanned keeps so many bytes of current rows even when memory is short.
 const SMALL_ROWS_BYTES_MAX: usize = 64 << 10;
-/// About the memory of the plan, the compiled steps and the empty operators of a run with state.
+/// The approximate memory of the plan, the compiled steps and the empty operators of a run with state.
 const STATEFUL_RUN_BYTES: usize = 40 << 10;
 
 /// What the task of a run works with.
@@ -254,8 +254,8 @@ impl Query {
         }
     }
 
-    /// After the stored records, the limit of queries does not count a run without state. Nor does it count a selective
-    /// run, of which each customer has several, unless the memory is full: then only that limit bounds the bytes that
+    /// Releases the permit after the stored records, if the run has no state. A selective run, of which each customer
+    /// has several, releases it too, unless the memory is full: then only the limit of queries bounds the bytes that
     /// each run may always have.
     fn release_permit(&mut self) {
         let RunProperties { has_state, is_selective, .. } = self.run.facts.properties;

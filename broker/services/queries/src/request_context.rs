@@ -25,11 +25,11 @@ pub(crate) struct RequestContext {
     pub(crate) is_partial: bool,
     /// The value of the last `SET`.
     pub(crate) start: Option<String>,
-    /// See [`Settings::page_params`](levada_sql::plan::Settings::page_params).
+    /// The value for [`Settings::page_params`](levada_sql::plan::Settings::page_params).
     pub(crate) page_params: Option<Vec<usize>>,
-    /// See [`Settings::members`](levada_sql::plan::Settings::members).
+    /// The value for [`Settings::members`](levada_sql::plan::Settings::members).
     pub(crate) members: Vec<Box<RawValue>>,
-    /// See [`Settings::keeps_member_joins`](levada_sql::plan::Settings::keeps_member_joins).
+    /// The value for [`Settings::keeps_member_joins`](levada_sql::plan::Settings::keeps_member_joins).
     pub(crate) keeps_member_joins: bool,
 }
 

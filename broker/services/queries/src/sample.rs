@@ -16,12 +16,12 @@ const SAMPLE_BYTES_MAX: usize = 4 << 20;
 /// The records that are enough to see the format of keys. A look-up must stay quick.
 const KEY_SAMPLE_RECORDS: usize = 8;
 
-/// None if the topic is missing, or cannot be read.
+/// Samples a topic, or returns `None` if it is missing or cannot be read.
 pub(crate) async fn sample_if_readable(service: &QueryService, who: &Principal, topic: &str) -> Option<Sample> {
     sample(&service.processors, who, &readable_topic(service, who, topic).await?).await.ok()
 }
 
-/// None if the topic is missing, or the principal may not read it.
+/// Returns a topic, or `None` if it is missing or the principal may not read it.
 pub(crate) async fn readable_topic(service: &QueryService, who: &Principal, topic: &str) -> Option<Arc<Topic>> {
     let engine = &service.engine;
     let topic = TopicName::new(topic).ok()?;

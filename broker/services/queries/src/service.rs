@@ -34,15 +34,15 @@ pub struct QueryService {
     pub(crate) runs: Runs,
     pub(crate) watchers: Watchers,
     pub(crate) live_runs: LiveRuns,
-    /// Their viewers are the live runs of tickets with memberships.
+    /// The runs whose viewers are the live runs of tickets with memberships.
     pub(crate) outer_runs: LiveRuns,
-    /// By the hash of a request's text, while a live run keeps it. A statement has `?` in place of the values.
+    /// The statements that live runs keep, by the hash of the request's text. They have `?` in place of the values.
     pub(crate) live_statements: WeakMap<KeyHash, Statement>,
-    /// By the hash of a principal's name and a document, while a live run keeps it.
+    /// The compiled definitions that live runs keep, by the hash of a principal's name and the definition.
     pub(crate) compiled: WeakMap<KeyHash, OnceCell<CompiledDocument>>,
-    /// By the name of a principal: the turns of its live runs that only the clock has woken.
+    /// The permits for the live runs that only the clock has woken, by the name of their principal.
     pub(crate) clock_turns: WeakMap<String, Semaphore>,
-    /// For the keys of the rows of all live runs, so that a row keeps its key when a member changes to another run.
+    /// The secret for the row keys of all live runs, so that a row keeps its key when a member moves to another run.
     pub(crate) row_secret: RandomState,
     /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no
     /// other query.
@@ -113,7 +113,7 @@ impl QueryService {
         &self.feeds
     }
 
-    /// For a run, or the dry run of a schema. Runs without a viewer give up their permits.
+    /// Takes the permit for a run or for the dry run of a schema. Runs without a viewer give up their permits.
     pub(crate) async fn take_permit(&self, who: &Principal) -> Result<Permit, QueryCause> {
         loop {
             match self.permits.try_take(who) {

@@ -52,7 +52,7 @@ pub(crate) use writes::produce_record;
 /// The result of a statement.
 pub(crate) enum Answer {
     Done(SqlDone),
-    /// With warnings about what it has left behind.
+    /// The statement is done, with warnings about what it has left behind.
     Warned(SqlDone, Vec<Warning>),
     /// `INSERT … VALUES`, with the place of each row.
     Inserted(SqlDone, Vec<Placed>),
@@ -111,7 +111,7 @@ pub(crate) async fn preview(
 }
 
 impl<'a> Attempt<'a> {
-    /// For a statement that comes alone.
+    /// Creates the attempt of a statement that comes alone.
     fn new(service: &'a QueryService, who: &'a Principal, image: Arc<Image>, text: &'a str, span: Span) -> Self {
         Self { service, who, image, used_names: BTreeSet::new(), text, span, has_planned_dependents: false }
     }

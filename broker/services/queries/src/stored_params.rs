@@ -62,7 +62,7 @@ pub(crate) async fn run_in_request(
     Ok(answer)
 }
 
-/// None unless that text has the same plan.
+/// Returns the statement's text with its values, or `None` unless that text has the same plan.
 #[boxed]
 async fn text_with_values(
     service: &QueryService,

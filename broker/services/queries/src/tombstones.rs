@@ -31,13 +31,13 @@ pub(crate) struct Search {
     wanted: Vec<Record>,
     /// The index in `wanted` of each key, as [`identify`](Self::identify) gives it.
     indexes: HashMap<Vec<u8>, usize>,
-    /// By the partition and the stored key: the index in `wanted`, and the tombstone.
+    /// The index in `wanted` and the tombstone, by partition and stored key.
     found: BTreeMap<(PartitionIndex, Bytes), (usize, Record)>,
 }
 
 impl Search {
-    /// With `columns`, it also finds the other spellings of each key. None if each key can have only one place and one
-    /// spelling, so that its own tombstone is enough.
+    /// Creates a search, which with `columns` also finds the other spellings of each key. Returns `None` if each key
+    /// can have only one partition and one spelling, so that its own tombstone is enough.
     pub(crate) fn new(topic: &Topic, form: KeyForm, columns: Option<KeyColumns>) -> Option<Self> {
         let form = form.with_spellings_of(columns.as_ref());
         if topic.state().partitions().count() == 1 && !form.decodes() && !form.has_spellings() {
@@ -144,8 +144,8 @@ pub(crate) fn key_form(engine: &EngineHandle, topic: &Topic, row: Option<&Proces
     if reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(engine, topic) }
 }
 
-/// It has only the header with the frame of the key, because others may have data of the row. It does not keep the
-/// memory of a batch.
+/// Returns a record's tombstone, which does not keep the memory of a batch. It has only the header with the key's
+/// frame, because other headers may hold data of the row.
 pub(crate) fn tombstone_of(record: &Record) -> Record {
     let frames = record.headers.iter().filter(|header| header.name == RecordPart::Key.frame_header());
     let headers = frames

@@ -33,7 +33,7 @@ struct ViewQuery {
     owner: Principal,
     spec: Arc<ProcessorSpec>,
     hasher: RowHasher,
-    /// None after an error that a change of the sources need not end.
+    /// The open query, or `None` after an error that a change of the sources may not end.
     open: Option<OpenQuery>,
 }
 
@@ -48,7 +48,7 @@ struct OpenQuery {
 
 struct StoredRows {
     keys: KeyedRows,
-    /// None after a computation that has given only the changed groups.
+    /// The rows, or `None` after a computation that has produced only the changed groups.
     rows: Option<Arc<Rows>>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) use watch::{Selection, SourceRead, Watch};
 const READ_SIZE: ReadSize = ReadSize { records: 4_096, bytes: 1 << 20 };
 /// How often a watcher asks the leaders for what appends no record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// So long after a change of a compacted log, a watcher reports the compaction that this change may have hidden.
+/// The time after a change of a compacted log at which a watcher reports the compaction that it may have hidden.
 const HIDDEN_COMPACTION_WAIT: Duration = Duration::from_secs(30);
 /// The wait after a missing leader, or after full memory for reads.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -50,12 +50,12 @@ pub(crate) struct Watchers {
 /// The watcher of one topic. Its watches and its task keep it.
 struct Watcher {
     processors: Arc<ProcessorService>,
-    /// Only for the hashes of keys.
+    /// The indexes, which are used only to hash keys.
     indexes: Arc<KeyIndexes>,
     topic: Arc<Topic>,
     /// One for each routing column, because each is computed for all records.
     column_permits: PermitPool,
-    /// Empty before the first read.
+    /// The watched partitions. The list is empty before the first read.
     partitions: AsyncMutex<Vec<WatchedPartition>>,
     tags: Mutex<TagIndex>,
     /// False while a leader is missing.

@@ -117,7 +117,7 @@ impl ProcessorService {
         self.page(who, after, limit, &|_| true).await
     }
 
-    /// As [`processors`](Self::processors), with all that may read a topic.
+    /// Lists the processors that may read a topic, as [`processors`](Self::processors) does.
     #[boxed]
     pub async fn processors_of_topic(
         &self,
@@ -399,8 +399,8 @@ impl ProcessorService {
         info
     }
 
-    /// Also gets the newest metadata for a change, and for a name that this node does not know. A change applies to all
-    /// stages of a query, so it needs the permission for each.
+    /// Checks a permission, and fetches the newest metadata for a change or for a name that this node does not know. A
+    /// change applies to all stages of a query, so it needs the permission for each.
     async fn authorize_processor(
         &self,
         who: &Principal,

@@ -40,7 +40,7 @@ pub enum SourceChange {
 /// All that depends on a changed topic, also through materialized views and stored tables.
 pub struct Dependents {
     before: Image,
-    /// It has the new declarations.
+    /// The metadata with the new declarations.
     after: Image,
     /// The queries and processors that the operation computes again.
     rebuilt: BTreeSet<ProcessorName>,
@@ -61,13 +61,13 @@ pub enum Damage {
 /// What a change means for one reader.
 enum Impact {
     None,
-    /// It continues at the new start or where it is, and so reads the records again.
+    /// The reader continues at the new start or at its position, and so reads the records again.
     ReadsAgain,
     RepeatsJobs,
-    /// It drops what it has, and begins with the new records.
+    /// The reader drops what it has, and begins with the new records.
     StartsOver,
     CountsTwice,
-    /// Its own table gets other rows by itself, so the readers of that table are dependents too.
+    /// The reader's own table gets other rows automatically, so the readers of that table are dependents too.
     Follows,
     Damaged(Damage),
 }
@@ -187,7 +187,7 @@ impl Dependents {
         self.before.nodes.has(Feature::RowStarts)
     }
 
-    /// For a stored query or a processor that reads a table with the rows of another definition.
+    /// Returns the impact on a stored query or a processor that reads a table whose rows come from another definition.
     fn impact_of_new_rows(&self, reader: &ProcessorName, table: &TopicName) -> Impact {
         let before = &self.before;
         let is_query = before.query_of(reader).is_some();

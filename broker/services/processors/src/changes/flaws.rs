@@ -174,7 +174,7 @@ pub fn flaw_warnings(image: &Image, last: &ProcessorSpec, updates: &[(TopicName,
 }
 
 impl<'a> Target<'a> {
-    /// None if the processor belongs to no query, or is a materialized view, which computes all its rows again.
+    /// Returns `None` if the processor belongs to no query, or is a materialized view, which recomputes all its rows.
     async fn new(engine: &'a EngineHandle, image: &'a Image, last: &'a ProcessorSpec) -> Option<Self> {
         let query = last.sql.query.as_ref()?;
         if last.view().is_some() {
@@ -241,7 +241,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// For a text that gives other rows. `old` is the last stage of the earlier one.
+    /// Handles a replacement whose text gives other rows. `old` is the last stage of the earlier query.
     async fn replace(&mut self, old: &ProcessorSpec, declared: Option<&Declaration>) {
         let Self { engine, image, query, .. } = *self;
         let added =

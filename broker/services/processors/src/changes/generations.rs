@@ -250,7 +250,7 @@ pub(super) fn state_conflict(field: String, processor_exists: bool) -> Processor
     ProcessorError::StateConflict { field, reason: reason.to_owned() }
 }
 
-/// As many operator tasks as the largest source has partitions; for a stage, the largest source of its query.
+/// Lays out one operator task for each partition of the largest source. A stage uses the largest source of its query.
 pub(crate) fn new_layout(
     image: &Image,
     spec: &ProcessorSpec,

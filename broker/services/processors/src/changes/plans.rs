@@ -37,7 +37,7 @@ fn have_same_view(stored: &Stages, planned: &Stages) -> bool {
     }
 }
 
-/// Also those of which only the state was kept.
+/// Returns the stages of a query, including those of which only the state was kept.
 pub(super) fn stored_stages(image: &Image, query: &ProcessorName) -> Vec<(ProcessorName, Arc<ProcessorSpec>)> {
     let stages = image.stages(query).into_iter().filter_map(|stage| {
         let running = image.processors.get(&stage).map(|processor| &processor.spec);

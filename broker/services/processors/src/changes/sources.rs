@@ -19,7 +19,7 @@ pub(crate) struct Contents {
     pub(crate) has_lost_records: bool,
 }
 
-/// For each stored stream whose first records a new query cannot read: its topic, and a warning with the remedy.
+/// Returns the topic, and a warning with the remedy, of each stored stream whose first records a new query cannot read.
 #[boxed]
 pub async fn shortened_warnings(
     engine: &EngineHandle,

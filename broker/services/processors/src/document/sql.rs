@@ -11,14 +11,14 @@ use crate::kinds::join::{join_of, stream_table_of};
 use crate::kinds::{AFTER_RULE, fields_of};
 use crate::parts::{from_text, to_text};
 
-/// Which records of a source decide the result of a document.
+/// The records of a source that decide the result of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SourceUse {
     /// Each record, as in a stream.
     Records,
     /// The last record of each key.
     CurrentRows,
-    /// For each record of a stream, the row that the table had at the time of that record.
+    /// Each record of a stream uses the row that the table had at the time of that record.
     LookUp,
 }
 

@@ -45,7 +45,7 @@ struct ModuleRun {
     undecoded: Undecoded,
     partition_count: u32,
     moment: Moment,
-    /// Here, because a job of the host continues after its request was dropped.
+    /// The permit is kept here because a job of the host continues after its request was dropped.
     _slot: Permit,
 }
 

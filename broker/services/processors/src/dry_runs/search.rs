@@ -9,8 +9,7 @@ use levada_model::limits;
 
 use super::types::DryRunLimit;
 
-/// After a call was too slow, calls have so many times fewer records. With halves, each step would cost another such
-/// call.
+/// The factor by which calls shrink after one was too slow. With halving, each step would cost another slow call.
 const SLOW_CALL_PARTS: usize = 16;
 
 /// The indexes of records on which a module fails, and why.

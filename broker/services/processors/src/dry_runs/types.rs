@@ -22,7 +22,7 @@ pub struct DryRun {
     pub world: ModuleWorld,
     /// The version; none: the active one.
     pub version: Option<u32>,
-    /// Its config as JSON text.
+    /// The module's config as JSON text.
     pub config: String,
     pub input: DryRunInput,
     /// A version to compare with.
@@ -39,12 +39,12 @@ pub enum DryRunInput {
         topic: TopicName,
         /// Where to begin in each partition.
         from: StartPosition,
-        /// Most records.
+        /// The maximum number of records.
         max_records: usize,
     },
     /// A group, for an assignor.
     Group {
-        /// Its members, each once.
+        /// The group's members, without duplicates.
         members: Vec<DryRunMember>,
         /// The topics that they read, each once.
         topics: Vec<DryRunTopic>,
@@ -55,7 +55,7 @@ pub enum DryRunInput {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DryRunMember {
     pub member_id: MemberId,
-    /// Its identity over restarts, if it has one.
+    /// The member's identity across restarts, if it has one.
     pub instance_id: Option<InstanceId>,
     /// The topics that it reads; none: all topics.
     pub topics: Option<Vec<TopicName>>,
@@ -91,7 +91,7 @@ pub struct DryRunReport {
 /// A record of a dry run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DryRunRecord {
-    /// Its partition and offset, if it is stored.
+    /// The record's partition and offset, if it is stored.
     pub place: Option<(PartitionIndex, Offset)>,
     pub timestamp: Timestamp,
     pub record: Record,
@@ -101,7 +101,7 @@ pub struct DryRunRecord {
 #[derive(Clone, Debug)]
 pub struct DryRunSide {
     pub version: u32,
-    /// Its results for all records except those in `faults`; an error if there is no result at all.
+    /// The results for all records except those in `faults`, or an error if there is no result at all.
     pub output: Result<DryRunOutput, ModuleCallError>,
     /// The indexes of the records on which it fails, ascending, and why.
     pub faults: Vec<(usize, ModuleCallError)>,
@@ -126,13 +126,13 @@ impl DryRunSide {
 /// The results of a module.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DryRunOutput {
-    /// Of a transform: one for each record.
+    /// A transform's verdict for each record.
     Verdicts(Vec<Verdict>),
-    /// Of an assignor: the partitions of each member.
+    /// The partitions that an assignor gives to each member.
     Assignment(Vec<Vec<(TopicName, PartitionIndex)>>),
-    /// Of a partitioner.
+    /// The partitions that a partitioner has chosen.
     Partitions(Vec<PartitionIndex>),
-    /// Of an aggregator: the value of all records with the same key, by key.
+    /// An aggregator's value over all records with the same key, by key.
     Values(Vec<(Option<Bytes>, Option<Bytes>)>),
 }
 
@@ -175,7 +175,7 @@ pub struct ProcessorDryRun {
     pub skipped: u64,
     /// Why records are not used, as a running processor would report it.
     pub warning: Option<String>,
-    /// In a comparison: the rows that differ, each with that of the other document. Of a window, the last row counts.
+    /// The rows that differ in a comparison, paired with those of the other definition. A window's last row counts.
     pub differences: Option<Vec<(Option<DryRunRow>, Option<DryRunRow>)>>,
     /// Whether the dry run ended at a limit.
     pub truncated: bool,
@@ -194,15 +194,15 @@ pub struct DryRunRow {
     pub topic: TopicName,
     /// The topic of its input.
     pub source: TopicName,
-    /// That of the input that caused it. A timer and a closed window have the last input that was read.
+    /// The partition of the input that caused the row. A timer and a closed window use the last input that was read.
     pub partition: PartitionIndex,
     /// The offset of that input.
     pub offset: Offset,
-    /// Its own time.
+    /// The row's own time.
     pub timestamp: Timestamp,
-    /// With the bytes that its topic would store.
+    /// The record, with the bytes that its topic would store.
     pub record: Record,
-    /// Its key and its value, if they would be stored with a schema.
+    /// The decoded key and value, if they would be stored with a schema.
     pub decoded: [Option<Box<DecodedText>>; 2],
 }
 
@@ -226,7 +226,7 @@ impl DryRunRow {
 /// The other document in a dry run of a processor.
 #[derive(Clone, Debug)]
 pub enum CompareWith {
-    /// That of this processor.
+    /// The current definition of this processor.
     Active(ProcessorName),
     Document(Box<ProcessorSpec>),
     /// The same document with today's rules. The document that is tried has these changes of its rules.
@@ -242,7 +242,7 @@ pub struct Explanation {
     pub recomputed: Option<Bytes>,
     /// Whether both values are equal; none if not all records were read.
     pub matches: Option<bool>,
-    /// In the order in which they were processed.
+    /// The window's records, in the order in which they were processed.
     pub records: Vec<ExplainedRecord>,
     /// The oldest first.
     pub modules: Vec<(ModuleName, ModuleDigest)>,

@@ -15,7 +15,7 @@ use crate::steps::slices::Slices;
 
 /// The steps and the operator of a document.
 pub struct CompiledDocument {
-    /// For each source.
+    /// The pipeline of each source.
     pub(super) pipelines: Vec<Arc<Pipeline>>,
     pub(super) operator_plan: Option<Arc<OperatorPlan>>,
 }

@@ -25,7 +25,7 @@ impl MemoryRun {
         self.traced = Some(Box::new(TracedResult { stage, columns: plan.columns.clone() }));
     }
 
-    /// They know no column if one of the query's warnings has another cause than the traced records.
+    /// Returns the flawed values. They have no column if a warning has another cause than the traced records.
     pub fn flawed_values(&self, warnings: &[Warning]) -> FlawedValues {
         let own = self.record_warnings();
         let are_own = warnings.iter().all(|warning| own.contains(warning) || !warning.code.affects_rows());

@@ -28,9 +28,9 @@ pub(super) struct GroupQueues {
 #[derive(Default)]
 struct Contents {
     bytes: Bytes,
-    /// None if the columns of each row are a JSON object in `bytes`.
+    /// The column values, or `None` if the columns of each row are a JSON object in `bytes`.
     values: Option<Vec<Value<'static>>>,
-    /// With that of the rows.
+    /// The memory in use, including that of the rows.
     memory_bytes: usize,
 }
 

@@ -22,7 +22,7 @@ pub use kept::KeptGroups;
 /// The groups of so many rows are looked up together.
 const ROWS_AHEAD: usize = 32;
 
-/// In the order of their first records.
+/// The groups of a run, in the order of their first records.
 #[derive(Default)]
 pub(super) struct Groups {
     /// The hash of each key, and the index of its group.
@@ -34,11 +34,11 @@ pub(super) struct Groups {
     /// The memory outside the two tables.
     bytes: usize,
     expiry: Expiry,
-    /// Those of the run when the groups had all its records.
+    /// The run's counts at the time when the groups had all its records.
     counts: Option<Box<Counts>>,
-    /// Only while the run gives no row for an earlier group without new records.
+    /// The changed groups. Set only while the run omits the rows of earlier groups that have no new records.
     changed: Option<Box<ChangedGroups>>,
-    /// Only while the run checks the order: the rows that came after a later row of their group, with their times.
+    /// The rows that arrived after a later row of their group, with their times. Set only while the run checks order.
     overtaken: Option<Vec<(Offset, Timestamp)>>,
 }
 
@@ -112,8 +112,8 @@ impl Groups {
         }
     }
 
-    /// As [`add`](Self::add), after the groups have given their rows: each row also gives the change of its group. It
-    /// takes only the first rows if their changes are large, and notes their number in the outcome.
+    /// Adds rows as [`add`](Self::add) does, after the groups have produced their rows, so each row also yields its
+    /// group's change. If the changes are large, takes only the first rows and notes their number in the outcome.
     pub(super) fn change<'a>(
         &mut self,
         sql: &SqlAggregator,

@@ -13,9 +13,9 @@ use crate::steps::outcome::{BatchOutcome, Output};
 /// The outputs that wait for the merge.
 pub(super) struct InputQueues {
     queues: Vec<Queue>,
-    /// For each input, the memory of its outputs.
+    /// The memory of the queued outputs of each input.
     queued_bytes: Vec<usize>,
-    /// If the run has groups, their rows wait here, and `queues` stay empty.
+    /// The queues for the rows of a run with groups. `queues` then stay empty.
     pub(super) for_groups: Option<GroupQueues>,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct InputQueues {
 pub(super) struct Merged {
     /// The outputs, whose offsets count all outputs of the run. Rows for groups stay in their queues.
     pub(super) outputs: Vec<Output>,
-    /// For each output: its record, and the time to which it advances stream time.
+    /// The record of each output, and the time to which the output advances stream time.
     pub(super) origins: Vec<(Place, Timestamp)>,
     /// The number of these outputs that the operator has taken.
     pub(super) used: usize,

@@ -31,7 +31,7 @@ impl MemoryRun {
         self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty() || operator.state.lock().has_work())
     }
 
-    /// About the memory of the state, and of the records that wait.
+    /// Estimates the memory of the state and of the waiting records.
     pub fn memory_bytes(&self) -> usize {
         let results = self.operator.iter().flat_map(|operator| &operator.results);
         let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
@@ -61,7 +61,7 @@ impl MemoryRun {
         warnings
     }
 
-    /// Those of the warnings that count records.
+    /// Returns the warnings that count records.
     pub(super) fn record_warnings(&self) -> Vec<Warning> {
         // No finding has a time, so all of them are recent at time 0.
         self.tally.lock().counts.warnings(Timestamp(0)).map(warning_in_sql_words).collect()

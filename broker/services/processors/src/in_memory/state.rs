@@ -38,12 +38,12 @@ pub(super) struct State {
     pub(super) queues: InputQueues,
     merged: Merged,
     pub(super) history: CompactedHistory,
-    /// Only for an aggregate that depends on order, and that reads a mixed stream.
+    /// The order check, if the aggregate depends on order and reads a mixed stream.
     pub(super) order_check: Option<OrderCheck>,
     size: SliceSize,
     pub(super) clock: StageClock<Instant>,
-    /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no
-    /// result.
+    /// The state size above which the history of a mixed source advances stream time at once. Late records are better
+    /// than no result.
     pub(super) held_bytes_max: usize,
     /// The present at the start of the round, if event times may be [those of pages](crate::PageTimes).
     pub(super) page_times_max: Option<Timestamp>,

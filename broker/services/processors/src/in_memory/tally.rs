@@ -19,18 +19,18 @@ const ALL: Range<Offset> = Offset(0)..Offset(u64::MAX);
 /// The counts of a run.
 pub(crate) struct Tally {
     pub(crate) counts: Counts,
-    /// Only for a dry run.
+    /// The trace, which only a dry run has.
     pub(crate) trace: Option<Box<Trace>>,
     /// The records that count for a warning. Only for kept groups whose rows leave, which take these places out.
     pub(super) flawed: Option<Vec<Place>>,
-    /// For each input that has had records, where the last ones came from.
+    /// The topic and partition of the last records of each input that has had records.
     partitions: Vec<Option<(TopicName, PartitionIndex)>>,
 }
 
 /// What only a dry run reports.
 #[derive(Default)]
 pub(crate) struct Trace {
-    /// Of the records that the run gave last.
+    /// The causes of the records that the run produced last.
     pub(crate) causes: Vec<Cause>,
     pub(crate) failures: Vec<Failure>,
     pub(crate) late: Vec<LateRecord>,
@@ -51,7 +51,7 @@ pub(crate) struct Place {
 /// A record or a timer that has failed. A timer has the place of the last record.
 pub(crate) struct Failure {
     pub(crate) place: Place,
-    /// None for a failure in the steps.
+    /// The key, or `None` for a failure in the steps.
     pub(crate) key: Option<String>,
     pub(crate) timer: Option<Timestamp>,
     pub(crate) reason: String,
@@ -62,7 +62,7 @@ pub(crate) struct Failure {
 pub(crate) struct LateRecord {
     pub(crate) place: Place,
     pub(crate) key: String,
-    /// Its event time.
+    /// The record's event time.
     pub(crate) time: Timestamp,
 }
 

@@ -25,15 +25,15 @@ pub enum RunMode {
         tasks: u32,
         /// Stream time moves there after the last record.
         until: Option<Timestamp>,
-        /// With the wall clock, no record advances stream time beyond it.
+        /// The present time. With the wall clock, no record advances stream time beyond it.
         present: Timestamp,
     },
 }
 
-/// Which outputs of the steps an input gives.
+/// Selects the outputs of the steps that an input provides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputRole {
-    /// All outputs.
+    /// The input provides all outputs.
     All,
     /// The stream of a stream-table join.
     Left,
@@ -53,7 +53,7 @@ pub enum RunStep {
     Needs {
         /// The index of the input.
         input: usize,
-        /// About so many records should come at once.
+        /// The approximate number of records to supply at once.
         records: usize,
     },
     /// A slice of work, with these results. There may be none.
@@ -68,7 +68,7 @@ pub enum RunError {
     /// A value of a query is beyond its limit.
     #[error("{0}")]
     TooLarge(String),
-    /// After [`ProcessorError::Busy`], the call may be repeated.
+    /// A processor error. The caller may retry after [`ProcessorError::Busy`].
     #[error(transparent)]
     Processor(#[from] ProcessorError),
 }

@@ -60,17 +60,18 @@ pub(crate) struct Companions {
 
 /// How the outputs of the steps get their group.
 pub(crate) enum Grouping {
-    /// By the pointers of `group_by`, or else by the record's key.
+    /// The pointers of `group_by` give the group, or else the record's key does.
     Pointers,
-    /// By the columns that these pointers name. If one of them names no column, as [`Pointers`](Self::Pointers).
+    /// The columns that these pointers name give the group. If one names no column, [`Pointers`](Self::Pointers)
+    /// applies.
     Columns,
     /// The records are the changes of a table. The old and the new row each get their group by these pointers.
     ChangesOfGroups,
-    /// By the columns of `PARTITION BY`.
+    /// The columns of `PARTITION BY` give the group.
     Partitions(Arc<OverPlan>),
     /// The records are the changes of a table. The old and the new row each get their partition.
     ChangesOfPartitions(Arc<OverPlan>),
-    /// By the key of a table's row.
+    /// The key of a table's row is the group.
     Key,
     /// Each side of the join has its own steps and its own key.
     Sides(Box<ProcessorJoin>),

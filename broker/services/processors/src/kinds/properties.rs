@@ -7,8 +7,8 @@ use levada_metadata::OperatorSpec;
 #[derive(Clone, Copy)]
 pub(crate) struct OperatorProperties {
     pub(crate) input: OperatorInput,
-    /// For the time of a record that has its group. The sides of a join and the rows of a table get theirs in the steps
-    /// before.
+    /// How the time of a record that has its group is used. The sides of a join and the rows of a table get their times
+    /// in the earlier steps.
     pub(crate) time_use: TimeUse,
     pub(crate) routing: Routing,
     pub(crate) stream_time: StreamTime,
@@ -27,7 +27,7 @@ pub(crate) struct OperatorProperties {
 /// What an operator gets of each output of the steps.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OperatorInput {
-    /// Only the number that a pointer names.
+    /// The operator gets only the number that a pointer names.
     Number,
     /// The record, and where it is stored.
     Record,
@@ -54,7 +54,7 @@ pub(crate) enum TimeUse {
 pub(crate) enum Routing {
     /// A task reads a partition of the source itself, if that has all records of its groups.
     ByGroup,
-    /// Always through a regroup task.
+    /// Records always pass through a regroup task.
     Regrouped,
     /// Through a regroup task, to one task.
     OneTask,
@@ -68,10 +68,10 @@ pub(crate) enum StreamTime {
     Closes,
     /// Some rows appear only when stream time advances.
     GivesRows,
-    /// As [`GivesRows`](Self::GivesRows). The records of each task advance the stream time of all tasks, through a
-    /// regroup task.
+    /// Like [`GivesRows`](Self::GivesRows), and the records of each task advance the stream time of all tasks, through
+    /// a regroup task.
     Shared,
-    /// As [`GivesRows`](Self::GivesRows). When all stored records are read, stream time is the present, and never
+    /// Like [`GivesRows`](Self::GivesRows), and when all stored records are read, stream time is the present, and never
     /// later.
     WallClock,
 }
@@ -109,7 +109,7 @@ pub(crate) struct Wording {
 }
 
 impl OperatorProperties {
-    /// With the options of a document that mean the same for all kinds.
+    /// Applies the options of a definition that mean the same for all kinds.
     pub(crate) fn with_options(self, operator: &OperatorSpec) -> Self {
         if operator.shared_time { Self { stream_time: StreamTime::Shared, ..self } } else { self }
     }

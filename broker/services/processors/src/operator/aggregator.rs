@@ -25,10 +25,10 @@ use crate::steps::slices::Slices;
 pub(crate) struct AggregatorSource {
     /// The built-in aggregator. It is called only if there is no module and no plan.
     native: Arc<dyn Aggregator>,
-    /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
+    /// The replacement for `native` in final rows of sliding windows, once all nodes can read its accumulators.
     exact: Option<Arc<dyn Aggregator>>,
     module: Option<Arc<OperatorModule>>,
-    /// Only a stateful module has rules.
+    /// The rules, which only a stateful module can have.
     rules: Option<Arc<ModuleRules<dyn Stateful>>>,
     plan: Option<SqlPlan>,
 }

@@ -17,15 +17,15 @@ use crate::steps::outcome::{Locate, Output, RowRole};
 
 /// Most keys whose first versions a join remembers. Each old record of a further key counts as doubtful.
 const KEYS_MAX: usize = 200_000;
-/// About the memory for one of them.
+/// The approximate memory for one remembered key.
 const KEY_BYTES: usize = 24;
 
 /// How a join gets the records of a partition that it needs the history of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryRead {
-    /// As the copy of its table.
+    /// The join reads the partition as the copy of its table.
     Copy,
-    /// As its table, in the order of time.
+    /// The join reads the partition as its table, in time order.
     Versions,
     /// Through earlier stages, which compute its table.
     Derived,
@@ -48,7 +48,7 @@ pub(crate) struct CompactedHistory {
 struct Gap {
     from: Offset,
     removal: Removal,
-    /// By the hash of a key, the time of its first remaining version.
+    /// The time of each key's first remaining version, by the hash of the key.
     first_times: HashMap<u64, Timestamp>,
 }
 

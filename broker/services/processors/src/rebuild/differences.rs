@@ -47,7 +47,7 @@ pub struct DifferencePage {
     pub records: Vec<(Timestamp, Record)>,
     /// How the rows of these keys differ, also those that the page leaves out.
     pub changes: RowChanges,
-    /// After the last page, the next one is the first again.
+    /// Whether this is the last page. The page after it is the first again.
     pub is_last: bool,
 }
 
@@ -196,7 +196,7 @@ impl Pair {
     }
 }
 
-/// None for a side without a row.
+/// Decodes the row of one side, or returns `None` if that side has no row.
 fn decode(key: &[u8], mut bytes: &[u8]) -> Option<Row> {
     let offset = Offset(bytes.try_get_u64().ok()?);
     let timestamp = Timestamp(bytes.get_i64());

@@ -119,7 +119,7 @@ impl Driver {
         }
     }
 
-    /// None after its end.
+    /// Returns the rebuild, or `None` if it has ended.
     fn find(&self, image: &Image) -> Option<Arc<Rebuild>> {
         image.running_rebuilds().find(|rebuild| rebuild.id == self.id).cloned()
     }

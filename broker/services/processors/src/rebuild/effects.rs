@@ -20,7 +20,7 @@ pub(super) const ID_PREFIX: &str = "__rebuild.";
 pub struct Confirmations {
     /// Readers get records again.
     pub repeats: bool,
-    /// These streams and tables may lose rows.
+    /// The streams and tables that may lose rows.
     pub losses: BTreeSet<String>,
     /// The new queries of these may fail on more records than the old ones.
     pub errors: BTreeSet<String>,

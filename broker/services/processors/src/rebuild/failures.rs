@@ -14,7 +14,7 @@ use crate::task_error::Halt;
 /// What the stages of a result have failed on.
 #[derive(Default)]
 pub(super) struct Failures {
-    /// By their summary code: failed records, skipped records, and values that became NULL.
+    /// The warnings by summary code: failed records, skipped records, and values that became NULL.
     errors: BTreeMap<WarningCode, Vec<Warning>>,
     /// The records that the stage with the most has read.
     records_in: u64,

@@ -12,13 +12,13 @@ use super::effects::{ID_PREFIX, ResultCheck};
 use crate::range_reads::RangeReader;
 use crate::task_error::Halt;
 
-/// With more bytes in the keys that others have written, a table counts as having their rows.
+/// The limit for the keys that others have written. Above it, a table is assumed to have their rows.
 const FOREIGN_KEYS_BYTES_MAX: usize = 4 << 20;
 
 /// The records of a partition that are checked for other writers.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
-    /// Those before this offset. In a table, only the last record of each key counts.
+    /// The records before this offset. In a table, only the last record of each key counts.
     RowsAt(Offset),
     /// All from this offset on.
     RecordsFrom(Offset),
@@ -94,7 +94,7 @@ impl ResultCheck<'_> {
         Ok(is_foreign)
     }
 
-    /// For an `INSERT` that has ended, its sources decide, if the metadata have them.
+    /// Whether the rebuild owns this writer. For an ended `INSERT`, its sources decide, if the metadata have them.
     fn is_own_writer(self, processor: &str) -> bool {
         let has_ended_sources =
             self.image.results.get(&self.result.topic).is_some_and(|result| !result.ended_sources.is_empty());

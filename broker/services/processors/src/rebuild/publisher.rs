@@ -47,9 +47,9 @@ pub(super) struct Publisher<'a> {
 
 struct StoppedShadow {
     definition: Definition,
-    /// Those in hidden topics are replaced one by one.
+    /// The committed positions. Those in hidden topics are replaced one by one.
     committed: Positions,
-    /// Its positions in the real topics so far.
+    /// The shadow's positions in the real topics so far.
     moved: Vec<SourcePosition>,
 }
 
@@ -192,7 +192,7 @@ impl<'a> Publisher<'a> {
         Ok(published)
     }
 
-    /// That of an earlier attempt, if there was one.
+    /// Returns the progress of a partition, which is that of an earlier attempt if there was one.
     async fn progress_of(
         &self,
         check: ResultCheck<'_>,
@@ -248,7 +248,7 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
-    /// It compares with what the table has now, so a second attempt repeats no tombstone and no changed row.
+    /// Writes the differences from the table's current rows, so a second attempt repeats no tombstone or changed row.
     async fn write_differences(
         &mut self,
         target: &mut Target<'_>,
@@ -386,7 +386,7 @@ impl StoppedShadow {
 }
 
 impl Target<'_> {
-    /// None for a partition that retires, or is newer than the rebuild.
+    /// Returns the hidden partition, or `None` if the real one is retiring or is newer than the rebuild.
     fn source(&self) -> Option<Arc<PartitionHandle>> {
         self.hidden.state().partition(self.partition.index()).cloned()
     }

@@ -377,7 +377,7 @@ fn users_of_results<'a>(image: &'a Image, rebuild: &Rebuild) -> Vec<&'a Processo
     users.map(|(name, _)| name).collect()
 }
 
-/// It places, checks and encodes records as the result does, so that the publisher can copy them as they are.
+/// The hidden topic partitions, validates and encodes records as the result does, so the publisher can just copy them.
 fn create_hidden(result: &RebuiltResult, topic: &TopicImage, specs: &[Arc<ProcessorSpec>]) -> Command {
     let mut config = topic.config.clone();
     config.retain(|name, _| !UNCOPIED_SETTINGS.iter().any(|start| name.starts_with(start)));

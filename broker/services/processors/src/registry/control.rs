@@ -36,8 +36,8 @@ pub(crate) struct Control {
     pub(crate) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
     /// The operator tasks of this node that have not checked the groups of their first batch yet.
     pub(crate) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
-    /// For each task of this node whose rules cannot be used, by its first partition: the reason. The same for a
-    /// materialized view whose version has failed.
+    /// Why the rules of a task on this node cannot be used, by the task's first partition. The map also has the reason
+    /// why the version of a materialized view has failed.
     pub(crate) rules_faults: Mutex<BTreeMap<PartitionKey, String>>,
     pub(crate) log: LineLog,
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::definition::{Definition, TaskId};
 
-/// For each partition, the offset before which its records can go, and the epoch in which a task has decided that.
+/// The offset before which each partition's records can be deleted, and the epoch in which a task decided that.
 pub(crate) type Deletions = BTreeMap<PartitionKey, (Offset, LeaderEpoch)>;
 
 /// The backups that are being made, and the tasks that they must wait for.
@@ -50,7 +50,7 @@ struct Backup {
 
 enum Phase {
     Draining,
-    /// With the processors whose tasks on this node are at rest.
+    /// The tasks of these processors on this node are at rest.
     Closed(Vec<Definition>),
     Released,
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Default)]
 pub(crate) struct LineLog {
     lines: Mutex<VecDeque<TracedLine>>,
-    /// For each version of a module, the next line to copy.
+    /// The next line to copy from each version of a module.
     copied: Mutex<BTreeMap<ModuleDigest, u64>>,
 }
 
@@ -22,7 +22,7 @@ pub(crate) struct LineLog {
 pub(crate) struct TracedLine {
     #[serde(flatten)]
     pub(crate) line: LogLine,
-    /// None if they are not known.
+    /// The topics, or `None` if they are unknown.
     #[serde(default)]
     pub(crate) topics: Option<Arc<[TopicName]>>,
 }

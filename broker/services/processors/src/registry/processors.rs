@@ -33,17 +33,17 @@ pub(crate) struct Processors {
     pub(crate) engine: EngineHandle,
     pub(crate) counters: Counters,
     pub(crate) processors_max: usize,
-    /// For the documents that run in memory.
+    /// The scheduler for the definitions that run in memory.
     pub(crate) query_scheduler: levada_threads::Scheduler,
     pub(crate) registry: Mutex<Registry>,
-    /// For the batches that are processed at the same time.
+    /// Limits the batches that are processed at the same time.
     pub(crate) batch_pools: BatchPools,
-    /// For the commits that run at the same time.
+    /// Limits the commits that run at the same time.
     pub(crate) commits: Semaphore,
     /// The same for commits of a position alone. They are small, and all of a moment should share their syncs.
     pub(crate) position_commits: Semaphore,
     pub(crate) commit_clock: Arc<CommitClock>,
-    /// For the change logs that are read at the same time: one for each core.
+    /// Limits the changelogs that are read at the same time to one for each core.
     pub(crate) restores: Semaphore,
     /// The same for standbys. They have their own, so that no task waits for them.
     pub(crate) standby_reads: Semaphore,
@@ -53,7 +53,7 @@ pub(crate) struct Processors {
     pub(crate) files: Arc<StateFiles>,
     pub(crate) recent_findings: RecentFindings,
     pub(crate) holds: Arc<Holds>,
-    /// None until the node has its queries.
+    /// The queries of materialized views, or `None` until the node has its queries.
     pub(crate) view_queries: WatchedValue<Option<Weak<dyn ViewQueries>>>,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Running {
     pub(crate) control: Arc<Control>,
     /// What the runner was last notified of.
     pub(crate) definition: Definition,
-    /// None after the engine was closed.
+    /// The runner's task, or `None` after the engine was closed.
     pub(crate) runner: Option<JoinHandle<()>>,
 }
 

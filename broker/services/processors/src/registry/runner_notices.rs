@@ -20,7 +20,7 @@ use crate::task_error::Failure;
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The wait between two attempts.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
-/// After this time no further attempt begins.
+/// The time after which no further delivery attempt begins.
 const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Notifies a node's runner of a processor. The node first gets the newest metadata.

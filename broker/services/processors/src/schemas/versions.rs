@@ -10,7 +10,7 @@ use levada_sql::syntax::{ColumnDefinition, ColumnRole};
 use super::misfits::{FieldMisfit, compare_field, find_field, misfits};
 use super::shapes::type_of;
 
-/// So many of the newest versions are compared.
+/// The number of newest versions that are compared.
 const VERSIONS_MAX: usize = 32;
 
 /// The versions of a topic's values, as one statement reads them.

@@ -58,7 +58,7 @@ impl Store {
         run_blocking(move || this.tidy_locked(&engine, &mut state, load)).await
     }
 
-    /// As [`tidy`](Self::tidy), with the lock. Blocks.
+    /// Does the work of [`tidy`](Self::tidy) while the caller holds the lock. Blocks.
     pub(crate) fn tidy_locked(
         &self,
         engine: &EngineHandle,

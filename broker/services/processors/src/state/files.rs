@@ -46,7 +46,7 @@ impl StateFiles {
         self.open.lock().values().filter_map(Weak::upgrade).for_each(|file| file.close());
     }
 
-    /// None if there is no such file. The file must not be open.
+    /// Opens the file of a changelog, or returns `None` if there is none. The file must not be open already.
     pub(super) fn open(&self, log: PartitionKey, cache_bytes: usize) -> Result<Option<Arc<PagedFile>>, FileError> {
         let file = PagedFile::open(self.storage.clone(), &self.folder.join(name_of(log)), cache_bytes)?;
         Ok(file.map(|file| self.note_open(log, file)))

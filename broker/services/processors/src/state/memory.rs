@@ -35,7 +35,7 @@ const UNSAVED_LOG_DIVISOR: u64 = 4;
 const WORK_DIVISOR: u64 = 8;
 /// The memory of one changed window during a turn: its plan, its row, and its old values.
 const TURN_WINDOW_BYTES: u64 = 700;
-/// With fewer windows, a turn would spend most of its time on other things.
+/// With fewer windows, an iteration would spend most of its time on overhead.
 const TURN_WINDOWS_MIN: usize = 1_000;
 /// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
 const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;
@@ -64,7 +64,7 @@ pub(crate) struct MemoryShare {
 /// The part of one task or standby.
 pub(crate) struct MemoryUse {
     share: Arc<MemoryShare>,
-    /// None without windows.
+    /// The role and the bytes that are counted, or `None` without windows.
     counted: Mutex<Option<(Role, u64)>>,
 }
 
@@ -260,7 +260,7 @@ impl Total {
 mod tests {
     use super::*;
 
-    /// For each number, a processor with so many tasks. The limit is 1,000 bytes.
+    /// Creates processors with these numbers of tasks, under a limit of 1,000 bytes.
     fn tasks_of(processors: &[usize]) -> Vec<MemoryUse> {
         let all = Arc::new(StateMemory::new(1_000));
         let shares = processors.iter().flat_map(|tasks| {

@@ -17,7 +17,7 @@ pub(crate) struct Place {
     /// The checksum of the block, which begins with its number. A log that was cut or restored can have another block
     /// at the offset.
     pub(crate) checksum: u32,
-    /// As it was committed.
+    /// The note as it was committed.
     pub(crate) note: Note,
 }
 

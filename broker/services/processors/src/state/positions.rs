@@ -30,17 +30,17 @@ pub(crate) struct Position {
     pub(crate) stream_time: Option<Timestamp>,
     /// The last epoch of the partition that is known to have the records before `next`.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
-    /// For the table of a stream-table join: the next record to copy.
+    /// The next record to copy, if this is the table of a stream-table join.
     #[serde(skip)]
     pub(crate) next_copy: Option<Offset>,
-    /// For a regroup task with shared time: that time when the position last moved. Unlike `stream_time`, it counts
-    /// only the records that advance the stream time of operator tasks.
+    /// The shared time of a regroup task when the position last moved. Unlike `stream_time`, it counts only the records
+    /// that advance the stream time of operator tasks.
     #[serde(skip)]
     pub(crate) shared_time: Option<Timestamp>,
 }
 
 impl Position {
-    /// Before the first record.
+    /// Returns the position of a task that has not read a record yet.
     pub(crate) fn at(next: Offset) -> Self {
         Self { next, stream_time: None, leader_epoch: None, next_copy: None, shared_time: None }
     }
@@ -68,7 +68,7 @@ impl Position {
         found.or_else(|| SourcePosition::find(definition.first_positions(), topic, partition).map(Self::from))
     }
 
-    /// As a committed offset. `tag` is the topic that a regroup task writes.
+    /// Converts the position to a committed offset. `tag` is the topic that a regroup task writes.
     pub(crate) fn to_commit(
         self,
         engine: &EngineHandle,

@@ -15,7 +15,7 @@ pub(crate) type Progress = Mutex<Report>;
 /// What is committed for a partition, and why its task waits.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// None while only the processor's group knows it.
+    /// The position, or `None` while only the processor's group knows it.
     pub(crate) position: Option<Position>,
     /// An operator task restores them from its change log, and other tasks from their committed positions.
     pub(crate) counts: Counts,
@@ -44,7 +44,8 @@ pub(crate) struct Report {
     #[serde(skip)]
     pub(crate) standbys: Vec<TaskStandby>,
     pub(crate) waiting: Option<ProcessorWaiting>,
-    /// Only for the first partition of a materialized view's own topic, once the running task has written a version.
+    /// A materialized view's progress. Only the first partition of its topic has it, once the running task has written
+    /// a version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<ViewProgress>,
 }

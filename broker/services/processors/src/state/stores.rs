@@ -34,7 +34,7 @@ use crate::task_error::Halt;
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The waits after failures of a file. Each new attempt reads the change log again.
 const FILE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(10));
-/// After this time without a failure, these waits begin again.
+/// The time without a failure after which the backoff is reset.
 const FILE_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Why a query has no answer now.
 pub(crate) const RESTORING: &str = "the state of the processor is being restored";
@@ -42,7 +42,7 @@ pub(crate) const RESTORING: &str = "the state of the processor is being restored
 /// The state of all operator tasks of a processor, for one layout.
 pub(crate) struct Stores {
     pub(crate) shared: Arc<SharedState>,
-    /// By task. Only the tasks and standbys of this node have a state.
+    /// The store of each task. Only the tasks and standbys of this node have a state.
     pub(crate) all: Vec<Arc<Store>>,
 }
 
@@ -72,13 +72,13 @@ pub(crate) struct Store {
     /// The store's partition of the input and of the change log.
     pub(crate) index: PartitionIndex,
     pub(crate) progress: Arc<Progress>,
-    /// None before the restore. Its file is opened, written and removed only with this lock.
+    /// The state, or `None` before the restore. Its file is opened, written and removed only under this lock.
     state: Arc<Mutex<Option<OperatorState>>>,
-    /// While it is a standby: the offset of the change log that it reads next.
+    /// The changelog offset that a standby reads next.
     pub(crate) standby_at: parking_lot::Mutex<Option<Offset>>,
     has_waited_for_disk: AtomicBool,
     last_failure: parking_lot::Mutex<Option<FileFailure>>,
-    /// After the state, so that the state is dropped first.
+    /// This field follows the state, so that the state is dropped first.
     pub(crate) memory: MemoryUse,
     pub(crate) shared: Arc<SharedState>,
 }
@@ -286,7 +286,7 @@ impl Store {
         dropped.await;
     }
 
-    /// As [`drop_windows`](Self::drop_windows), with the lock. Blocks.
+    /// Does the work of [`drop_windows`](Self::drop_windows) while the caller holds the lock. Blocks.
     pub(crate) fn clear(&self, slot: &mut Option<OperatorState>) {
         let failure = slot.take().and_then(|state| state.operator.file_failure().cloned());
         self.memory.count(None);
@@ -369,7 +369,7 @@ impl Store {
         report.state_bytes = self.count_memory(state);
     }
 
-    /// If it is a standby: the bytes of the change log that it has not read, estimated from the mean size of an offset.
+    /// Estimates the changelog bytes that a standby has not read, from the mean size of an offset.
     pub(crate) fn standby_lag_bytes(&self) -> Option<u64> {
         let next = (*self.standby_at.lock())?;
         let log = self.log();

@@ -55,7 +55,7 @@ pub(crate) struct ReadTasks {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deferred {
     Commit,
-    /// For the questions that the broker itself asks all the time.
+    /// The positions stay uncommitted. The broker uses this for its own frequent requests.
     Leave,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct RunnerReport {
     state: ProcessorState,
     waiting: Option<String>,
     reports: Vec<(PartitionKey, Report)>,
-    /// For each of its standbys, the input of the task and the lag in bytes.
+    /// The task's input and the lag in bytes of each standby on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     standbys: Vec<(PartitionKey, u64)>,
     /// Why one of its tasks waits for mended rules. `state` does not show that.

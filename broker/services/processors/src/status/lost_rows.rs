@@ -66,7 +66,7 @@ pub(crate) fn raised_starts(topic: &Topic) -> Vec<(PartitionIndex, Offset)> {
     starts.filter(|(_, start)| *start > Offset(0)).collect()
 }
 
-/// Without a stored start, the document may have begun after any deletion.
+/// Whether reading began after offset 0. Without a stored start, it may have begun after any deletion.
 fn began_late(topic: &Topic, positions: &[SourcePosition], noted: Option<&SourceStart>) -> bool {
     let latest = positions.iter().filter(|start| start.topic == topic.id()).map(|start| start.next).max();
     match (latest, noted) {

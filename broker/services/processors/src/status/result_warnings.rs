@@ -44,7 +44,7 @@ const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The highest age of an answer for [`Freshness::Recent`].
 const RECENT_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Which commits an answer must include.
+/// The commits that an answer must include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
     /// All before the call. It costs a call to a coordinator for each processor.
@@ -56,7 +56,7 @@ pub enum Freshness {
 /// What the readers of a result are told.
 #[derive(Debug, Default)]
 pub struct ResultWarnings {
-    /// They have only what the reader may know.
+    /// The warnings, with only what the reader may know.
     pub warnings: Vec<Warning>,
     /// Changes when the warnings concern further keys, and so perhaps the bearers of further tickets.
     pub keys_checksum: usize,
@@ -65,7 +65,7 @@ pub struct ResultWarnings {
 /// The result that a processor or its query writes.
 #[derive(Clone, Copy)]
 struct WrittenResult<'a> {
-    /// For a query, that of its stream or table.
+    /// The result's name, which for a query is that of its stream or table.
     name: &'a TopicName,
     topic: &'a TopicName,
 }
@@ -194,7 +194,7 @@ impl Processors {
 }
 
 impl<'a> WrittenResult<'a> {
-    /// Of a processor with outputs, it is the first topic that is wanted, or else the sink.
+    /// Returns a processor's result. With named outputs, that is the first wanted topic, or else the sink.
     fn of(image: &'a Image, spec: &'a ProcessorSpec, is_wanted: impl Fn(&TopicName) -> bool) -> Self {
         let Some(query) = &spec.sql.query else {
             let topic = spec.sinks().find(|sink| is_wanted(sink)).unwrap_or(&spec.sink);
@@ -213,7 +213,7 @@ impl<'a> WrittenResult<'a> {
     }
 }
 
-/// These processors and all whose results reach them. Each comes before its own writers.
+/// Returns these processors and all whose results reach them. Each comes before its own writers.
 fn leading_to<'a>(image: &'a Image, writers: impl Iterator<Item = &'a ProcessorName>) -> Vec<Definition> {
     with_earlier(image, writers).iter().filter_map(|name| Definition::find(image, name)).collect()
 }

@@ -12,15 +12,15 @@ use super::writers::{WriterLag, WriterWait, with_earlier};
 use crate::registry::processors::Processors;
 use crate::types::ProcessorState;
 
-/// After this time without progress, a writer is asked to commit the positions that it has deferred.
+/// The time without progress after which a writer is asked to commit its deferred positions.
 const SUSPECT_AFTER: Duration = Duration::from_secs(3);
-/// After this time, its readers are warned. A failover usually takes less.
+/// The time without progress after which a writer's readers are warned. A failover usually takes less.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 /// What the earlier checks of some topics have seen.
 #[derive(Default)]
 pub struct StallWatch {
-    /// For each task that has input, the time since which it has been at its position.
+    /// The time since which each task that has input has been at its position.
     waiting_since: BTreeMap<(ProcessorName, Option<TaskPosition>), Instant>,
 }
 

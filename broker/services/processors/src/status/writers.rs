@@ -56,17 +56,17 @@ enum Phase {
 }
 
 impl WriterWait {
-    /// For the writers of topics.
+    /// Creates a wait for the writers of topics.
     pub(crate) fn new(image: &Image, topics: &[TopicName]) -> Self {
         Self::of(with_earlier(image, topics.iter().flat_map(|topic| image.writers_of(topic))))
     }
 
-    /// For the writers of a processor's sources.
+    /// Creates a wait for the writers of a processor's sources.
     pub(crate) fn for_reader(image: &Image, reader: &ProcessorName) -> Self {
         Self::of(with_earlier(image, image.writers_for(reader).into_iter()))
     }
 
-    /// For exactly these processors, the first one last.
+    /// Creates a wait for exactly these processors. It waits for the first one last.
     pub(crate) fn of(writers: Vec<ProcessorName>) -> Self {
         Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default(), earliest: None }
     }
@@ -113,7 +113,7 @@ impl WriterWait {
         None
     }
 
-    /// None if the writer is done.
+    /// Returns the writer's lag, or `None` if the writer has caught up.
     async fn check_writer(&mut self, processors: &Processors, writer: &Definition) -> Option<WriterLag> {
         let name = &writer.name;
         let ClusterReport { state, reports, .. } = processors.gather(writer).await;
@@ -202,8 +202,8 @@ impl WriterLag {
     }
 }
 
-/// These processors and all whose results reach them. Each comes before its own writers, so the first one is of
-/// `names`.
+/// Returns these processors and all whose results reach them. Each comes before its own writers, so the first one is
+/// from `names`.
 pub(crate) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
     let mut writers = Vec::new();
     let mut seen = BTreeSet::new();

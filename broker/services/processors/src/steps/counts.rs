@@ -36,11 +36,10 @@ pub(crate) struct Counts {
     /// feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tombstones_end: Option<Offset>,
-    /// For the table of a stream-table join: the join may lack rows from before this time. Stored from feature level 18
-    /// on.
+    /// The time before which a stream-table join may lack rows of this table. Stored from feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) doubtful_until: Option<Timestamp>,
-    /// Only in the run of a materialized view: the values of so many of the findings' records.
+    /// The values of the findings' records, and how many records they cover. Only a materialized view's run has them.
     #[serde(skip)]
     pub(crate) flawed_values: Option<Box<(FlawedValues, u64)>>,
 }

@@ -27,18 +27,18 @@ pub(super) struct Decoding {
     renamed_fields: Option<Box<RenamedFields>>,
 }
 
-/// Which decoded parts of an output also get a [form with their schema](super::outcome::Output::stored).
+/// Selects the decoded parts of an output that also get a [form with their schema](super::outcome::Output::stored).
 #[derive(Clone, Copy)]
 enum KeptSchemas {
     None,
-    /// These keep their stored bytes.
+    /// The unchanged parts keep their stored bytes.
     Unchanged,
     /// The changed parts are encoded again.
     All,
 }
 
 impl Decoding {
-    /// None for the rows of an earlier stage. The outputs keep no stored bytes.
+    /// Returns `None` for the rows of an earlier stage. The outputs keep no stored bytes.
     pub(super) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Option<Self> {
         if topic.is_internal() {
             return None;
@@ -50,7 +50,7 @@ impl Decoding {
         Some(Self { topic: topic.clone(), decoded, wanted, kept_schemas: KeptSchemas::None, renamed_fields })
     }
 
-    /// For a topic of which only this column is read.
+    /// Creates the decoding for a topic of which only this column is read.
     pub(super) fn of_column(topic: &TopicName, column: &RoutingColumn) -> Self {
         let row = column.row();
         let [is_key_stored, is_value_stored] = row.format.reads_stored();
@@ -77,7 +77,7 @@ impl Decoding {
         };
     }
 
-    /// None if the source has no schemas now.
+    /// Returns the decoder, or `None` if the source has no schemas now.
     pub(super) async fn decoder(
         &self,
         engine: &EngineHandle,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// One of this many records is a large share.
 const LARGE_SHARE: u64 = 100;
-/// So many records are never a few, however many came before them.
+/// The number of records that always counts as many, however many came before them.
 const MANY_RECORDS: u64 = 1_000;
 /// How long a small share is in the warning after its last record.
 const RECENT_MS: i64 = 24 * 60 * 60 * 1_000;
@@ -32,7 +32,7 @@ pub(super) const LEFT_NULL_GROUP: &str = "replaced while a column of GROUP BY wa
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Findings {
     version: u64,
-    /// By the words that follow "3 records". The document limits their number.
+    /// The findings, by the words that follow "3 records" in a warning. The definition limits their number.
     causes: BTreeMap<String, Finding>,
     /// The records that the result lacks from earlier versions, by their [summary code](summary_code).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -45,8 +45,8 @@ pub(crate) struct Findings {
     /// The errors whose warning a user has accepted, by their summary code. A rebuild meets these errors again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     accepted_errors: BTreeMap<WarningCode, u64>,
-    /// For new findings: what a user has accepted. [`add`](Self::add) then drops it from the totals, so that the next
-    /// warning has a new count and a new example.
+    /// What a user has accepted, if these findings are new. [`add`](Self::add) then drops it from the totals, so that
+    /// the next warning has a new count and a new example.
     #[serde(skip)]
     accepted: Option<Occurrence>,
 }
@@ -74,8 +74,7 @@ struct Finding {
     /// The position of the task after the last record. Stored from feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     position: Option<Offset>,
-    /// Only for late records: the stream time at which the last of their windows has closed. Stored from feature level
-    /// 18 on.
+    /// The stream time at which the last window of these late records closed. Stored from feature level 18 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     closed_at: Option<Timestamp>,
     /// Whether a user has accepted it, although its count must stay.
@@ -87,15 +86,15 @@ struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum WarningRule {
-    /// While it is recent, or a large share of the records.
+    /// The finding warns while it is recent, or concerns a large share of the records.
     Recent,
     /// The same, but a few records are usual.
     Many,
-    /// Until a record passes the step with this index. Then the field is optional, and not mistyped.
+    /// The finding warns until a record passes the step with this index. Then the field is optional, not mistyped.
     NonePassed(usize),
-    /// While it is true of all records that the step with this index has passed.
+    /// The finding warns while it is true of all records that the step with this index has passed.
     AllPassed(usize),
-    /// While it is true of all records that the step with this index has read.
+    /// The finding warns while it is true of all records that the step with this index has read.
     AllRead(usize),
 }
 

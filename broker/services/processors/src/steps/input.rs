@@ -10,7 +10,7 @@ use levada_threads::{CpuWork, run_for};
 
 /// Records of one partition.
 pub(crate) struct Input {
-    /// It may have no section.
+    /// The records. The batch may have no section.
     pub(crate) batch: CallBatch,
     /// The next offset after them.
     pub(crate) next: Offset,

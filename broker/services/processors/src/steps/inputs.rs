@@ -15,15 +15,15 @@ pub(super) struct Handover {
     pub(super) has_own_time: bool,
 }
 
-/// Which keys the reader needs.
+/// The keys that the reader needs.
 #[derive(Clone, Copy)]
 pub(super) enum Keys {
-    /// It reads a stream, which has no tombstones.
+    /// The reader reads a stream, which has no tombstones.
     Kept,
-    /// It reads a table, and the input with this index is a table too. Each key gets the index in front.
+    /// The reader reads a table, and the input with this index is a table too. Each key is prefixed with the index.
     Prefixed(usize),
-    /// It reads a table, and the input with this index is a stream. The key of a row is the index and the place of its
-    /// record.
+    /// The reader reads a table, and the input with this index is a stream. The key of a row is the index and the
+    /// position of its record.
     Numbered(usize),
 }
 

@@ -30,7 +30,7 @@ const BINARY_KEY: &str = "\u{FFFF}x";
 /// How outputs get their group and their role.
 #[derive(Clone, Copy)]
 pub(super) enum Keying {
-    /// For an aggregate: the key of the steps is the group.
+    /// The key from the steps is the group of an aggregate.
     Group(TimeUse),
     /// The group is the record's key.
     Table,
@@ -43,7 +43,7 @@ pub(super) enum Keying {
 /// The first step of an aggregate or a rank that subtracts. A change becomes its old row, then its new one, each with
 /// its group.
 pub(crate) enum Changes {
-    /// With the indexes of the group's columns in the pointers.
+    /// The pointers, and the indexes of the group's columns among them.
     OfGroups(JsonPointers, Vec<usize>),
     OfPartitions(Arc<OverPlan>),
 }

@@ -18,7 +18,8 @@ use super::findings::WarningRule;
 pub(crate) struct BatchOutcome {
     pub(crate) inputs: Vec<InputRecord>,
     pub(crate) outputs: Vec<Output>,
-    /// In place of the outputs, after [`Pipeline::give_group_rows`](super::pipeline::Pipeline::give_group_rows).
+    /// The rows that replace the outputs after
+    /// [`Pipeline::give_group_rows`](super::pipeline::Pipeline::give_group_rows).
     pub(crate) group_rows: GroupRows,
     /// Records that a step rejects. They have no outputs.
     pub(crate) rejected: BTreeMap<Offset, Rejection>,
@@ -30,9 +31,9 @@ pub(crate) struct BatchOutcome {
     pub(super) faults: Vec<RecordFlaw>,
     /// A record for each expression that failed.
     pub(crate) failed_expressions: Vec<Offset>,
-    /// For each step, the records that it passed on.
+    /// The records that each step passed on.
     pub(crate) passed: Vec<Vec<Offset>>,
-    /// If the batch ends with a time record of the regroup task: when that task had read everything.
+    /// When the regroup task had read everything, if the batch ends with one of its time records.
     pub(crate) quiet_at: Option<Timestamp>,
     /// The release records of the regroup task.
     pub(crate) releases: Vec<(Offset, ReleasedTime)>,
@@ -45,13 +46,13 @@ pub(super) enum RecordFlawKind {
     OtherUnit,
     CompactDate,
     TimeRange,
-    /// With the index of the step.
+    /// The filter at this step index cannot use the record.
     Filter(usize),
     /// The same for a record that passes without the field.
     Untested(usize),
-    /// With the indexes of the map and of its field.
+    /// A field is not mapped. The indexes are those of the map and of its field.
     Unmapped(usize, usize),
-    /// For the rekey with this index, or for the group.
+    /// The record has no key for the rekey with this index, or for the group.
     NoKey {
         step: Option<usize>,
         is_tombstone: bool,
@@ -85,7 +86,7 @@ pub(crate) struct InputRecord {
 pub(crate) struct Output {
     /// The offset of its input.
     pub(crate) offset: Offset,
-    /// As [`KeyedRecord::item_index`](levada_streams::KeyedRecord::item_index).
+    /// The same as [`KeyedRecord::item_index`](levada_streams::KeyedRecord::item_index).
     pub(crate) item_index: u32,
     /// The output's event time.
     pub(crate) timestamp: Timestamp,
@@ -95,14 +96,14 @@ pub(crate) struct Output {
     /// The same with the stored bytes of the parts that were decoded and are unchanged, if it has any and a task may
     /// write them. With the sink format `source`, its changed parts are encoded too.
     pub(crate) stored: Option<Box<Record>>,
-    /// Its index in the [named outputs](levada_metadata::ProcessorSpec::named_outputs); none for the sink.
+    /// The topic's index in the [named outputs](levada_metadata::ProcessorSpec::named_outputs), or `None` for the sink.
     pub(crate) to: Option<u8>,
-    /// With state: its group key, which is UTF-8.
+    /// The group key in UTF-8, if the processor has state.
     pub(crate) group: Bytes,
     pub(crate) role: RowRole,
     /// The part of its value that a built-in aggregate reads; empty if it has none.
     pub(crate) number: Range<usize>,
-    /// If its input is a regrouped record: the header with the origin.
+    /// The header with the origin, if the input is a regrouped record.
     pub(crate) origin: Option<Bytes>,
 }
 
@@ -232,7 +233,7 @@ impl RecordFlaw {
         Self { code, cause: cause.into(), rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
     }
 
-    /// For a record that is skipped.
+    /// Creates the flaw of a skipped record.
     pub(crate) fn skipped(cause: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::new(WarningCode::Skipped, cause, detail)
     }
@@ -262,7 +263,7 @@ impl Output {
 }
 
 impl Rejection {
-    /// After one attempt, with no step or module as the cause.
+    /// Creates a rejection after one attempt, with no step or module as the cause.
     pub(crate) fn new(reason: impl ToString) -> Self {
         Self { attempts: 1, reason: reason.to_string(), ..Self::default() }
     }

@@ -28,7 +28,7 @@ use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
 use branch::{Branch, ModuleStep, Stage, StepSetup, note_times, sort_by_offset};
 pub(crate) use build::steps_at;
 
-/// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
+/// The time after which SQL steps give up on a batch of several records. The batch is then processed in parts.
 const SQL_BATCH_TIME_MAX: Duration = Duration::from_secs(1);
 /// A read has at most this many times the bytes that the steps have last processed in one time slice.
 const READ_GROWTH: usize = 2;
@@ -39,11 +39,11 @@ const READ_BYTES_MIN: usize = 64 << 10;
 pub(crate) struct Pipeline {
     /// One for each input and each side of a join that reads the topic. The right side is first.
     branches: Vec<Branch>,
-    /// Only for the records of a source.
+    /// The decoding, which only the records of a source need.
     decoding: Option<Decoding>,
     /// The records of a batch, if its steps are SQL without modules. Their work does not follow from their size.
     sql_size: Mutex<SliceSize>,
-    /// See [`Pipeline::read_bytes_max`].
+    /// The value of [`Pipeline::read_bytes_max`].
     read_bytes_max: AtomicUsize,
 }
 

@@ -25,7 +25,7 @@ const HAS_MODULES: u8 = 4;
 const IS_HELD: u8 = 8;
 /// The bits of the flags from this one on are the number of a role.
 const ROLE_SHIFT: u8 = 4;
-/// By their numbers.
+/// The roles, indexed by their numbers.
 const ROLES: [RowRole; 9] = {
     use RowRole::{Copy, Left, LeftWithoutKey, Referrer, Removed, Replaced, Right, RightWithoutKey, Row};
     [Row, Removed, Replaced, Left, Right, Copy, LeftWithoutKey, RightWithoutKey, Referrer]

@@ -25,7 +25,7 @@ pub(super) struct RenamedFields {
 #[derive(Default)]
 struct ComparedSchemas {
     registry: Weak<RegistryImage>,
-    /// By the schema and the Protobuf message.
+    /// The renamed field of each schema and Protobuf message.
     renames: BTreeMap<(SchemaId, Option<String>), Option<Rename>>,
 }
 
@@ -37,7 +37,7 @@ struct Rename {
 }
 
 impl RenamedFields {
-    /// None if no column of the source is a field of its values.
+    /// Returns `None` if no column of the source is a field of its values.
     pub(super) fn new(mut reads: Vec<(ProcessorRow, Vec<ProcessorStep>)>) -> Option<Self> {
         // A value with a schema is decoded whatever format the row has.
         reads.retain(|(row, _)| !row.format.unwrapped);

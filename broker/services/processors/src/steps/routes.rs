@@ -20,7 +20,7 @@ pub struct RouteReader {
 }
 
 impl RouteReader {
-    /// For a topic that the column's row describes.
+    /// Creates a reader for a topic that the column's row describes.
     pub fn new(engine: &EngineHandle, topic: &TopicName, column: &RoutingColumn) -> Self {
         let decoding = Arc::new(Decoding::of_column(topic, column));
         Self { engine: engine.clone(), column: column.clone(), decoding }

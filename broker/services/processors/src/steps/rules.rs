@@ -28,7 +28,7 @@ const REJECTION_TIME: Duration = Duration::from_secs(10);
 /// The rules of one step or stateful module, for all tasks that share its pipeline or plan.
 pub(crate) struct ModuleRules<E: FromModule + ?Sized> {
     module: ModuleRef,
-    /// With empty rules.
+    /// The module's config, with empty rules.
     config: String,
     topic: TopicName,
     emits: Emits,
@@ -64,7 +64,7 @@ impl<E: FromModule + ?Sized> ModuleRules<E> {
         }
     }
 
-    /// As [`Extension::emitting`].
+    /// Sets what the module emits, as [`Extension::emitting`] does.
     pub(crate) fn emitting(self, emits: Emits) -> Self {
         Self { emits, ..self }
     }
@@ -117,7 +117,7 @@ impl<E: FromModule + ?Sized> WithRules<E> {
     }
 }
 
-/// Otherwise each change of the rules would leave idle instances in the host.
+/// Without this cleanup, each change of the rules would leave idle instances in the host.
 impl<E: FromModule + ?Sized> Drop for WithRules<E> {
     fn drop(&mut self) {
         self.version.end_instances(self.extension.config());

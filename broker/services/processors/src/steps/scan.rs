@@ -32,7 +32,7 @@ pub(super) struct Scan {
     keeps_tombstones: bool,
     /// Whether a value that is not JSON fails if it should have the time or the group key. Otherwise it is skipped.
     needs_json: bool,
-    /// With their indexes in the document.
+    /// The steps, with their indexes in the definition.
     steps: Vec<(usize, Step)>,
     end: End,
     /// What the aggregate at the end of the scan does with the time.
@@ -49,7 +49,7 @@ enum Step {
 struct KeyFields {
     pointers: Vec<JsonPointer>,
     is_of_key: bool,
-    /// Their indexes among the pointers of the scan, if they are in the value.
+    /// The indexes of the fields among the pointers of the scan, if the fields are in the value.
     indexes: Vec<usize>,
 }
 
@@ -60,9 +60,9 @@ enum End {
     Pass,
     /// A step with this index changes their value.
     Map(usize, JsonMap),
-    /// They get a group key: from these pointers, or their own key.
+    /// The records get a group key, from these pointers or from their own key.
     Group(Option<KeyFields>),
-    /// They come from the internal topic, with their group key.
+    /// The records come from the internal topic, with their group key.
     Regrouped,
 }
 

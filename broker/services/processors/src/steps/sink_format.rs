@@ -20,7 +20,7 @@ use crate::parts::from_text;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WrittenFormats {
     version: u64,
-    /// For the keys and the values of each topic.
+    /// The counts for the keys and the values of each topic.
     topics: BTreeMap<TopicName, [FormatCounts; 2]>,
 }
 

@@ -13,7 +13,7 @@ use levada_threads::{Scheduler, WorkKind, core_count, is_simulated};
 pub(crate) use levada_threads::{TIME_SLICE as SLICE, work_clock};
 use tokio::task::coop::consume_budget;
 
-/// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
+/// The approximate time that a task works on one batch. A task has more overhead for each batch than a query.
 pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
 /// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the
 /// work.
@@ -39,7 +39,7 @@ impl Slices {
         Self { scheduler: scheduler.clone(), who: who.clone() }
     }
 
-    /// For the tasks of a principal's processors: all cores of the process.
+    /// Returns the slices for the tasks of a principal's processors, which use all cores of the process.
     pub(crate) fn of_tasks(who: &Principal) -> Self {
         static OF_PROCESS: LazyLock<Scheduler> = LazyLock::new(task_scheduler);
         if is_simulated() { Self::new(&task_scheduler(), who) } else { Self::new(&OF_PROCESS, who) }
@@ -91,7 +91,7 @@ impl SliceSize {
     }
 }
 
-/// For the queries and dry runs of a node: half of the cores.
+/// Creates the scheduler for the queries and dry runs of a node, which use half of the cores.
 pub(crate) fn query_scheduler() -> Scheduler {
     Scheduler::new(WorkKind::Query, core_count() / 2)
 }

@@ -14,7 +14,7 @@ use super::slices::Slices;
 /// The limits of one read. The first batch is read whatever its size.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadSize {
-    /// Most records.
+    /// The maximum number of records.
     pub records: usize,
     /// Most stored bytes.
     pub bytes: usize,
@@ -23,13 +23,13 @@ pub struct ReadSize {
 /// The first committed records in some offsets of a partition.
 #[derive(Debug)]
 pub struct StoredRecords {
-    /// It may have no section.
+    /// The records. The batch may have no section.
     pub batch: CallBatch,
     /// The offset after them.
     pub next: Offset,
     /// The offsets before `next` that are below the log start.
     pub removed: u64,
-    /// Those that are lost to damage.
+    /// The number of offsets before `next` that are lost to damage.
     pub damaged: u64,
 }
 

@@ -61,24 +61,25 @@ pub(crate) struct OperatorTask {
     operator_plan: Arc<OperatorPlan>,
     /// The version of the aggregator's module. For another one, the runner starts another task.
     digest: Option<ModuleDigest>,
-    /// Until the first turn, if several tasks read the source itself: set when those of all nodes have checked it.
+    /// Set when the tasks of all nodes have checked the source. Present until the first iteration, if several tasks
+    /// read the source directly.
     first_batches: Option<Arc<OnceCell<()>>>,
-    /// For the next commit.
+    /// The used modules, for the next commit.
     modules: Vec<UsedModule>,
     /// The batch whose first records are done.
     batch: Option<Batch>,
-    /// If the last regrouped record was a time record: its time.
+    /// The time of the last regrouped record, if that was a time record.
     quiet_at: Option<Timestamp>,
-    /// Only if it reads the source itself. Otherwise the regroup task has it.
+    /// The wall clock, if this task reads the source directly. Otherwise the regroup task has it.
     wall_clock: Option<WallClock>,
     failed_windows: FailedWindows,
     /// The failed attempts for the next rows, the next timer, or the next waiting record.
     attempts: u32,
     /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
     rows_max: usize,
-    /// Only a regroup task can hold stream time for a mixed source.
+    /// Watches for a mixed source. Only a regroup task can hold stream time for one.
     mixing: MixingWatch,
-    /// Only for an aggregate that depends on order. The check applies while the watch finds a mixed stream.
+    /// The check for an aggregate that depends on order. It applies while the watch finds a mixed stream.
     order_check: Option<(OrderCheck, MixingWatch)>,
     /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
     sql_size: SliceSize,

@@ -52,7 +52,7 @@ pub(crate) struct RegroupTask {
     operator_plan: Arc<OperatorPlan>,
     /// The number of the task's sources that are no copies.
     source_count: usize,
-    /// For each copy, the index of its source.
+    /// The index of each copy's source.
     copied: Vec<usize>,
     /// The offsets that the copies must reach before the next merge, once its batches are read.
     copy_ends: Option<Vec<Offset>>,
@@ -61,18 +61,18 @@ pub(crate) struct RegroupTask {
     /// The partitions that got records since the last time records.
     written: BTreeSet<PartitionIndex>,
     time_records_at: Instant,
-    /// For each partition, the versions that its last record has named or continued.
+    /// The versions that the last record of each partition has named or continued.
     named: Vec<Vec<StepVersion>>,
-    /// Only joins, SQL windows, and stateful modules with several sources have rounds.
+    /// The clock of the rounds. Only joins, SQL windows, and stateful modules with several sources have rounds.
     rounds: RoundClock<Instant>,
-    /// It holds no record without stream time, and while a node does not know release records.
+    /// This clock holds no record back without stream time, or while a node does not know release records.
     clock: TaskClock<Instant>,
-    /// While a round waits for the writers.
+    /// Set while a round waits for the writers.
     round_wait: Option<RoundWait>,
     mixing: MixingWatch,
     writer_check: WriterCheck,
     wall_clock: Option<WallClock>,
-    /// Only for a stream-table join.
+    /// The history of the table, in a stream-table join.
     history: Option<CompactedHistory>,
 }
 

@@ -80,7 +80,7 @@ pub(crate) enum Turn {
     Done,
     /// The same, but the task must commit first.
     Commit,
-    /// There were no records. With a duration, the next turn comes after it at the latest.
+    /// There were no records. The duration is the longest wait before the next iteration.
     Nothing(Option<Duration>),
     /// The next turn comes after this time, also if there are records.
     Pause(Duration),
@@ -91,14 +91,13 @@ pub(crate) enum Turn {
 /// What all kinds of tasks have.
 pub(crate) struct Task {
     pub(crate) plan: Arc<Plan>,
-    /// Only a regroup task has more than one. Copies come last.
+    /// The sources, with copies last. Only a regroup task has more than one.
     pub(crate) sources: Vec<Source>,
     pub(crate) session: CommitSession,
     pace: CommitPace,
-    /// From the end of a wait until the commit of the records that have ended it, with the number of turns that may
-    /// still pass.
+    /// The commit of the records that ended a wait, until it is made, and the number of iterations that may still pass.
     expected_commit: Option<(ExpectedCommit, u32)>,
-    /// None if no module of the processor has rules.
+    /// When the rules are checked next, or `None` if no module of the processor has rules.
     next_rules_check: Option<Instant>,
 }
 

@@ -39,10 +39,10 @@ use crate::views::{RowHasher, ViewError, ViewVersion, ViewVersions};
 
 /// The waits before the task starts again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
-/// After a version, the task rests so many times its CPU time, as a live query does. A request that waits for the view
-/// ends that rest after the first of these times.
+/// The rest after a version, as a multiple of its CPU time, as for a live query. A request that waits for the view
+/// shortens the rest to a single such time.
 const REST_FACTOR: u32 = 4;
-/// So long the task waits for a request, before it commits positions alone, or tries a failed version again.
+/// How long the task waits for a request before it commits positions alone, or retries a failed version.
 const DEFERRAL: Duration = Duration::from_millis(limits::PROCESSOR_POSITION_INTERVAL_MS);
 
 /// The partitions of the sources, each with an end that it has had.
@@ -54,11 +54,11 @@ pub(crate) struct ViewTask {
     processors: Arc<Processors>,
     usage: Arc<TaskUsage>,
     session: CommitSession,
-    /// As it is committed, except that its time may be later.
+    /// The committed note, except that its time may be later.
     note: VersionNote,
-    /// Those that this session has committed.
+    /// The positions that this session has committed.
     positions: BTreeMap<TopicPartition, Offset>,
-    /// They are committed with the first partition of the sources.
+    /// The counts, which are committed with the first partition of the sources.
     counts: Counts,
     /// The offsets of each partition of the view's topic, if only the view has changed them since the topic got all
     /// rows. None until then.
@@ -239,7 +239,7 @@ impl ViewTask {
         starts
     }
 
-    /// If a definition has changed again since `rewrite`, the mark stays, and the next version has all rows too.
+    /// Ends a rewrite. If a definition has changed again since, the mark stays, and the next version has all rows too.
     async fn end_rewrite(
         &self,
         rewrite: &Arc<ResultImage>,
@@ -384,7 +384,7 @@ impl ViewTask {
         self.plan.spec.sources.iter().filter_map(|source| self.processors.engine.topic(&source.topic))
     }
 
-    /// As far as this node knows them. A version that begins later has all records before them.
+    /// Returns the sources' ends as this node knows them. A version that begins later has all records before them.
     fn source_ends(&self) -> Ends {
         let mut ends = Ends::new();
         for topic in self.sources() {

@@ -62,7 +62,7 @@ impl WallClock {
         self.check.is_some()
     }
 
-    /// For an idle task: reports the writer for which the check waits, if it is paused or has failed.
+    /// Reports the writer for which an idle task's check waits, if that writer is paused or has failed.
     pub(super) fn check_writers(&self) -> Result<(), Halt> {
         match &self.lag {
             Some(lag) if lag.is_stopped => Err(Halt::Backoff(format!("{lag}, so the timers of this processor wait"))),

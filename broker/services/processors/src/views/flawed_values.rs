@@ -8,11 +8,11 @@ use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
 use levada_sql::{Route, RouteValue, RoutingTerm};
 use serde::{Deserialize, Serialize};
 
-/// As JSON, a hash has up to 20 digits and a comma.
+/// The maximum number of values. In JSON, a hash takes up to 20 digits and a comma.
 const VALUES_MAX: usize = OMITTED_KEYS_BYTES_MAX / 21;
 
-/// For some columns of a result, the hashes of all values that the records with a warning have there. The default
-/// knows no column, so it excludes no reader.
+/// The hashes of all values that the records with a warning have in some columns of a result. The default knows no
+/// column, so it excludes no reader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlawedValues {
     hash_id: u64,
@@ -20,7 +20,7 @@ pub struct FlawedValues {
 }
 
 impl FlawedValues {
-    /// Before the first record.
+    /// Creates an empty set for each column.
     pub(crate) fn new(columns: impl Iterator<Item = String>) -> Self {
         Self { hash_id: RouteValue::hash_id(), columns: columns.map(|name| (name, BTreeSet::new())).collect_tree() }
     }

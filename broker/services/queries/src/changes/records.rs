@@ -21,7 +21,7 @@ pub(super) struct Replacement {
     pub(super) partition: PartitionIndex,
     /// The offset of the record that it replaces. None if the key has no row.
     pub(super) old: Option<Offset>,
-    /// For the row's partition. A row that is deleted has a tombstone for each encoding of its key.
+    /// The records for the row's partition. A deleted row has a tombstone for each encoding of its key.
     pub(super) records: Vec<ProduceRecord>,
     /// The tombstones for the older values that other partitions have.
     pub(super) elsewhere: Vec<ProduceRecord>,

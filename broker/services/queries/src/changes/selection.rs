@@ -25,7 +25,7 @@ pub(super) struct StoredRow {
 }
 
 impl Change<'_> {
-    /// With `keys`, the query may leave the rows of other keys out.
+    /// Prepares the query that selects the rows. With `keys`, it may leave out the rows of other keys.
     pub(super) async fn prepare(&self, keys: Option<&BTreeSet<Vec<u8>>>) -> Result<Arc<PreparedQuery>, QueryCause> {
         let mut plan = self.plan.query.clone();
         if let Some(keys) = keys
@@ -180,7 +180,7 @@ impl Change<'_> {
 }
 
 impl Row {
-    /// Without what only its record has.
+    /// Creates a row without the fields that come from its record.
     fn new(values: &str, (partition, offset): (PartitionIndex, Offset)) -> Self {
         Self { partition, offset, key: Vec::new(), values: values.to_owned(), record_bytes: 0, is_too_new: false }
     }

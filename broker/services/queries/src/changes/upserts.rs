@@ -26,7 +26,7 @@ const SHOWN_KEY_CHARS_MAX: usize = 200;
 
 /// A row after `VALUES`.
 pub(super) struct ProposedRow {
-    /// In the form of the key index.
+    /// The key, in the form of the key index.
     pub(super) key: Vec<u8>,
     /// Encoded, and without a partition.
     new: ProduceRecord,

@@ -22,7 +22,7 @@ const MOVES: &str = "keys get other bytes with another schema, so they move to o
 /// The change of the keys or the values of a topic.
 struct Change {
     part: RecordPart,
-    /// None if the subject has no version.
+    /// The shape of the latest version, or `None` if the subject has no version.
     old: Option<Shape>,
     new: Shape,
 }
@@ -30,7 +30,7 @@ struct Change {
 /// A column, and what happens to it.
 type Broken = (String, String);
 
-/// Only what the principal may describe.
+/// Finds what a schema would break, among the objects that the principal may describe.
 pub(super) fn find(catalog: &Catalog<'_>, topic: &Topic, subject: &Subject, schema: &Schema) -> Vec<SchemaBreak> {
     let registry = &catalog.image.registry;
     let name = topic.name();

@@ -24,7 +24,7 @@ use super::tail::{FedRead, Positions, StoredRecord, Tail};
 
 /// A viewer that has not taken so many wanted records leaves.
 const WANTED_MAX: usize = 1 << 10;
-/// About the memory for one key that a viewer holds.
+/// The approximate memory for one key that a viewer holds.
 const KEY_BYTES: usize = 80;
 
 /// The number of a subscription in its feed.
@@ -60,7 +60,7 @@ enum Membership {
     Left(Vec<(PartitionIndex, Offset)>),
 }
 
-/// Subscriptions.
+/// The methods that manage subscriptions.
 impl Router {
     pub(super) fn new(reader: RouteReader, column: Permit) -> Self {
         Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new(), _column: column }

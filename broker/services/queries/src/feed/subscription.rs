@@ -49,7 +49,7 @@ enum SubscriptionKind {
     RoutedTable,
 }
 
-/// For all viewers.
+/// The methods for all viewers.
 impl FeedSubscription {
     pub(super) fn new(feed: &Arc<Feed>, term: Option<&RoutingTerm>, who: &Principal, woken: &Arc<Notify>) -> Self {
         let mut state = feed.state.lock();
@@ -153,7 +153,7 @@ impl FeedSubscription {
     }
 }
 
-/// For queries.
+/// The methods for queries.
 impl FeedSubscription {
     pub(crate) fn is_routed(&self) -> bool {
         self.kind != SubscriptionKind::Unrouted
@@ -219,7 +219,7 @@ impl FeedSubscription {
         }
     }
 
-    /// About the memory that the feed needs for the query's rows.
+    /// Estimates the memory that the feed needs for the query's rows.
     pub(crate) fn memory_bytes(&self) -> usize {
         if self.kind != SubscriptionKind::RoutedTable {
             return 0;

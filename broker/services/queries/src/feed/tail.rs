@@ -45,7 +45,7 @@ struct Forms(OnceLock<(Box<dyn Any + Send + Sync>, Box<Self>)>);
 
 /// The reads that a feed keeps.
 pub(super) struct Tail {
-    /// In the order of their indexes.
+    /// The partitions, in index order.
     partitions: Vec<PartitionTail>,
     /// The reads of all partitions, the oldest first, each with its memory.
     reads: VecDeque<(Arc<FedRead>, usize)>,

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::router::SubscriptionId;
 
-/// So many subscriptions need no pause.
+/// The number of subscriptions that can be woken without a pause.
 const SUBSCRIPTIONS_WITHOUT_PAUSE: usize = 100;
 /// What a wake-up takes of one core's time. It is about twice the real cost, so that half of the cores stay free for
 /// other work.
@@ -93,7 +93,7 @@ impl UnroutedSubscriptions {
         if self.waiting_bytes > 0 { self.paused_until } else { None }
     }
 
-    /// If reads wait and the pause is over, returns what wakes the viewers, and begins the next pause.
+    /// Returns the viewers' notifiers and begins the next pause, if reads are waiting and the pause is over.
     pub(super) fn take_due(&mut self, budget: &WakeBudget) -> Vec<Arc<Notify>> {
         let now = Instant::now();
         if self.waiting_bytes == 0 || self.paused_until.is_some_and(|until| now < until) {

@@ -9,7 +9,7 @@ use levada_model::{Offset, PartitionIndex};
 
 use crate::query::{Cursor, StreamPosition};
 
-/// In the place of a partition: the next stream begins.
+/// The partition number that marks the start of the next stream.
 const NEXT_STREAM: u32 = u32::MAX;
 
 /// Encrypts the cursors of one viewer.
@@ -26,7 +26,7 @@ impl HolderCursors {
         Self { position: None, nonce: u128::from_le_bytes(random()) }
     }
 
-    /// None if the query has no cursor, or if it would be too long for a request.
+    /// Encrypts the query's cursor. Returns `None` if there is none, or if it would be too long for a request.
     pub(super) fn seal(&mut self, secret: &QuerySecret) -> Option<String> {
         let mut bytes = Vec::new();
         for StreamPosition { topic, offsets } in Cursor::parse(self.position.as_ref()?)?.0 {

@@ -45,7 +45,7 @@ impl HolderLines {
         }
     }
 
-    /// As [`SqlLines::next`].
+    /// Returns the next lines, as [`SqlLines::next`] does.
     pub async fn next(&mut self) -> Option<Result<SqlChunk, HolderError>> {
         let mut shown = SqlChunk::default();
         while shown.is_empty() {
@@ -64,7 +64,7 @@ impl HolderLines {
         Some(Ok(shown))
     }
 
-    /// As [`SqlLines::failure`].
+    /// Waits for a failure, as [`SqlLines::failure`] does.
     pub async fn failure(&mut self) -> HolderError {
         HolderError::of_query(self.lines.failure().await, &self.query.sql)
     }
@@ -90,12 +90,12 @@ impl HolderLines {
         self.lines.is_live()
     }
 
-    /// As [`SqlLines::sync`].
+    /// Calls [`SqlLines::sync`].
     pub fn sync(&mut self) {
         self.lines.sync();
     }
 
-    /// As [`SqlLines::is_synced`].
+    /// Calls [`SqlLines::is_synced`].
     pub fn is_synced(&self) -> bool {
         self.lines.is_synced()
     }

@@ -24,13 +24,13 @@ pub(super) const ALL_TIMES: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 /// The records that a query needs, besides those whose columns cannot be computed.
 #[derive(Clone)]
 pub(super) struct WantedRecords {
-    /// Empty without a selector: then no record has a value.
+    /// The wanted values. The list is empty without a selector, because no record has a value then.
     pub(super) values: Vec<RouteValue>,
     pub(super) times: RangeInclusive<i64>,
     pub(super) ranks: WantedRanks,
 }
 
-/// In the order of their offsets.
+/// The blocks of a partition, in offset order.
 #[derive(Default)]
 pub(super) struct Blocks(Vec<Block>);
 
@@ -43,15 +43,15 @@ pub(super) struct Block {
 /// What all records of a block lie within.
 #[derive(Clone)]
 struct Extent {
-    /// Empty if all times are NULL.
+    /// The range of the times, which is empty if all are NULL.
     times: RangeInclusive<i64>,
-    /// Without that of the records that are always read.
+    /// The range of the ranks, without the rank of the records that are always read.
     ranks: RangeInclusive<Rank>,
     has_unranked: bool,
 }
 
 pub(super) struct List {
-    /// Sorted by value, rank and offset. A record with a NULL has none.
+    /// The entries, sorted by value, rank and offset. A record with a NULL has none.
     entries: Vec<Entry>,
     /// The encoded records. Those of one value are spread over the log, and each read of the log takes a whole batch.
     pub(super) copies: Option<Vec<u8>>,
@@ -66,7 +66,7 @@ struct Entry {
     offset: Offset,
     time_ms: i64,
     timestamp: Timestamp,
-    /// Its bytes in the copies.
+    /// The record's byte range in the copies.
     copy: Range<u32>,
 }
 
@@ -83,7 +83,7 @@ pub(super) enum Finding {
 /// Some records of one partition.
 #[derive(Default)]
 pub(super) struct Copies {
-    /// Their own offsets and timestamps count from the starts of different batches.
+    /// The encoded records. Their own offsets and timestamps are relative to the starts of different batches.
     encoded: Vec<u8>,
     stamps: Vec<(Offset, Timestamp)>,
 }
@@ -165,8 +165,8 @@ impl Blocks {
         self.0.capacity() * size_of::<Block>() + 2 * bytes_max - lists_room - copies_room
     }
 
-    /// For each of some records, in the order of their offsets: whether a record since `start` may come before it with
-    /// a later timestamp.
+    /// Returns for each record, given in offset order, whether a record since `start` may precede it with a later
+    /// timestamp.
     pub(super) fn are_behind(&self, start: Offset, records: &[(Offset, Timestamp)]) -> Vec<bool> {
         let mut are_behind = Vec::with_capacity(records.len());
         let mut next = start;
@@ -293,12 +293,12 @@ impl List {
         Some(Self { entries, copies: Some(copies), peaks })
     }
 
-    /// Without the copies.
+    /// Returns the memory of the list, without the copies.
     fn memory_bytes(&self) -> usize {
         self.entries.capacity() * size_of::<Entry>() + self.peaks.capacity() * size_of::<(Offset, Timestamp)>()
     }
 
-    /// In the order of their offsets.
+    /// Returns the wanted entries in offset order.
     fn select(&self, wanted: &WantedRecords, offsets: &Range<Offset>) -> Vec<&Entry> {
         let mut found = Vec::new();
         for value in wanted.values() {
@@ -319,7 +319,7 @@ impl List {
 }
 
 impl Copies {
-    /// None without records.
+    /// Converts the copies to a section, or returns `None` if there are no records.
     pub(super) fn into_section(self, topic: &TopicName, partition: PartitionIndex) -> Option<CallSection> {
         let empty = SectionWriter::default().finish(topic.clone(), partition);
         let encoded = CallSection { record_count: self.stamps.len() as u32, records: self.encoded.into(), ..empty };
@@ -365,7 +365,7 @@ fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: 
     Finding::NoList(later.map_or(offsets.end, |start| start.min(offsets.end)))
 }
 
-/// None for NULL, which is in no range.
+/// Returns the time of a route, or `None` for NULL, which is in no range.
 fn time_of(route: Route) -> Option<i64> {
     match route {
         Route::Value(time) => Some(time.time_ms()),

@@ -125,7 +125,7 @@ impl KeyIndexes {
         run_to_completion(async move { slices.run(write).await }).await
     }
 
-    /// Blocks.
+    /// Creates the file of an index. Blocks.
     fn create_file(self: &Arc<Self>, memory_bytes: usize) -> Result<IndexFile, FileError> {
         let (sender, unused) = oneshot::channel();
         spawn_task(&Handle::current(), remove_when_unused(Arc::downgrade(self), unused));

@@ -54,7 +54,7 @@ impl Candidates {
         self.keys.range(first..=last).map(|(position, key)| Candidate::new(*position, *key))
     }
 
-    /// In the order of values, ranks and places.
+    /// Returns the candidates, ordered by value, rank and location.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = Candidate> {
         self.keys.iter().map(|(position, key)| Candidate::new(*position, *key))
     }

@@ -18,11 +18,11 @@ const DROPPED_PART: usize = 4;
 /// The last use of a copy that no query has read.
 const NEVER: u64 = 0;
 
-/// At most one record for each key of a topic.
+/// A cache with at most one record for each key of a topic.
 #[derive(Default)]
 pub(super) struct RowCopies {
     rows: HashMap<(TopicId, KeyHash), Box<RowCopy>>,
-    /// Without the table.
+    /// The memory of the copies, without the hash table.
     bytes: usize,
     /// Counts the reads.
     clock: u64,
@@ -67,8 +67,7 @@ impl RowCopies {
         Some(copy.record.size_bytes())
     }
 
-    /// For a record that an index has read. A row that no query has read yet gets a copy only while much memory is
-    /// free.
+    /// Offers a record that an index has read. A row that no query has read is copied only while much memory is free.
     pub(super) fn offer(&mut self, memory: &Memory, origin: &Origin, key: KeyHash, record: &CallRecord<'_>) {
         let used = match self.rows.get(&(origin.topic, key)) {
             Some(known) if known.offset >= record.offset && known.is_of(origin) => return,
@@ -83,7 +82,7 @@ impl RowCopies {
         memory.set_copies(self.memory_bytes());
     }
 
-    /// For a row that a query has read from the log.
+    /// Keeps a copy of a row that a query has read from the log.
     pub(super) fn keep(&mut self, memory: &Memory, origin: &Origin, key: KeyHash, record: &CallRecord<'_>) {
         if self.rows.get(&(origin.topic, key)).is_some_and(|known| known.offset > record.offset && known.is_of(origin))
         {
@@ -146,7 +145,7 @@ impl RowCopies {
 }
 
 impl RowCopy {
-    /// None for a tombstone. A record as it is read shares its memory with all others of its batch.
+    /// Copies a record, which otherwise shares its memory with its whole batch. Returns `None` for a tombstone.
     fn new(origin: &Origin, record: &CallRecord<'_>, used: u64) -> Option<Box<Self>> {
         let value = Some(Bytes::copy_from_slice(record.value?));
         let headers = record.headers().ok()?.into_iter();
@@ -162,7 +161,7 @@ impl RowCopy {
         }))
     }
 
-    /// After an unclean election, another record may have its offset.
+    /// Whether the copy is from this partition. After an unclean election, another record may have its offset.
     fn is_of(&self, Origin { partition, .. }: &Origin) -> bool {
         self.partition.as_ptr() == Arc::as_ptr(partition) && !partition.is_unclean_since(self.epoch)
     }

@@ -31,7 +31,7 @@ pub(crate) struct Place {
 /// The last records of some keys in each partition, without tombstones.
 #[derive(Default)]
 pub(crate) struct FoundPlaces {
-    /// Those of the rows, in the order of partitions and offsets.
+    /// The locations of the rows, ordered by partition and offset.
     pub(crate) rows: Vec<Place>,
     /// The values that a later record of another partition hides. Compaction sees one partition, so it never removes
     /// them.
@@ -138,7 +138,7 @@ impl Entries {
         self.kept = self.table.len();
     }
 
-    /// Of some keys, or of all.
+    /// Returns the locations of some keys, or of all keys.
     pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundPlaces {
         let mut found = FoundPlaces::default();
         match keys {

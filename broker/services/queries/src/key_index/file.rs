@@ -24,7 +24,7 @@ const VERSIONS: u8 = 0;
 const PLACES: u8 = 1;
 const CANDIDATES: u8 = 2;
 
-/// About what a new key adds to the file, and the size of a page, which a write copies to change it.
+/// The approximate bytes that a new key adds to the file, and the size of a page, which a write copies to change it.
 const KEY_BYTES: u64 = 128;
 const PAGE_BYTES: u64 = 4096;
 /// A sweep removes places in sorted runs of this length.
@@ -48,7 +48,7 @@ pub(super) struct FileScan {
     file: Arc<SharedFile>,
     view: Arc<View>,
     next: (PartitionIndex, Offset),
-    /// About how many places are left.
+    /// The approximate number of locations that are left.
     pub(super) left: usize,
 }
 
@@ -197,7 +197,7 @@ impl IndexFile {
         found
     }
 
-    /// Of some keys. `later` has the entries that the file lacks.
+    /// Returns the locations of some keys. `later` has the entries that the file lacks.
     pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundPlaces, FileError> {
         let mut found = FoundPlaces::default();
         for &key in keys {
@@ -231,7 +231,7 @@ impl FileScan {
         self.next.0.0 as usize >= self.view.0.len()
     }
 
-    /// Among the next `count` places of one partition.
+    /// Finds the rows among the next `count` locations of one partition.
     pub(super) fn read(&mut self, count: usize) -> Result<FoundPlaces, FileError> {
         let (partition, next) = self.next;
         let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(FoundPlaces::default()) };

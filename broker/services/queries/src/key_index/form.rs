@@ -25,7 +25,7 @@ pub(crate) struct IndexForm {
     values: Option<Decoder>,
 }
 
-/// Which records of its topic an index finds.
+/// The records of its topic that an index finds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IndexKind {
     /// The last one of each key.
@@ -39,18 +39,18 @@ pub(super) enum IndexKind {
 #[derive(Clone, Default)]
 pub(crate) struct KeyForm {
     decoder: Option<Decoder>,
-    /// They decide the [`Spelling`] of a key without a schema.
+    /// The columns that decide the [`Spelling`] of a key without a schema.
     columns: Option<Arc<KeyColumns>>,
 }
 
 /// How a key is stored. Two equal keys with one spelling have the same bytes, unless it is `Other`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Spelling {
-    /// As SQL writes it.
+    /// The key is stored as SQL writes it.
     Plain,
-    /// With a schema. The start of its frame names the version.
+    /// The key has a schema. The start of its frame names the version.
     Framed { start: [u8; 5], is_in_header: bool },
-    /// In another way, or in several ways.
+    /// The key is stored in another way, or in several ways.
     Other,
 }
 
@@ -107,7 +107,7 @@ impl IndexForm {
 }
 
 impl KeyForm {
-    /// With the schemas that the topic decodes now.
+    /// Returns the form with the schemas that the topic decodes now.
     pub(crate) fn decoded(engine: &EngineHandle, topic: &Topic) -> Self {
         let decoder = engine.schemas().decoder(topic.name(), topic.state().config.schema_decode);
         Self { decoder: decoder.and_then(|decoder| decoder.only([true, false])), columns: None }
@@ -166,7 +166,7 @@ impl KeyForm {
     }
 }
 
-/// None without a column.
+/// Computes the routes of a batch, or returns `None` without a column.
 pub(super) async fn read_routes(
     column: Option<&RouteReader>,
     who: &Principal,

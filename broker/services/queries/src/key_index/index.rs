@@ -30,13 +30,13 @@ const UNMOVED_PART: usize = 16;
 type FoundRows = (FoundPlaces, Option<Rank>);
 
 pub(super) struct KeyIndex {
-    /// With a file, only those that are later than the file's.
+    /// The entries in memory. If there is a file, these are only the ones that are later than the file's.
     pub(super) entries: Entries,
     /// The same for its column. An index without a column lists the keys in other spellings here, each under the key
     /// as SQL writes it.
     pub(super) candidates: Candidates,
     pub(super) minutes: Minutes,
-    /// Only for a table of a mirror.
+    /// The replaced locations, which only the table of a mirror has.
     pub(super) replaced: Option<Box<ReplacedPlaces>>,
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
@@ -48,13 +48,13 @@ pub(super) struct KeyIndex {
 
 #[derive(Clone)]
 pub(crate) struct IndexedPartition {
-    /// It is after the last record that the index has.
+    /// A reader that is positioned after the last indexed record.
     pub(crate) reader: Reader,
     /// Records without a key.
     pub(crate) keyless: u64,
     /// Offsets that are damaged.
     pub(crate) lost: u64,
-    /// That of all keys that it has read; none before the first.
+    /// The spelling of all keys read so far, or `None` before the first.
     pub(crate) spelling: Option<Spelling>,
     pass: Pass,
 }
@@ -340,7 +340,7 @@ impl KeyIndex {
         Ok(())
     }
 
-    /// With a file it never must: an entry there would become the last again.
+    /// Whether a sweep is due. An index with a file never sweeps, as an entry in the file would become the last again.
     fn must_sweep_entries(&self) -> bool {
         self.file.is_none() && self.entries.has_doubled()
     }

@@ -28,7 +28,7 @@ pub(super) struct Pass(pub(super) u32);
 #[derive(Debug, Default)]
 pub(super) struct View(pub(super) Vec<Span>);
 
-/// From the log start to the position of the index. It is empty for a partition that the topic does not have.
+/// The offsets from the log start to the position of the index, or none for a partition that the topic lacks.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     pub(super) pass: Pass,

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use levada_sql::{Route, RouteValue, RoutedRecord};
 
 const MINUTE_MS: i64 = 60_000;
-/// About the memory for one minute.
+/// The approximate memory for one minute.
 const MINUTE_BYTES: usize = 20;
 /// The minute of the rows whose time cannot be computed, or has found no room. It is in each range.
 const UNKNOWN_MINUTE: i64 = i64::MIN;

@@ -10,7 +10,7 @@ use levada_sql::{Rank, RoutingColumn};
 #[derive(Clone)]
 pub(crate) struct OrderSelection {
     pub(crate) column: RoutingColumn,
-    /// See [`ReadOrder::ranks_at`](levada_sql::plan::ReadOrder::ranks_at).
+    /// The result of [`ReadOrder::ranks_at`](levada_sql::plan::ReadOrder::ranks_at).
     pub(crate) ranks: [RangeInclusive<Rank>; 2],
     pub(crate) count: usize,
 }
@@ -27,7 +27,7 @@ pub(super) struct BoundSearch {
 /// The ranks of the records that a query reads. The default is for an index without an order.
 #[derive(Clone, Default)]
 pub(super) struct WantedRanks {
-    /// Ascending, and none is empty.
+    /// The ranges in ascending order. None of them is empty.
     ranges: Vec<RangeInclusive<Rank>>,
     /// Each other row that can pass `WHERE` has a greater rank. None if there is no such row.
     pub(super) bound: Option<Rank>,

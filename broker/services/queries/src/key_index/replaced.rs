@@ -19,13 +19,13 @@ const KEPT_OFFSETS_MAX: usize = 1 << 16;
 #[derive(Clone, Copy)]
 pub(crate) struct Cut {
     pub(crate) end: Offset,
-    /// After an unclean election since this epoch, the offsets may have other records.
+    /// The leader epoch. After a later unclean election, the offsets may hold other records.
     pub(crate) epoch: LeaderEpoch,
 }
 
 /// The replacements of the last 30 s, within the last offsets.
 pub(super) struct ReplacedPlaces {
-    /// In the order of their offsets.
+    /// The replacements, in offset order.
     replacements: VecDeque<Replacement>,
     /// The rows at an earlier end are unknown. An older record from there on may also have let compaction remove a
     /// row before the index read it.
@@ -33,7 +33,7 @@ pub(super) struct ReplacedPlaces {
     offsets_max: u64,
     /// A record is kept only if it is later than both.
     horizon: (Offset, Timestamp),
-    /// That of the last record.
+    /// The timestamp of the last record.
     last_time: Timestamp,
 }
 
@@ -46,7 +46,7 @@ struct Replacement {
 /// Turns the places that an index has found into those at an earlier end.
 pub(super) struct Rewind {
     end: Offset,
-    /// Those that were current there and are replaced, in the order of their offsets.
+    /// The locations that were current at `end` and have been replaced since, in offset order.
     places: Vec<Place>,
 }
 
@@ -65,7 +65,7 @@ impl ReplacedPlaces {
         self.replacements.capacity() * size_of::<Replacement>()
     }
 
-    /// For an index that reads its partition from the start again.
+    /// Forgets all replacements, because the index reads its partition from the start again.
     pub(super) fn reset(&mut self) {
         *self = Self { offsets_max: self.offsets_max, ..Self::new(0) };
     }
@@ -104,7 +104,7 @@ impl ReplacedPlaces {
         self.last_time <= self.horizon.1
     }
 
-    /// For some keys, or for all. None if a place is gone.
+    /// Returns the rewind to `end` for some keys or for all, or `None` if a needed location is gone.
     pub(super) fn rewind(&self, end: Offset, keys: Option<&[KeyHash]>) -> Option<Rewind> {
         if end < self.known_from {
             return None;

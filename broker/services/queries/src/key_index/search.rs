@@ -24,12 +24,12 @@ const PAGE_PLACES_MAX: usize = 8_192;
 pub(crate) enum WantedRows<'a> {
     All,
     Keys(&'a [KeyHash]),
-    /// Those with these keys, and with the other spellings of the ones that SQL writes in this way. The index must have
+    /// The rows with these keys, and with other spellings of the keys that SQL writes in this way. The index must have
     /// no column.
     Spellings(&'a [KeyHash]),
-    /// Those with one of these values in the column of the index.
+    /// The rows with one of these values in the column of the index.
     Values(&'a [RouteValue]),
-    /// Those within a range of its time column. If it has a column too, those of them with one of these values.
+    /// The rows within a range of the time column. If the index has a column too, only those with one of these values.
     Times(&'a RangeInclusive<i64>, Option<&'a [RouteValue]>),
     /// The first ones in its order. If it has a column too, the first ones with one of these values.
     First(&'a OrderSelection, &'a [RouteValue]),
@@ -40,10 +40,10 @@ pub(crate) struct Snapshot {
     pub(crate) places: FoundPlaces,
     /// The places after those, for all keys of an index with a file.
     pub(crate) pages: Option<PlacePages>,
-    /// If it has only the [first](WantedRows::First) rows: all others have a greater rank.
+    /// Set if the snapshot has only the [first](WantedRows::First) rows. All other rows have a greater rank.
     pub(crate) bound: Option<Rank>,
     pub(crate) partitions: Vec<IndexedPartition>,
-    /// If [spellings](WantedRows::Spellings) were wanted: any value whose key SQL writes in another way.
+    /// Any value whose key SQL writes in another way, if [spellings](WantedRows::Spellings) were wanted.
     pub(crate) other_spelling: Option<Place>,
     /// The records that the index has read from the log for it.
     pub(crate) read: u64,
@@ -230,7 +230,7 @@ impl Snapshot {
 }
 
 impl PlacePages {
-    /// About how many places are left.
+    /// Estimates how many locations are left.
     pub(crate) fn left(&self) -> usize {
         self.scan.left
     }
@@ -240,8 +240,8 @@ impl PlacePages {
     }
 }
 
-/// None if the index cannot tell the rows at the cut. It does not test the column of a replaced row, so it may give
-/// more rows than are wanted.
+/// Returns `None` if the index cannot tell the rows at the cut. The rewind does not test the column of a replaced row,
+/// so it may give more rows than are wanted.
 fn rewind_to(index: &KeyIndex, cut: Cut, wanted: WantedRows<'_>) -> Option<Rewind> {
     let reader = &index.partitions.first()?.reader;
     if reader.next < cut.end || reader.partition.is_unclean_since(cut.epoch) {

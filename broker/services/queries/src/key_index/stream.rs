@@ -39,7 +39,7 @@ pub(crate) struct TimeSelection {
 pub(crate) struct RecordSelection {
     form: IndexForm,
     wanted: WantedRecords,
-    /// See [`passed`](Self::passed).
+    /// The counter behind [`passed`](Self::passed).
     passed: Arc<AtomicU64>,
 }
 
@@ -65,7 +65,7 @@ struct Fingerprint {
 }
 
 impl RecordSelection {
-    /// None if nothing excludes a record.
+    /// Creates the selection for a stream, or returns `None` if nothing excludes a record.
     pub(crate) fn of_stream(
         engine: &EngineHandle,
         topic: &Topic,
@@ -86,7 +86,7 @@ impl RecordSelection {
         self.passed.load(Ordering::Relaxed)
     }
 
-    /// If it has only the [first](KeyIndexes::select_first) records: all others have a greater rank.
+    /// Returns a bound if only the [first](KeyIndexes::select_first) records are selected. All others rank higher.
     pub(crate) fn bound(&self) -> Option<Rank> {
         self.wanted.ranks.bound
     }
@@ -113,8 +113,8 @@ impl RecordSelection {
 }
 
 impl KeyIndexes {
-    /// As [`RecordSelection::of_stream`], for the first records in an order, among those after the positions of some
-    /// readers.
+    /// Selects as [`RecordSelection::of_stream`] does, but only the first records in an order, among those after the
+    /// positions of some readers.
     #[boxed]
     pub(crate) async fn select_first(
         &self,
@@ -148,7 +148,7 @@ impl KeyIndexes {
         Ok(Arc::new(RecordSelection { form: all.form.clone(), wanted, passed: all.passed.clone() }))
     }
 
-    /// As [`Reader::read`], but it passes the records that the selection excludes.
+    /// Reads as [`Reader::read`] does, but skips the records that the selection excludes.
     #[boxed]
     pub(crate) async fn read_selected(
         &self,
@@ -209,8 +209,8 @@ impl KeyIndexes {
         }
     }
 
-    /// For some versions after a reader's position, in order: whether a record may come before each with a later
-    /// timestamp.
+    /// Returns for each version, given in order and after a reader's position, whether a record may precede it with a
+    /// later timestamp.
     pub(crate) async fn are_behind(
         &self,
         selection: &RecordSelection,
@@ -226,8 +226,8 @@ impl KeyIndexes {
         self.lock_stream(selection, reader).await.partitions.remove(&reader.partition.index());
     }
 
-    /// As [`lock_stream`](Self::lock_stream), after it has added the offsets from the reader's position on that the
-    /// index lacks.
+    /// Locks the index as [`lock_stream`](Self::lock_stream) does, and adds the offsets that it lacks from the reader's
+    /// position on.
     async fn lock_complete_stream(
         &self,
         who: &Principal,
@@ -263,7 +263,7 @@ impl KeyIndexes {
         index
     }
 
-    /// None if some offsets cannot be read. Each query then reads them itself, and warns.
+    /// Builds a block, or returns `None` if some offsets cannot be read. Each query then reads them itself, and warns.
     async fn new_block(
         &self,
         who: &Principal,

@@ -15,7 +15,7 @@ use crate::live_run::{Arrival, Change, Changes, LiveMember, Present, Version};
 pub(crate) struct LiveViewer {
     pub(super) permissions: Arc<Permissions>,
     pub(super) member: LiveMember,
-    /// Those of its last `columns` line.
+    /// The columns of the viewer's last `columns` line.
     columns: Vec<SqlColumn>,
     /// The last version that it has completely. None while it gets the next one.
     known: Option<Arc<Version>>,

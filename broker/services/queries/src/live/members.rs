@@ -21,7 +21,7 @@ use crate::live_run::{LiveMember, Present, Version};
 use crate::query::{Memberships, outer_hash};
 use crate::request_context::RequestContext;
 
-/// After so many attempts at one version, a run keeps the joins of its memberships for this time.
+/// The number of attempts at one version after which a run keeps the joins of its memberships for `JOINS_TIME`.
 const SHARED_ATTEMPTS_MAX: usize = 3;
 const JOINS_TIME: Duration = Duration::from_secs(30);
 
@@ -108,7 +108,8 @@ impl LiveQuery {
         Ok(self.alarm.is_set())
     }
 
-    /// Also true if an open transaction hides a change of their rows. The outer version may have later records.
+    /// Also returns true if an open transaction hides a change of a membership. The outer version may have later
+    /// records.
     async fn may_have_lost_membership(&mut self) -> Result<bool, QueryCause> {
         // A record can appear right after the watchers have caught up, so the search begins at the ends before that.
         let mut starts = Vec::new();

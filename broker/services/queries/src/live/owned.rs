@@ -14,7 +14,7 @@ use crate::query::{Extent, prepare, request_hash};
 use crate::request_context::RequestContext;
 use crate::service::QueryService;
 
-/// Only the memory of a query limits its rows, and a version has only the warnings of its computation.
+/// A run whose rows only the memory of a query limits. A version has only the warnings of its computation.
 pub(crate) struct OwnedRun {
     query: Box<LiveQuery>,
     member: LiveMember,
@@ -46,7 +46,7 @@ impl OwnedRun {
         self.member.next_version(None).await
     }
 
-    /// Which rows the present version has. None if nothing was computed since the last call.
+    /// Returns which rows the present version has, or `None` if nothing was computed since the last call.
     pub(crate) fn take_extent(&mut self) -> Option<Extent> {
         self.query.extent.take()
     }

@@ -61,7 +61,7 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// Without the values of its memberships. The new plan may read other topics and columns.
+    /// Plans the query again without the values of its memberships. The new plan may read other topics and columns.
     #[boxed]
     pub(super) async fn plan_again(&mut self) -> Result<(), QueryCause> {
         self.plan_for(self.context.again_for(self.context.who.clone())).await
@@ -85,7 +85,7 @@ impl LiveQuery {
         Ok(())
     }
 
-    /// While a rebuild publishes, the viewers keep their version.
+    /// Plans the query. It waits while a rebuild publishes, so the viewers keep their version.
     pub(super) async fn plan(&self, context: &RequestContext) -> Result<PreparedQuery, QueryCause> {
         // The context has the values of its first member, which a new plan could use. So each member plans for itself.
         if self.audience == Audience::Members {
@@ -109,7 +109,7 @@ impl LiveQuery {
         self.alarm.set();
     }
 
-    /// After an arrival, the version has all earlier writes.
+    /// Returns the present version. After an arrival, that version has all earlier writes.
     async fn present_version(&mut self, has_arrival: bool) -> Result<Present, QueryCause> {
         let mut gone = None;
         for attempt in 0..ATTEMPTS_MAX {
@@ -165,7 +165,7 @@ impl LiveQuery {
         }
     }
 
-    /// After this, the alarm is set if an earlier write concerns the last computation.
+    /// Waits for the watchers. The alarm is then set if an earlier write concerns the last computation.
     pub(super) async fn catch_up(&self) -> Result<(), QueryCause> {
         for watch in &self.watches {
             watch.catch_up(&self.context.who).await?;

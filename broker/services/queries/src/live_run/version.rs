@@ -27,9 +27,9 @@ pub(crate) struct Version {
     pub(crate) columns: Vec<SqlColumn>,
     pub(crate) rows: Arc<Rows>,
     pub(crate) warnings: Vec<Warning>,
-    /// From the version before it, which most viewers have.
+    /// The changes from the previous version, which most viewers have.
     pub(crate) changes: Arc<Changes>,
-    /// Its memory counts for as long as a slow viewer keeps it.
+    /// The version's memory, which counts for as long as a slow viewer keeps the version.
     pub(crate) share: Arc<Share>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct RowsWriter {
     /// Whether the rows show their key, so that a changed row keeps its [`RowKey`]. Otherwise that is a hash of the
     /// whole row.
     shows_key: bool,
-    /// For each key in use, how many further rows have had that hash.
+    /// The number of further rows that have had the hash of each key in use.
     repeats: HashMap<RowKey, u32>,
     limit: u64,
     /// False if only the memory of a query limits the rows.
@@ -80,7 +80,7 @@ pub(crate) enum Change {
 }
 
 impl Version {
-    /// For a viewer that has this version of the same run, or none yet.
+    /// Returns the changes for a viewer that has the `known` version of the same run, or none yet.
     pub(crate) async fn changes_from(&self, known: Option<&Self>, who: &Principal) -> Arc<Changes> {
         if known.map_or(0, |known| known.number) + 1 == self.number {
             return self.changes.clone();
@@ -123,7 +123,7 @@ impl Rows {
         self.text.capacity() + size_of_val(&self.ends[..])
     }
 
-    /// For a viewer that has the `old` rows, or no version yet.
+    /// Returns the changes for a viewer that has the `old` rows, or no version yet.
     pub(crate) async fn changes_from(self: &Arc<Self>, old: Option<Arc<Self>>, who: &Principal) -> Changes {
         if old.as_ref().is_some_and(|old| Arc::ptr_eq(old, self)) {
             return Changes::default();
@@ -175,7 +175,7 @@ impl RowsWriter {
         }
     }
 
-    /// For rows that no viewer gets.
+    /// Removes the size limits, for rows that no viewer gets.
     pub(crate) fn without_size_limits(self) -> Self {
         Self { has_size_limits: false, ..self }
     }

@@ -26,7 +26,7 @@ pub(crate) struct Commits(pub(super) Vec<MirrorCommit>);
 pub(super) struct MirrorCommit {
     pub(super) name: MirrorName,
     pub(super) mirror: Arc<MirrorImage>,
-    /// With one, the record counts only for its age, and the tables are read to their ends.
+    /// If there is a doubt, the record counts only for its age, and the tables are read to their ends.
     pub(super) doubt: Option<MirrorDoubt>,
     pub(super) record: Option<Arc<CommitRecord>>,
     pub(super) tables: Vec<UsedTable>,
@@ -36,7 +36,7 @@ pub(super) struct MirrorCommit {
 #[derive(Clone)]
 pub(super) struct UsedTable {
     pub(super) name: TopicName,
-    /// That topic: the table itself, or a result that processors make from it.
+    /// The reader's topic: the table itself, or a result that processors make from it.
     pub(super) read_as: TopicName,
     cut: Option<Cut>,
 }

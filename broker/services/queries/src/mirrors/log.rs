@@ -20,7 +20,7 @@ use crate::reader::Reader;
 const READ_SIZE: ReadSize = ReadSize { records: 1_024, bytes: READ_BYTES_DEFAULT };
 /// The waits between two questions to a leader on another node.
 const MARKER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
-/// For so long, an answer of another node is good enough for a warning.
+/// How long an answer of another node is recent enough for a warning.
 pub(super) const RECENT: Duration = Duration::from_secs(1);
 /// A warning waits so long for another node.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(2);

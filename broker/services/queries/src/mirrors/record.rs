@@ -34,7 +34,7 @@ pub struct TableCommit {
     /// Why the mirror cannot keep it, with the remedy. Its queries fail with this text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// About the values that its rows lack.
+    /// Warnings about the values that the table's rows lack.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The columns that the database does not publish.

@@ -14,7 +14,7 @@ use super::commits::{Commits, MirrorCommit, is_declared};
 use super::log::{ANSWER_WAIT, until_stable};
 use crate::error::QueryCause;
 
-/// After its time, a wait may take so much longer: for the cause from another node, and for the markers of a commit.
+/// The extra time that a wait may take, to get the cause from another node and the markers of a commit.
 const GRACE: Duration = Duration::from_secs(1);
 pub(super) const NO_ANSWER: &str = "it does not answer";
 
@@ -62,8 +62,8 @@ impl Mirrors {
         Ok(())
     }
 
-    /// For a query that cannot be planned: a migration may just have added its table or its column. Returns whether
-    /// the declarations differ from these after a wait. It does not wait for a mirror that is far behind.
+    /// Waits and returns whether the declarations differ from `known`. A query that cannot be planned calls this, as a
+    /// migration may just have added its table or column. It does not wait for a mirror that is far behind.
     #[boxed]
     pub(crate) async fn wait_for_declarations(&self, known: &Image, wait: Duration) -> bool {
         if wait.is_zero() || known.mirrors.is_empty() {

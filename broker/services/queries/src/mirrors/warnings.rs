@@ -28,7 +28,7 @@ impl Mirrors {
         warnings
     }
 
-    /// Those for the commits of a moment ago.
+    /// Returns the warnings for the recent commits.
     pub(crate) async fn recent_warnings(&self, who: &Principal, topics: &[TopicName]) -> Vec<Warning> {
         self.warnings(who, &self.recent(topics).await).await
     }
@@ -146,7 +146,7 @@ impl Mirrors {
 }
 
 impl Commits {
-    /// For a reader that wants all columns of some tables. A query that names a missing column fails instead.
+    /// Returns the warnings for a reader that wants all columns of some tables. Naming a missing column fails instead.
     pub(crate) fn column_warnings(&self, wants_all: &dyn Fn(&TopicName) -> bool) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for commit in &self.0 {

@@ -24,23 +24,23 @@ use crate::watcher::SourceRead;
 pub(crate) struct Computation {
     pub(crate) rows: Arc<Rows>,
     pub(crate) warnings: Vec<Warning>,
-    /// Only for a materialized view.
+    /// The flawed values, which only a materialized view has.
     pub(crate) flawed_values: FlawedValues,
     pub(crate) sources: Vec<SourceRead>,
     /// The number of records that it has read.
     pub(crate) read: u64,
     pub(crate) clock: Vec<ClockReading>,
-    /// For the next computation of the same plan.
+    /// The aggregate that is kept for the next computation of the same plan.
     pub(crate) kept: Option<Box<KeptAggregate>>,
     pub(crate) extent: Extent,
 }
 
-/// Which rows of the result a computation has.
+/// The part of the result that a computation has.
 #[derive(Default)]
 pub(crate) enum Extent {
     #[default]
     All,
-    /// Those of the groups that have got records, which replace these rows. Only a materialized view gets that.
+    /// The rows of the groups that have new records, which replace these rows. Only a materialized view gets this.
     ChangedGroups(Vec<Bytes>),
 }
 

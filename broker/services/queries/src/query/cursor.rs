@@ -11,7 +11,7 @@ use levada_model::{Offset, PartitionIndex};
 
 use crate::error::QueryCause;
 
-/// Between the positions of two streams.
+/// The separator between the positions of two streams.
 const SEPARATOR: &str = "_";
 /// The cursor of one stream with few partitions.
 const USUAL_CHARS: usize = 64;
@@ -21,7 +21,7 @@ pub(crate) struct Cursor(pub(crate) Vec<StreamPosition>);
 
 /// The position of a query in one stream.
 pub(crate) struct StreamPosition {
-    /// See [`stream_id`].
+    /// The topic's [`stream_id`].
     pub(crate) topic: u128,
     pub(crate) offsets: Vec<(PartitionIndex, Offset)>,
 }
@@ -32,7 +32,7 @@ impl Cursor {
         text.split(SEPARATOR).map(StreamPosition::parse).collect::<Option<_>>().map(Self)
     }
 
-    /// None if it would be too long for a request.
+    /// Encodes the cursor, or returns `None` if it would be too long for a request.
     pub(super) fn encode(&self) -> Option<String> {
         // Each record of a query gives a cursor, and `to_string` would grow the text in several steps.
         let mut text = String::with_capacity(USUAL_CHARS);

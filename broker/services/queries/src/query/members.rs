@@ -19,7 +19,7 @@ pub(crate) struct Memberships(Vec<Membership>);
 /// An inner query with its result.
 pub(crate) struct Membership {
     pub(crate) query: Arc<PreparedQuery>,
-    /// As JSON.
+    /// The values, each as JSON.
     values: BTreeSet<String>,
     bytes: usize,
     pub(crate) warnings: Vec<Warning>,
@@ -40,7 +40,7 @@ impl Memberships {
         self.0.push(membership);
     }
 
-    /// See [`Settings::members`](levada_sql::plan::Settings::members).
+    /// Returns the lists for [`Settings::members`](levada_sql::plan::Settings::members).
     pub(crate) fn lists(&self) -> Vec<Box<RawValue>> {
         self.0.iter().map(Membership::list).collect()
     }
@@ -64,7 +64,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Its values as a JSON array.
+    /// Returns the values as a JSON array.
     pub(crate) fn list(&self) -> Box<RawValue> {
         let values: Vec<_> = self.values.iter().map(String::as_str).collect();
         RawValue::from_string(format!("[{}]", values.join(","))).expect("each value is JSON")

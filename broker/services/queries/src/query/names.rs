@@ -12,7 +12,7 @@ use crate::prepared::PreparedQuery;
 
 /// The definitions of one plan.
 pub(super) struct PlannedNames {
-    /// In lower case. A bounded query has none: only a rebuild could give it a mixture of old and new rows.
+    /// The used names in lower case. A bounded query has none: only a rebuild could mix its old and new rows.
     used: BTreeSet<String>,
     declarations: SharedMap<TopicName, Arc<String>>,
     functions: SharedMap<ModuleName, Arc<String>>,

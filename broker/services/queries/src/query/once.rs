@@ -6,11 +6,11 @@ use levada_sql::{OnceOperation, OnceRow, OnceRun, OnceStep};
 
 use crate::error::QueryCause;
 
-/// So many rows of an earlier stage are about one step.
+/// The number of rows of an earlier stage that make about one step.
 const STEP_RECORDS: usize = 4_096;
 
 pub(super) struct OnceStage {
-    /// None while a slice has it.
+    /// The run, or `None` while a slice has it.
     run: Option<Box<OnceRun>>,
     slices: Slices,
     /// The number of its results so far.
@@ -57,7 +57,7 @@ impl OnceStage {
         })
     }
 
-    /// None while a slice has it.
+    /// Returns the run, or `None` while a slice has it.
     pub(super) fn run(&self) -> Option<&OnceRun> {
         self.run.as_deref()
     }

@@ -12,10 +12,10 @@ use crate::mirrors::Commits;
 use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 
-/// After a slow mirror, the processors still get so long. Without a wait, none could report that it is done.
+/// The least time that processors get after a slow mirror. Without a wait, none could report that it is done.
 const PROCESSORS_WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// It is empty for a query without mirrors.
+/// The commits and warnings of the mirrors at the start of a query. It is empty for a query without mirrors.
 #[derive(Clone, Default)]
 pub(crate) struct Outset {
     pub(super) commits: Commits,

@@ -145,7 +145,7 @@ impl Results {
 }
 
 impl LastRecords {
-    /// It copies the record, which shares its memory with all others of its batch.
+    /// Adds a copy of a record, because the original shares its memory with its whole batch.
     fn add(&mut self, record: &Record) {
         let key = record.key.as_deref().unwrap_or_default();
         let next = self.records.last_key_value().map_or(0, |(last, _)| last + 1);

@@ -18,7 +18,7 @@ use crate::prepared::PreparedQuery;
 use crate::service::QueryService;
 use crate::warning_watches::WarningWatches;
 
-/// For each of a query's topics, the term that selects the rows of a ticket's holder.
+/// The term that selects the rows of a ticket's bearer, for each of a query's topics.
 type Selectors = Box<[Option<RoutingTerm>]>;
 
 /// What a query has learned so far.
@@ -26,7 +26,7 @@ pub(super) struct SourceWarnings {
     processors: Arc<ProcessorService>,
     mirrors: Arc<Mirrors>,
     permissions: Arc<Permissions>,
-    /// Empty if the query does not report the warnings of writers.
+    /// The selectors, which are empty if the query does not report the warnings of writers.
     selectors: Selectors,
     /// The topics that it reads as tables.
     tables: Box<[TopicName]>,
@@ -40,7 +40,7 @@ pub(super) struct SourceWarnings {
     /// The last warning about a writer, until that writer continues.
     writer_warning: Option<Warning>,
     is_writer_warning_new: bool,
-    /// For a push query, the keys of the warnings about mirrors that still apply.
+    /// The keys of a push query's warnings about mirrors that still apply.
     mirror_keys: Vec<WarningKey>,
     /// The warnings among these that the viewers do not have yet.
     new_mirror_warnings: Vec<Warning>,

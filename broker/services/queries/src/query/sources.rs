@@ -53,18 +53,18 @@ pub(super) struct Sources {
     sources: Vec<Source>,
     /// The first ones are those of the earlier rounds.
     pub(super) parts: Vec<Part>,
-    /// By part: the records that were read for a look-up, and that their stage has not taken.
+    /// The records that were read for a look-up and that their stage has not taken, by part.
     ahead: BTreeMap<usize, VecDeque<CallBatch>>,
     /// The rounds. The sources of this clock are the parts.
     pub(super) clock: RoundClock<Instant>,
     /// Notified by the subscriptions, and by the topics whose logs the query watches itself.
     woken: Arc<Notify>,
-    /// See [`Sources::reach_ends`].
+    /// The flag of [`Sources::reach_ends`].
     must_reach_ends: bool,
     has_missed_rows: bool,
     /// The records that the stages have got.
     pub(super) read: u64,
-    /// See [`Sources::really_read`]. The index of a stream counts for itself.
+    /// The extra records for [`Sources::really_read`]. The index of a stream has its own count.
     passed: u64,
     /// Table records without a key.
     pub(super) keyless: u64,
@@ -72,12 +72,12 @@ pub(super) struct Sources {
     lost: u64,
     /// Rows that are left out, because their [consistency](Consistency) is in doubt.
     doubtful: u64,
-    /// For each table with a key in two partitions, an older value.
+    /// An older value of each table that has a key in two partitions.
     hidden: BTreeMap<TopicName, Place>,
-    /// For each table with a key in two spellings, one of the rows.
+    /// One of the two rows, for each table that has a key in two spellings.
     twins: BTreeMap<TopicName, Place>,
     writer_lag: Option<Box<WriterLag>>,
-    /// Only the query of a ticket has one.
+    /// The consistency check, which only the query of a ticket has.
     consistency: Option<Box<Consistency>>,
 }
 
@@ -95,9 +95,9 @@ pub(super) struct SourceOptions {
 /// Whether a query ends, and whether a client can continue it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueryKind {
-    /// It has one round.
+    /// The query has one round.
     Bounded,
-    /// It continues with new records.
+    /// The query continues with new records.
     Push,
     /// A push query that a cursor can continue.
     PushWithCursor,
@@ -111,8 +111,8 @@ pub(super) struct Source {
     pub(super) begin: Begin,
     /// Where it ends, if it is a table of a mirror in a bounded query.
     pub(super) cut: Option<Cut>,
-    /// After the round of a bounded query, a table that was looked up has all keys of the look-up here, also the
-    /// missing ones.
+    /// The selected rows. After the round of a bounded query, a table that was looked up has all keys of the look-up
+    /// here, including the missing ones.
     pub(super) selection: RowSelection,
     pub(super) times: Option<TimeSelection>,
     pub(super) order: Option<Box<SourceOrder>>,
@@ -124,13 +124,13 @@ pub(super) struct Source {
     pub(super) reads_stored_keys: bool,
     /// Set if its keys have several spellings, until its scan is open.
     pub(super) key_columns: Option<Box<KeyColumns>>,
-    /// Only a push query has one.
+    /// The subscription to the topic's feed, which only a push query has.
     pub(super) subscription: Option<FeedSubscription>,
-    /// For the records that the query reads itself.
+    /// The filter for the records that the query reads itself.
     pub(super) key_filter: Option<Box<KeyFilter>>,
-    /// Only a live query has them.
+    /// The notes, which only a live query has.
     pub(super) notes: Option<Box<SourceNotes>>,
-    /// If there is one, `tail:N` counts only the records that this term selects.
+    /// The term that selects the records which `tail:N` counts. Without one, all records count.
     pub(super) tail_term: Option<Box<RoutingTerm>>,
     /// Whether it has got its first parts.
     pub(super) is_open: bool,
@@ -157,9 +157,9 @@ pub(super) struct Part {
 }
 
 enum PartKind {
-    /// It waits for the keys of a look-up.
+    /// The scan waits for the keys of a look-up.
     AwaitedScan,
-    /// None when it has ended.
+    /// The scan of a table, or `None` when it has ended.
     Scan(Option<Box<TableScan>>),
     Partition(PartitionPart),
     Given(VecDeque<CallSection>),
@@ -205,8 +205,7 @@ impl Sources {
         &self.permissions.who
     }
 
-    /// Also with the records that were read from the log only to add them to an index, or because they lie between
-    /// wanted ones.
+    /// Counts all records read from the log, including those that were only indexed, or that lie between wanted ones.
     pub(super) fn really_read(&self) -> u64 {
         let of_streams = self.sources.iter().flat_map(|source| &source.indexed).map(|selection| selection.passed());
         self.read + self.passed + of_streams.sum::<u64>()

@@ -34,10 +34,10 @@ use look_ups::LookUps;
 
 /// The waits before a read is tried again.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// About the memory of a record that is read, without its key and its value.
+/// The approximate memory of a record that is read, without its key and its value.
 const RECORD_BYTES: usize = 256;
 
-/// For each stage of a plan, its document once it is compiled. It is empty if the query does not keep them.
+/// The definition of each stage of a plan, once it is compiled. The list is empty if the query does not keep them.
 pub(crate) type CompiledStages = [Arc<OnceCell<CompiledDocument>>];
 
 /// What the stages of a query are made of.
@@ -46,7 +46,7 @@ pub(super) struct Inputs {
     pub(super) permissions: Arc<Permissions>,
     pub(super) prepared: Arc<PreparedQuery>,
     pub(super) compiled: Arc<CompiledStages>,
-    /// Those at which it reads the tables of mirrors. A push query has none.
+    /// The commits at which the query reads the tables of mirrors. A push query has none.
     pub(super) commits: Commits,
     pub(super) now: Timestamp,
     /// The longest wait for the processors that write its sources.
@@ -60,13 +60,13 @@ pub(super) struct Stages {
     stages: Vec<Stage>,
     pub(super) sources: Sources,
     look_ups: LookUps,
-    /// Only if it may have to begin again: a source has an order or is read at a commit, or a ticket reads several.
+    /// The inputs for a restart, kept if a source has an order or is read at a commit, or if a ticket reads several.
     inputs: Option<Box<Inputs>>,
     pub(super) source_warnings: SourceWarnings,
     /// All that the query reads.
     topics: Arc<[TopicName]>,
     page_times: PageTimes,
-    /// For an aggregate over the updates of another one.
+    /// The warning for an aggregate over the updates of another aggregate.
     updates_warning: Option<Warning>,
     /// The number of parts that are inputs of their stages.
     connected: usize,
@@ -79,7 +79,7 @@ struct Stage {
     run: Run,
     sink: TopicName,
     merges: bool,
-    /// For each input of the run.
+    /// The origin of each input of the run.
     origins: Vec<Origin>,
     /// Whether it gives each change of a table, because a stream looks up the rows of earlier times.
     gives_history: bool,
@@ -98,7 +98,7 @@ enum Origin {
     Stage(usize),
     /// The same for the copies of a table, which a join reads before all else.
     CopiesOfStage(usize),
-    /// These records once more, for the merge by time.
+    /// The records of the copies once more, for the merge by time.
     Copies,
     Part(usize),
 }
@@ -169,7 +169,7 @@ impl Stages {
         Ok(Some(Vec::new()))
     }
 
-    /// As [`next_rows`](Self::next_rows), for any stage.
+    /// Returns the next rows of any stage, as [`next_rows`](Self::next_rows) does.
     async fn pull(&mut self, mut stage: usize) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
         // The input of the later stage that waits for the stage that works.
         let mut waiting = None;
@@ -279,7 +279,7 @@ impl Stages {
         }
     }
 
-    /// Its cursor is valid only [between records](Self::is_between_records).
+    /// Returns the progress. Its cursor is valid only [between records](Self::is_between_records).
     pub(super) fn progress(&self) -> Progress {
         let unused = LazyCell::new(|| {
             let inputs = self.stages.iter().flat_map(Stage::unused_inputs);

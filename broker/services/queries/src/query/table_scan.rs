@@ -30,7 +30,7 @@ pub(super) enum RowSelection {
     Keys(Vec<Vec<u8>>),
     /// An index of the term's column finds them.
     Term(RoutingTerm),
-    /// They meet one of these terms. Only a bounded query has it.
+    /// The rows that meet one of these terms. Only a bounded query uses this.
     Union(Vec<RoutingTerm>),
 }
 
@@ -44,7 +44,7 @@ pub(super) struct TableScan {
     pages: Option<PlacePages>,
     /// The places whose records compaction or retention has removed since the index has read them.
     removed: Vec<Place>,
-    /// Only a bounded query looks for the later records of these keys. A push query reads them after the scan.
+    /// Only a bounded query looks for the later records of removed keys. A push query reads them after the scan.
     is_bounded: bool,
     /// Whether it reads a table of a mirror at a commit, so that no later record can take the place of a removed one.
     is_at_commit: bool,
@@ -53,9 +53,9 @@ pub(super) struct TableScan {
     pub(super) hidden: Option<Place>,
     /// The first row whose key an earlier row has in another spelling.
     pub(super) twin: Option<Place>,
-    /// None if there can be no such row, or if it is found.
+    /// The search for such a row, or `None` if there can be none or if one was found.
     twin_search: Option<Box<TwinSearch>>,
-    /// If it has only the first rows in an order: all others have a greater rank.
+    /// Set if the scan has only the first rows in an order. All other rows have a greater rank.
     pub(super) bound: Option<Rank>,
     /// The records that were read from the log for the index, or that lie between its rows. The caller takes them.
     pub(super) passed: u64,
@@ -85,7 +85,7 @@ impl RowSelection {
 }
 
 impl TableScan {
-    /// Also returns the positions after its records.
+    /// Opens a scan, and also returns the positions after its records.
     pub(super) async fn new(
         service: &QueryService,
         who: &Principal,
@@ -170,7 +170,7 @@ impl TableScan {
         &self.form.keys
     }
 
-    /// About how many rows are left.
+    /// Estimates how many rows are left.
     pub(super) fn left(&self) -> usize {
         self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
     }

@@ -19,7 +19,7 @@ pub(crate) struct Member {
     run: Arc<Run>,
     number: u64,
     position: Position,
-    /// After the lines that the viewer has.
+    /// The point after the lines that the viewer has.
     resume_point: ResumePoint,
 }
 
@@ -27,9 +27,9 @@ pub(crate) struct Member {
 enum Position {
     /// The run has not yet read all that was stored when the viewer came.
     Waiting,
-    /// In the current rows, after the change of the resume point.
+    /// The viewer is in the current rows, after the change of the resume point.
     Rows(RowPass),
-    /// Before this entry of the log.
+    /// The viewer is before this entry of the log.
     Log(u64),
 }
 

@@ -18,7 +18,7 @@ use super::persistent::in_clauses;
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
-    /// None if the change defines nothing.
+    /// Returns the kind of a change, or `None` if the change defines nothing.
     pub(super) fn kind_of(&self, change: &StatementChange) -> Option<SqlChange> {
         let of_query = change.stages.last().map(|(name, _)| match self.image.processors.contains_key(name) {
             false => SqlChange::Created,
@@ -119,7 +119,7 @@ impl Attempt<'_> {
         )))
     }
 
-    /// For `EXPLAIN`: the warnings of a `CREATE` or an `INSERT` about what exists. It changes nothing.
+    /// Returns for `EXPLAIN` the warnings of a `CREATE` or an `INSERT` about what exists. It changes nothing.
     pub(super) async fn preview(&self, plan: Plan) -> Result<Vec<Warning>, QueryCause> {
         let (name, topic, query, mut schemas, declared) = match plan {
             Plan::Create(plan) if plan.if_exists == IfExists::Replace => {

@@ -49,7 +49,7 @@ impl Attempt<'_> {
         Ok(self.service.read_catalog(self.who, self.image.clone(), list).await.into())
     }
 
-    /// Without declared columns, it shows the fields of the last records, which needs the permission to read them.
+    /// Lists the columns. If none are declared, shows the fields of the last records, which needs read permission.
     pub(super) async fn describe(&self, declaration: &Declaration) -> Result<Answer, QueryCause> {
         let mut list = List::new(&DESCRIPTION);
         let columns = declaration.selected_columns()?;
@@ -69,7 +69,7 @@ impl Attempt<'_> {
         Ok(list.into())
     }
 
-    /// For a `*` over undeclared fields, it shows those of the last records, if the principal may read these.
+    /// Lists a view's columns. For a `*` over undeclared fields, shows those of the last records, if they may be read.
     pub(super) async fn describe_view(&self, query: &QueryPlan) -> Answer {
         let columns = query
             .columns
@@ -159,7 +159,7 @@ fn list_topics(catalog: &Catalog<'_>) -> List {
     list
 }
 
-/// Those that call modules come first.
+/// Lists the functions, beginning with those that call modules.
 fn list_functions(catalog: &Catalog<'_>) -> List {
     let mut list = List::new(&[("name", STRING), ("kind", STRING), ("signatures", STRINGS), ("description", STRING)]);
     for function in catalog.functions() {

@@ -25,7 +25,7 @@ pub(crate) fn mirrored_join_warnings(
         .collect()
 }
 
-/// Those of a push query or a persistent one. A materialized view computes its result again.
+/// Returns the stages of a push query or a persistent query, but not of a materialized view, which is recomputed.
 fn continuous_stages(plan: &Plan) -> &[Stage] {
     match plan {
         Plan::Query(query) if query.is_push => &query.stages,

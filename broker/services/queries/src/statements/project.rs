@@ -144,7 +144,7 @@ impl<'a> Attempt<'a> {
         Ok(self.damage_warnings(&dependents))
     }
 
-    /// Without a statement, and with all that any node has changed before the call.
+    /// Creates an attempt without a statement, which sees all that any node has changed before the call.
     async fn at_present(service: &'a QueryService, who: &'a Principal) -> Result<Self, QueryCause> {
         service.engine.catch_up().await?;
         Ok(Self::new(service, who, service.engine.image(), "", Span::default()))

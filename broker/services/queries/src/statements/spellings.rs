@@ -19,7 +19,7 @@ use crate::tombstones::key_form;
 const INDEX_WAIT: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
-    /// None for a principal that may not read the table, and for a large table whose index is not ready.
+    /// Returns `None` for a principal that may not read the table, and for a large table whose index is not ready.
     #[boxed]
     pub(super) async fn spelling_warning(&self, plan: &Plan) -> Option<Warning> {
         let Plan::Write { is_delete: false, name, topic, records, .. } = plan else { return None };

@@ -15,7 +15,7 @@ use crate::error::QueryCause;
 
 /// A stored definition.
 pub(super) struct StoredText {
-    /// None for an `INSERT`.
+    /// The kind of the object, or `None` for an `INSERT`.
     pub(super) kind: Option<ObjectKind>,
     pub(super) name: String,
     pub(super) query: Option<QuerySpec>,

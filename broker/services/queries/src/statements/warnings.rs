@@ -81,7 +81,7 @@ impl Attempt<'_> {
         })
     }
 
-    /// For the records of other writers. Those of an earlier query give the result a flaw, which has its own warning.
+    /// Warns of other writers' records in the sink. An earlier query's records are a flaw, which has its own warning.
     async fn used_sink(&self, Declaration { name, topic, .. }: &Declaration) -> Option<String> {
         let is_first = self.declared(name).is_none() && !self.image.results.contains_key(&TopicName::new(topic).ok()?);
         (is_first && !self.sample(topic).await?.names.is_empty()).then(|| {
@@ -148,7 +148,7 @@ impl Attempt<'_> {
         stored_declaration(&self.image, &TopicName::new(name).ok()?)
     }
 
-    /// None if the topic cannot be read.
+    /// Samples a topic, or returns `None` if it cannot be read.
     async fn sample(&self, topic: &str) -> Option<Sample> {
         sample_if_readable(self.service, self.who, topic).await
     }

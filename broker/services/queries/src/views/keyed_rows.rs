@@ -10,15 +10,15 @@ use levada_model::{Warning, WarningCode};
 use levada_processors::RowHasher;
 use levada_sql::ViewLayout;
 
-/// About the memory for one identity, besides its bytes.
+/// The approximate memory for one identity, besides its bytes.
 const ENTRY_BYTES: usize = 80;
-/// Before the key of a *twin*: the later of two rows such as `7` and `"7"`, whose keys have the same text.
+/// The key prefix of a *duplicate*: the later of two rows such as `7` and `"7"`, whose keys have the same text.
 const TWIN_PREFIX: &[u8] = "\u{FFFE}".as_bytes();
 
 /// The keys of one version. The *identity* of a row is the text of its key columns, or else its hash.
 pub(super) struct KeyedRows {
     layout: Arc<ViewLayout>,
-    /// Only without key columns. A key then is the identity with a number, which counts equal rows.
+    /// The hasher for rows without key columns. A key is then the identity with a number, which counts equal rows.
     hasher: Option<RowHasher>,
     identities: HashMap<Vec<u8>, Entry>,
     identity_bytes: usize,
@@ -28,7 +28,7 @@ pub(super) struct KeyedRows {
 /// The rows with one identity.
 struct Entry {
     count: u32,
-    /// See [`ViewLayout::has_text_key`].
+    /// The result of [`ViewLayout::has_text_key`].
     has_text_key: Option<bool>,
 }
 
@@ -98,7 +98,7 @@ impl KeyedRows {
         Ok(self.key_of(identity, number))
     }
 
-    /// With [`ViewLayout::has_text_key`].
+    /// Returns a row's identity, and the result of [`ViewLayout::has_text_key`].
     fn identity_of(&self, row: &str) -> Result<(Vec<u8>, Option<bool>), String> {
         if let Some(hasher) = self.hasher {
             return Ok((hasher.hash(row.as_bytes()).to_string().into_bytes(), None));

@@ -48,7 +48,7 @@ pub(super) struct TagIndex {
     watches: BTreeMap<WatchId, (Principal, Arc<Alarm>)>,
     pub(super) by_tag: BTreeSet<(Tag, WatchId)>,
     columns: Vec<Weak<WatchedColumn>>,
-    /// With each of them, a key in another spelling also has the tag of the key as SQL writes it.
+    /// The key columns for which a key in another spelling also gets the tag of the key as SQL writes it.
     key_columns: Vec<Weak<KeyColumns>>,
     /// The last tags. A query knows its own tags only after a computation, and finds here what has changed meanwhile.
     journal: Vec<Tag>,
@@ -59,7 +59,7 @@ pub(super) struct TagIndex {
 impl Tag {
     /// Any row may have changed.
     pub(super) const EVERYTHING: Self = Self(0);
-    /// There is a new record.
+    /// The tag of any new record.
     pub(super) const RECORD: Self = Self(1);
     /// Records may be gone that were no current rows.
     pub(super) const COMPACTION: Self = Self(2);
@@ -70,7 +70,7 @@ impl Tag {
         Self::of(key)
     }
 
-    /// For the column that is watched since this position.
+    /// Returns the tag of a route in the column that is watched since this position.
     pub(super) fn of_route(column: Position, route: Route) -> Option<Self> {
         match route {
             Route::Value(value) => Some(Self::of((column, value))),
@@ -142,7 +142,7 @@ impl TagIndex {
         self.key_columns.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// They give tags while a watch keeps the result.
+    /// Adds key columns, which give tags for as long as a watch keeps the returned value.
     pub(super) fn add_key_columns(&mut self, columns: &KeyColumns) -> Arc<KeyColumns> {
         if let Some(known) = self.key_columns().into_iter().find(|known| **known == *columns) {
             return known;
@@ -170,7 +170,7 @@ impl TagIndex {
         Position(self.journal_start.0 + self.journal.len())
     }
 
-    /// None if the journal no longer has them all.
+    /// Returns the tags after a position, or `None` if the journal no longer has them all.
     pub(super) fn tags_after(&self, position: Position) -> Option<&[Tag]> {
         self.journal.get(position.0.checked_sub(self.journal_start.0)?..)
     }

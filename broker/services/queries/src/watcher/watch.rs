@@ -12,7 +12,7 @@ use super::tags::{Alarm, Position, Tag, WatchId, WatchedColumn};
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 
-/// About the memory for one tag of a watch.
+/// The approximate memory for one tag of a watch.
 const TAG_BYTES: usize = 40;
 
 /// What a computation has read of one source.
@@ -25,10 +25,10 @@ pub(crate) struct SourceRead {
     pub(crate) is_current_rows: bool,
 }
 
-/// Which new records can change the result, besides those with one of the [keys](SourceRead::keys).
+/// The new records that can change the result, besides those with one of the [keys](SourceRead::keys).
 pub(crate) enum Selection {
     All,
-    /// Those that meet one of them.
+    /// The records that meet one of these terms.
     Terms(Vec<RoutingTerm>),
     OnlyKeys,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Selection {
 pub(crate) struct Watch {
     watcher: Arc<Watcher>,
     id: WatchId,
-    /// Sorted.
+    /// The tags, sorted.
     tags: Box<[Tag]>,
     columns: Vec<Arc<WatchedColumn>>,
     key_columns: Vec<Arc<KeyColumns>>,
@@ -58,7 +58,7 @@ impl Watch {
         }
     }
 
-    /// After this, the alarm is set for all changes that were committed before the call.
+    /// Waits until the alarm is set for all changes that were committed before the call.
     pub(crate) async fn catch_up(&self, who: &Principal) -> Result<(), QueryCause> {
         self.watcher.catch_up(who).await
     }
@@ -139,7 +139,7 @@ impl Watch {
         self.tags.len() * TAG_BYTES
     }
 
-    /// None if the column is not watched.
+    /// Returns the position since which a column is watched, or `None` if it is not watched.
     fn since(&self, column: &RoutingColumn) -> Option<Position> {
         self.columns.iter().find(|known| known.reader.column() == column).map(|known| known.since)
     }

@@ -87,7 +87,7 @@ impl Dependents {
         Ok(())
     }
 
-    /// Only queues and webhooks do more with a row than take it as an update.
+    /// Adds the effects on a table's readers. Only queues and webhooks treat a row as more than an update.
     async fn add_table(
         &self,
         engine: &EngineHandle,

@@ -10,7 +10,7 @@ use crate::in_memory::MemoryRun;
 
 /// What one run has done to the groups of earlier runs.
 pub(super) struct ChangedGroups {
-    /// For each of these groups.
+    /// Whether each of these groups has changed.
     is_changed: Vec<bool>,
     /// The places of the changed groups that have not given their new rows.
     pub(super) waiting: Vec<usize>,

@@ -30,15 +30,15 @@ pub(super) enum Expiry {
     #[default]
     Never,
     Tracked(Box<Partials>),
-    /// They do, but a row had no end, or the memory was short. The groups are right for this run only.
+    /// Rows expire, but one had no end, or memory was short. The groups are correct for this run only.
     Unknown,
 }
 
 /// What leaves when.
 pub(super) struct Partials {
-    /// For each group, in the order of the ends.
+    /// The partial aggregates of each group, ordered by their ends.
     of_groups: Vec<VecDeque<Partial>>,
-    /// For each input, the ends of its last records.
+    /// The ends of the last records of each input.
     ends: BTreeMap<usize, Vec<(Offset, i64)>>,
     bytes: usize,
     bytes_max: usize,
@@ -135,7 +135,7 @@ impl KeptGroups {
         }
     }
 
-    /// About their memory.
+    /// Estimates the memory of the groups.
     pub fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }
@@ -162,7 +162,7 @@ impl Groups {
         }
     }
 
-    /// As [`add`](Self::add), for rows that leave. Each comes with its record.
+    /// Adds rows that expire, as [`add`](Self::add) does. Each row comes with the position of its record.
     pub(in crate::in_memory) fn add_expiring<'a>(
         &mut self,
         sql: &SqlAggregator,
@@ -189,7 +189,7 @@ impl Groups {
         failed
     }
 
-    /// None if they are right for this run only.
+    /// Returns `None` if the groups are correct for this run only.
     fn into_kept(mut self: Box<Self>, tally: &mut Tally) -> Option<KeptGroups> {
         self.keep_counts(tally);
         match &mut self.expiry {
@@ -256,7 +256,7 @@ impl Partials {
         self.warning_end = flawed.filter_map(|record| self.end_of(record)).chain(self.warning_end).min();
     }
 
-    /// For a row of the group at this place. None if its record has no end, or the memory is short.
+    /// Returns the partial for a row of the group at `place`, or `None` if its record has no end or memory is short.
     fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: Place) -> Option<&mut Partial> {
         let end = self.end_of(record)?;
         if place == self.of_groups.len() {
@@ -278,7 +278,7 @@ impl Partials {
 }
 
 impl Partial {
-    /// With the spare room of its list.
+    /// Returns the memory of the partial, including the spare capacity of its list.
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.state.memory_bytes()
     }

@@ -108,13 +108,13 @@ impl<'a> Acceptances<'a> {
         sum
     }
 
-    /// For a warning that follows from the metadata of a processor.
+    /// Whether an acceptance covers a warning that follows from the metadata of a processor.
     pub(super) fn covers_event(&self, writer: &Definition, code: WarningCode) -> bool {
         let mut numbers = self.of_processor(writer).filter_map(|accepted| accepted.events.get(&code));
         numbers.any(|number| *number == event_number(self.engine, self.image, writer, code))
     }
 
-    /// For a warning of a materialized view's version.
+    /// Whether an acceptance covers a warning of a materialized view's version.
     pub(super) fn covers_version(&self, view: &Definition, warning: &Warning) -> bool {
         if is_about_source(warning) {
             return self.covers_event(view, warning.code);
@@ -125,7 +125,7 @@ impl<'a> Acceptances<'a> {
         warning.code.can_be_accepted() && accepted.any(|accepted| accepted.covers(view_occurrence(warning)))
     }
 
-    /// For a warning that the metadata store for a topic, and that reaches the readers through these processors.
+    /// Whether an acceptance covers a topic's stored warning that reaches the readers through these processors.
     pub(super) fn covers_topic(&self, topic: &TopicName, code: WarningCode, through: &[&Definition]) -> bool {
         self.all.iter().any(|(accepted, covered)| {
             accepted.of_topics.contains(&(topic.clone(), code))

@@ -42,7 +42,7 @@ pub(super) enum Stage {
 /// A step that is a module.
 pub(super) struct ModuleStep {
     pub(super) index: usize,
-    /// Not called if the module has rules: each batch then brings the extension with its rules.
+    /// The extension for a module without rules. With rules, each batch brings its own extension.
     pub(super) extension: Extension<dyn Transform>,
     pub(super) rules: Option<Box<ModuleRules<dyn Transform>>>,
     /// The [`Output::to`] for each name.
@@ -126,7 +126,7 @@ impl ModuleStep {
         setup.with_rules.as_deref().map_or(&self.extension, |with_rules| &with_rules.extension)
     }
 
-    /// As [`Scan::run`].
+    /// Runs the module on a batch, with the same contract as [`Scan::run`].
     fn run(
         &self,
         version: VersionOfStep<'_>,

@@ -109,7 +109,7 @@ impl Pipeline {
         of_stages.collect()
     }
 
-    /// For the results of an operator, which have these columns: the steps that follow, and the sink's row.
+    /// Builds the pipeline for an operator's results, which have these columns: the later steps and the sink's row.
     fn of_results(spec: &ProcessorSpec, columns: Columns, steps: &[ProcessorStep]) -> Result<Self, InvalidDocument> {
         let builder = Builder { stages: Vec::new(), step_count: 0, scan: Scan::default(), chain: None, columns };
         let mut builder = builder.add_steps(steps)?;
@@ -132,7 +132,7 @@ impl Pipeline {
 }
 
 impl Builder {
-    /// For each way in which a document without a join reads a source, with all its steps.
+    /// Returns a builder, with all its steps, for each way in which a definition without a join reads a source.
     fn of_document(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Self>, InvalidDocument> {
         if spec.sql.inputs.is_empty() {
             return Ok(vec![Self::of_source(spec, topic)?]);
@@ -141,7 +141,7 @@ impl Builder {
         Self::of_inputs(spec, "", topic, &row)?.into_iter().map(|builder| builder.add_steps(&spec.steps)).collect()
     }
 
-    /// For each input of the part `reader` that reads a topic, up to the `row` of that part.
+    /// Returns a builder for each input of the part `reader` that reads a topic, up to the `row` of that part.
     fn of_inputs(
         spec: &ProcessorSpec,
         reader: &str,

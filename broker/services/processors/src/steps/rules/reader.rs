@@ -23,7 +23,7 @@ use crate::steps::input::Input;
 /// How long a call waits for an open transaction in the topic. That is enough for the commit of a processor that writes
 /// the rules.
 const TRANSACTION_WAIT: Duration = Duration::from_millis(250);
-/// After this time, a partition that could not be read is read again from its start.
+/// The wait before a partition that could not be read is read again from its start.
 const REREAD_WAIT: Duration = Duration::from_secs(10);
 /// The memory of a rule, besides its key and value.
 const RULE_OVERHEAD_BYTES: usize = 48;
@@ -63,7 +63,7 @@ struct Rules {
 
 struct PartitionRules {
     partition: Arc<PartitionHandle>,
-    /// These three are from the start of the read.
+    /// This field and the next two have their values from the start of the read.
     log_start: Offset,
     dropped_end: Offset,
     leader_epoch: LeaderEpoch,

@@ -68,7 +68,7 @@ impl OperatorTask {
         Ok(Turn::Nothing(Some(wait)))
     }
 
-    /// With `idle_ms`, stream time follows the clock after a silence.
+    /// Lets stream time follow the clock after a silence of `idle_ms`.
     fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Turn {
         let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Turn::Nothing(None) };
         let is_regrouped = self.store.shared.layout.groups.is_some();

@@ -77,7 +77,7 @@ impl<'a> TopicRecords<'a> {
         Self { topic, inputs, records: records.collect(), latest: latest_time(&state, now), format }
     }
 
-    /// Those that are known before the records are stored.
+    /// Returns the partitions that are known before the records are stored.
     fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         let mut partitions = BTreeSet::new();
         partitions.extend(self.records.iter().filter_map(|(_, partition)| *partition));

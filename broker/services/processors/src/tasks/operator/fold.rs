@@ -23,8 +23,8 @@ use crate::types::ProcessorWaiting;
 
 /// The result of one call of the operator.
 pub(super) enum FoldOutcome {
-    /// So many outputs are in the windows, and their rows are stored. The list has the records among them that
-    /// were left out, because a script throws on them.
+    /// This many outputs are in the windows, and their rows are stored. The list has the records among them that were
+    /// left out because a script throws on them.
     Outputs(usize, Vec<(Offset, Rejection)>),
     /// The first record fails.
     RecordFailed(Rejection),

@@ -19,7 +19,7 @@ use crate::tasks::task::Task;
 const MIGRATION_TIME_MAX: Duration = Duration::from_millis(limits::PROCESSOR_TRANSACTION_TIMEOUT_MS);
 
 impl OperatorTask {
-    /// If another version of the module made the accumulators, converts all of them in one transaction.
+    /// Converts all accumulators in one transaction, if another version of the module made them.
     pub(super) async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let began = Instant::now();
         self.migrate(task, processors).await.map_err(|halt| match halt {

@@ -47,7 +47,7 @@ pub(super) struct OperatorOutput {
     pub(crate) outcome: Outcome,
     /// The records that the emissions refer to, if these are not those of the batch.
     pub(super) handled: Option<Vec<Output>>,
-    /// None if the results pass steps.
+    /// The rows for the sink, or `None` if the results pass through steps.
     sink: Option<SinkRows>,
     /// One for each late record, if the document names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,

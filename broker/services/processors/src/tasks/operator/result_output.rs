@@ -21,7 +21,7 @@ use crate::types::FailedRecord;
 
 /// The results of one call of the operator.
 pub(super) struct ResultOutput {
-    /// Before the steps. The offset of each is the index of its row or pair.
+    /// The results before the steps. The offset of each is the index of its row or pair.
     pub(super) batch: CallBatch,
     pub(super) judged: BatchOutcome,
     /// What the operator got.

@@ -23,7 +23,7 @@ use crate::tasks::task::reached;
 
 /// The waits after errors, until it has read the whole log again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-/// While it does not read the log, it checks the log at most this often.
+/// The shortest time between two checks of the log while the standby does not read it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps the state of another node's task at the end of its change log.

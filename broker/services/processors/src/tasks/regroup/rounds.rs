@@ -14,7 +14,7 @@ use crate::status::writers::{CHECK_BACKOFF, WriterWait};
 use crate::task_error::Halt;
 use crate::tasks::task::{Task, Turn};
 
-/// After this time, the task reports the writer for which it waits.
+/// The time after which the task reports the writer for which it waits.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The wait of one round for the writers.
@@ -25,8 +25,8 @@ pub(super) struct RoundWait {
 }
 
 impl RegroupTask {
-    /// If the task reads in rounds, brings a round to its reading. Returns the turn if the task must wait for the
-    /// writers.
+    /// Advances a round until it can read, if the task reads in rounds. Returns the iteration's result if the task must
+    /// wait for the writers.
     pub(super) async fn prepare_round(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
         if !self.operator_plan.properties.has_rounds {
             return Ok(None);

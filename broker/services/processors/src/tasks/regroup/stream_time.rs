@@ -93,7 +93,7 @@ impl RegroupTask {
         self.clock.has_active_source() && !self.operator_plan.waits_for_time()
     }
 
-    /// With the wall clock, reports to all operator tasks up to which time it has regrouped all records.
+    /// Tells all operator tasks up to which time all records are regrouped, if the processor uses the wall clock.
     pub(super) async fn follow_wall_clock(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
         if self.time_records_at > Instant::now() {
@@ -105,7 +105,7 @@ impl RegroupTask {
         append(&self.groups, task, processors, all.collect_tree()).await
     }
 
-    /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the
+    /// Tells the operator tasks that got no record up to which time there was none, if `idle_ms` is set. Returns the
     /// time until the next report.
     async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Duration>, Halt> {
         if self.operator_plan.spec.idle_ms.is_none() {

@@ -26,7 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct CommitPace {
     plan: Arc<Plan>,
     interval: Duration,
-    /// With the time at which it must be committed.
+    /// The uncommitted work, and the time at which it must be committed.
     uncommitted: Option<(Uncommitted, Instant)>,
     /// The task has credit for the time since then.
     spent_until: Instant,
@@ -38,7 +38,7 @@ pub(super) struct CommitPace {
 
 /// What a task has to commit.
 pub(super) enum Uncommitted {
-    /// Only its position: the records have had no effect.
+    /// Only the position has changed: the records have had no effect.
     Position(DeferredPosition),
     /// Output or state.
     Changes,
@@ -47,9 +47,9 @@ pub(super) enum Uncommitted {
 /// What a task has to do after a turn, apart from a commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Workload {
-    /// It may have more records.
+    /// The task may have more records.
     Busy,
-    /// It has caught up, but the node makes as many commits as it can.
+    /// The task has caught up, but the node is making as many commits as it can.
     IdleOnBusyNode,
     Idle,
 }

@@ -30,7 +30,7 @@ use crate::task_error::Halt;
 const PORTION_RECORDS_MAX: usize = 10_000;
 /// Most bytes that are stored in one append, except a single record.
 const PORTION_BYTES_MAX: usize = 1 << 20;
-/// With more bytes on their way to the disk, a task waits for them.
+/// The bytes on their way to the disk above which a task waits for them.
 const PENDING_BYTES_MAX: usize = 8 << 20;
 /// The same for the number of its appends.
 const PENDING_APPENDS_MAX: usize = 1_024;
@@ -39,11 +39,11 @@ const QUEUED_APPENDS_MAX: usize = 16;
 
 /// The result of storing outputs.
 pub(crate) enum Stored {
-    /// They are on their way to the disk.
+    /// All outputs are on their way to the disk.
     All,
-    /// None is: the topic refuses these, each with the reason.
+    /// Nothing is stored: the topic refuses these outputs, each with the reason.
     Refused(Vec<(usize, String)>),
-    /// None is: the topic's validator failed, perhaps on one of them alone.
+    /// Nothing is stored: the topic's validator failed, perhaps on a single output.
     Failed(Rejection),
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct CommitSession {
 
 enum PendingWrite {
     Outputs(Accepted),
-    /// With the number of its records.
+    /// An append to an internal topic, with its number of records.
     Internal(AcceptedAppend, u64),
 }
 
@@ -96,7 +96,7 @@ impl CommitSession {
         Ok(Self { ticket: Some(ticket), ..session })
     }
 
-    /// For work that is no task. A backup does not hold it.
+    /// Creates a session for work that is not a task. A backup does not hold it.
     pub(crate) fn of_producer(producer: Producer) -> Self {
         Self { producer: Some(producer), ..Self::default() }
     }

@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     pub(crate) outputs: Vec<Arc<Topic>>,
     /// The topic for late records.
     pub(crate) late: Option<Arc<Topic>>,
-    /// For the batches of this processor that are processed at the same time.
+    /// Limits the batches of this processor that are processed at the same time.
     pub(crate) permits: BatchPermits,
     pub(crate) commit_clock: Arc<CommitClock>,
     /// Whether the document leaves the commit interval to the node.

@@ -40,9 +40,9 @@ pub(crate) struct Source {
     pub(crate) owes_findings: bool,
     /// Whether it may be committed: no record after the position has had an effect.
     pub(crate) is_whole: bool,
-    /// For all sources of the document, as of the last batch.
+    /// The page times of all sources of the definition, as of the last batch.
     pub(crate) page_times: PageTimes,
-    /// As in the counts, which lack it below feature level 18.
+    /// The same value as in the counts, which lack it below feature level 18.
     tombstones_end: Offset,
     pub(super) bisection: Bisection,
     pub(super) ahead: Option<ReadAhead>,
@@ -54,7 +54,7 @@ pub(crate) struct Batch {
     /// The index of the source in its task.
     pub(crate) source: usize,
     pub(crate) input: Input,
-    /// Without the outputs.
+    /// The outcome of the steps, without the outputs.
     pub(crate) judged: BatchOutcome,
     pub(crate) outputs: Arc<Vec<Output>>,
     pub(crate) versions: Arc<ModuleVersions>,
@@ -295,8 +295,8 @@ impl Batch {
         inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
     }
 
-    /// For the next outputs of an operator task: the release records before them as one, and the offset of the release
-    /// record that ends them.
+    /// Returns the release records before an operator task's next outputs, merged into one, and the offset of the
+    /// release record that ends these outputs.
     pub(crate) fn releases_around(&self, position: Offset) -> (Option<ReleasedTime>, Option<Offset>) {
         let releases = &self.judged.releases;
         let first = self.offset_of(self.index_of(position));

@@ -33,7 +33,7 @@ pub(super) struct RowWriter {
     encoding: Option<Arc<str>>,
 }
 
-/// Which rows of a table's new contents go to its topic.
+/// Selects the rows of a table's new contents that are written to its topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WrittenRows {
     /// The rows that the topic does not have in the same form.
@@ -47,7 +47,7 @@ struct Comparison {
     writer: RowWriter,
     /// The rows that the topic does not have, as far as it was read.
     missing: HashMap<Bytes, Bytes>,
-    /// For each key with a value in the partition that is being read: whether that value is the version's.
+    /// Whether the stored value equals the version's, for each key with a value in the partition that is being read.
     stored: BTreeMap<Bytes, bool>,
     tombstones: Vec<ProduceRecord>,
 }
@@ -63,13 +63,13 @@ impl RowWriter {
         }
     }
 
-    /// For the changes since a version that the topic has.
+    /// Returns the records for the changes since a version that the topic has.
     pub(super) fn records(&self, changes: Changes) -> Vec<ProduceRecord> {
         changes.into_iter().map(|(key, value)| self.record(key, value)).collect()
     }
 
-    /// For all rows of a version. It reads the whole topic, in which the view must have no open transaction.
-    /// Also returns the offsets that it has read of each active partition. All tombstones come before all rows.
+    /// Returns the records for all rows of a version, tombstones first, and the offsets that it has read of each active
+    /// partition. Reads the whole topic, in which the view must have no open transaction.
     pub(super) async fn differences(
         &self,
         engine: &EngineHandle,
@@ -113,7 +113,7 @@ impl RowWriter {
         PartitionIndex(partition_of_key(key, self.partitions))
     }
 
-    /// None if the topic stores values as they are.
+    /// Hashes a value, or returns `None` if the topic stores values as they are.
     fn hash(&self, value: &[u8]) -> Option<Bytes> {
         let text = [self.encoding.as_ref()?.as_bytes(), value].concat();
         Some(self.hasher.hash(&text).to_string().into())

@@ -32,18 +32,18 @@ const READ_SIZE: ReadSize = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: 
 /// How often a query begins again. Each attempt knows more versions than the one before.
 const RETRIES_MAX: u32 = 7;
 
-/// Which records one attempt of a query may read.
+/// Decides which records one attempt of a query may read.
 #[derive(Default)]
 pub(super) struct Consistency {
     /// The number of earlier attempts.
     retries: u32,
     /// The ends of the first attempt.
     start: Ends,
-    /// None until the round begins.
+    /// The window, or `None` until the round begins.
     window: Option<Window>,
-    /// By source, in all attempts so far.
+    /// The rows that the indexes have named in all attempts so far, by source.
     named: BTreeMap<usize, Named>,
-    /// By source, after the first attempt: the rows of its scan, in the order of their partitions and offsets.
+    /// The rows of each source's scan after the first attempt, ordered by partition and offset.
     rows: BTreeMap<usize, Vec<Place>>,
     /// Where the sources that are open have changed within the window.
     changed_halves: HashSet<Half>,
@@ -51,7 +51,7 @@ pub(super) struct Consistency {
     has_failed: bool,
 }
 
-/// For some partitions, the offsets that an open transaction hides. A query reads up to the first of them. The leaders
+/// The offsets that an open transaction hides in some partitions. A query reads up to the first of them. The leaders
 /// answer one by one, so these ends need not be from one instant.
 #[derive(Clone, Default)]
 struct Ends(BTreeMap<(TopicId, PartitionIndex), Range<Offset>>);
@@ -98,7 +98,7 @@ struct Versions {
 }
 
 impl Consistency {
-    /// None if the query needs none: it has no holder, one source, or only sources that their mirrors cut.
+    /// Returns `None` if the query needs no check: it has no ticket, one source, or only sources that mirrors cut.
     pub(super) fn of(who: &Principal, kind: QueryKind, sources: &[Source]) -> Option<Box<Self>> {
         let is_needed = who.acts_for_ticket()
             && kind == QueryKind::Bounded
@@ -326,9 +326,9 @@ impl Sources {
         Ok(Ends(hidden.collect()))
     }
 
-    /// For the first attempt, when all tables are open. An index does not name a row that has left before it answered,
-    /// and the log does not show what a record replaces. But if no other row has changed either, all rows are those of
-    /// the present.
+    /// Checks the first attempt, once all tables are open. An index does not name a row that has left before it
+    /// answered, and the log does not show what a record replaces. But if no other row has changed either, all rows are
+    /// those of the present.
     #[boxed]
     async fn have_rows_changed(&self) -> Result<bool, QueryCause> {
         let Consistency { start, named, .. } = self.consistency.as_deref().expect("it has one");
@@ -449,7 +449,7 @@ impl Sources {
         Ok(changed)
     }
 
-    /// For each record, whether the index of the source would name it.
+    /// Returns for each record whether the index of the source would name it.
     async fn are_selected(&self, source: &Source, batch: &CallBatch) -> Result<Vec<bool>, QueryCause> {
         let terms = source.selection.terms();
         let mut are_selected = vec![terms.is_empty(); batch.record_count()];

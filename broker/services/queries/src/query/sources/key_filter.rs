@@ -10,12 +10,12 @@ use levada_sql::{Route, RouteValue, RoutedRecord, RoutingTerm};
 /// A routing term whose column is not in the value.
 pub(in crate::query) struct KeyFilter {
     reader: RouteReader,
-    /// Sorted.
+    /// The term's values, sorted.
     values: Vec<RouteValue>,
 }
 
 impl KeyFilter {
-    /// None if the term's column needs the value.
+    /// Returns `None` if the term's column needs the record's value.
     pub(in crate::query) fn new(engine: &EngineHandle, topic: &TopicName, term: &RoutingTerm) -> Option<Box<Self>> {
         if term.column.reads_value() {
             return None;

@@ -24,12 +24,13 @@ const READ_SIZE: ReadSize = ReadSize { records: SQL_KEYS_MAX, bytes: READ_BYTES_
 /// The records of some keys in one partition.
 struct KeyVersions {
     batch: CallBatch,
-    /// For each, whether a record of any key comes before it with a later timestamp.
+    /// Whether each record is preceded by a record of any key with a later timestamp.
     are_behind: Vec<bool>,
 }
 
 impl Sources {
-    /// As [`read`](Self::read), for any part of the stream that a stage joins. `read` then gives these records again.
+    /// Reads as [`read`](Self::read) does, from any part of the stream that a stage joins. `read` then returns these
+    /// records again.
     pub(in crate::query) async fn read_ahead(
         &mut self,
         stage: usize,
@@ -84,7 +85,7 @@ impl Sources {
         Ok(())
     }
 
-    /// None if the join must read the whole table.
+    /// Finds the versions of some keys, or returns `None` if the join must read the whole table.
     async fn find_versions(
         &self,
         parts: &[usize],
@@ -113,7 +114,7 @@ impl Sources {
         Ok(if self.depend_on_other_keys(&versions, &key).await? { None } else { Some(versions) })
     }
 
-    /// None if they exceed `bytes_max`, or if the reading of the whole table would report something.
+    /// Returns `None` if the versions exceed `bytes_max`, or if reading the whole table would report something.
     async fn read_versions(
         &self,
         part: &PartitionPart,

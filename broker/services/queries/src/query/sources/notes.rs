@@ -19,13 +19,13 @@ use crate::watcher::{Selection, SourceRead};
 
 /// The step of `NOW()` in a live query.
 pub(crate) const SECOND_MS: i64 = 1_000;
-/// After so many rows of a table, each record of the topic counts as a change.
+/// The number of a table's rows above which each record of the topic counts as a change.
 const KEYS_MAX: usize = 100_000;
 
 /// The notes about one source.
 pub(in crate::query) struct SourceNotes {
     selector: Option<RoutingTerm>,
-    /// Of the rows of a table, because the record that takes a row away has none of the selected values.
+    /// The keys of a table's rows, because the record that removes a row has none of the selected values.
     pub(super) keys: Vec<KeyHash>,
     form: KeyForm,
     times: Vec<TimeNotes>,

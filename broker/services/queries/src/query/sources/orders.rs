@@ -42,7 +42,7 @@ impl Sources {
         orders.filter_map(|order| order.sort.zip(order.bound))
     }
 
-    /// For an attempt that relies on the rows which an earlier one has found, and so knows none beyond its bounds.
+    /// Keeps the bounds of an earlier attempt. This attempt relies on that one's rows, and so knows none beyond them.
     pub(super) fn keep_bounds_of(&mut self, earlier: &Self) {
         let orders = self.sources.iter_mut().flat_map(|source| &mut source.order);
         for (order, earlier) in orders.zip(earlier.sources.iter().flat_map(|source| &source.order)) {

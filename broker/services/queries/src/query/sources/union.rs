@@ -11,7 +11,7 @@ use crate::key_index::RecordSelection;
 use crate::reader::Reader;
 use crate::service::QueryService;
 
-/// As [`Reader::read`], but it passes the records that all selections exclude. Without a selection, it gives all.
+/// Reads as [`Reader::read`] does, but skips the records that all selections exclude, if there are selections.
 pub(super) async fn read_union(
     QueryService { indexes, processors, .. }: &QueryService,
     who: &Principal,

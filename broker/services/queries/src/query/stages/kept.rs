@@ -21,13 +21,13 @@ pub(crate) struct KeptAggregate {
     coverage: Coverage,
 }
 
-/// Which records the groups of a computation have.
+/// The records that the groups of a computation cover.
 pub(in crate::query) struct Coverage {
     /// One for each partition, to notice an unclean election. In a stream, it is after the records of the groups.
     readers: Vec<Reader>,
-    /// Only for a stream.
+    /// The log starts, if the source is a stream.
     log_starts: Vec<Offset>,
-    /// Only for a table, in the order of partitions and offsets.
+    /// The rows, ordered by partition and offset, if the source is a table.
     rows: Vec<Place>,
 }
 
@@ -66,7 +66,7 @@ impl Stages {
         Some(coverage)
     }
 
-    /// None if the next computation must read all records. That is so after lost records, which it must count again.
+    /// Returns `None` if the next computation must read all records, as after lost records, which it must count again.
     pub(in crate::query) fn take_groups(
         &mut self,
         mut coverage: Coverage,

@@ -14,17 +14,17 @@ use super::{Stages, batch_of};
 use crate::error::QueryCause;
 use crate::reader::batch_bytes;
 
-/// With more bytes of a driver's records, or of a table's versions, the join reads the whole table.
+/// The size of a driver's records, or of a table's versions, above which the join reads the whole table.
 const AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// The look-ups of a query.
 #[derive(Default)]
 pub(super) struct LookUps {
-    /// Those that do not have their keys yet.
+    /// The look-ups that do not have their keys yet.
     waiting: VecDeque<LookUp>,
-    /// For the first of them.
+    /// The keys collected for the first waiting look-up.
     keys: Keys,
-    /// By stage: the results of a driver that its join has not taken.
+    /// The results of a driver that its join has not taken, by stage.
     results: BTreeMap<usize, VecDeque<Vec<SinkRecord>>>,
     results_bytes: usize,
 }
@@ -34,7 +34,7 @@ struct Keys {
     values: BTreeSet<RouteValue>,
     /// The records whose keys come next. They stay here if a schema is missing.
     batch: Option<CallBatch>,
-    /// Of all records so far.
+    /// The size of all records so far.
     bytes: usize,
 }
 

@@ -17,7 +17,7 @@ pub(super) struct TwinSearch {
 }
 
 impl TwinSearch {
-    /// None if these partitions cannot have twins.
+    /// Returns `None` if these partitions cannot have duplicate keys.
     pub(super) fn new(form: &KeyForm, partitions: &[IndexedPartition]) -> Option<Box<Self>> {
         let has_others = partitions.iter().any(|partition| partition.spelling == Some(Spelling::Other));
         (has_others && form.can_have_twins()).then(|| Box::new(Self { form: form.clone(), keys: HashSet::new() }))

@@ -19,7 +19,7 @@ use crate::service::QueryService;
 const READ_SIZE: ReadSize = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };
 
 impl TableScan {
-    /// As [`new`](Self::new), for a bounded query with at least one term.
+    /// Opens a scan as [`new`](Self::new) does, for a bounded query with at least one term.
     pub(super) async fn of_union(
         service: &QueryService,
         who: &Principal,

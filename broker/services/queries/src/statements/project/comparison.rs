@@ -33,11 +33,11 @@ pub(super) struct Comparison<'a> {
     pub(super) request: &'a ApplySql,
     pub(super) stored: &'a [StoredText],
     pub(super) pruned: Vec<&'a StoredText>,
-    /// Those that the caller may see.
+    /// The projects that the caller may see.
     pub(super) projects: Projects,
     /// The names of the views that become streams or tables, or the other way round.
     pub(super) converted: BTreeSet<String>,
-    /// See [`SqlPlan::stored_streams`](levada_api::SqlPlan::stored_streams).
+    /// The value for [`SqlPlan::stored_streams`](levada_api::SqlPlan::stored_streams).
     pub(super) stored_streams: BTreeMap<String, i64>,
     /// The metadata before the first statement.
     pub(super) base: Arc<Image>,
@@ -110,7 +110,7 @@ impl<'a> Comparison<'a> {
         self.pruned.iter().any(|text| text.query.as_ref() == Some(query))
     }
 
-    /// For a stored definition that no file has.
+    /// Decides what happens to a stored definition that no file has.
     pub(super) fn fate_of(&self, text: &StoredText) -> Fate {
         let member = member_of(text.kind, &text.name);
         // No file declares the table of a mirror.

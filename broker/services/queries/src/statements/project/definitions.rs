@@ -20,7 +20,7 @@ use crate::statements::texts::{StoredText, kind_word};
 pub(super) struct Definition {
     /// The index of its file. None for a stored text.
     pub(super) file: Option<usize>,
-    /// That of the whole file.
+    /// The text of the whole file.
     pub(super) text: Arc<str>,
     pub(super) statement: Arc<Statement>,
     pub(super) outline: Outline,

@@ -29,7 +29,7 @@ pub(super) enum ViewCause {
 }
 
 impl Comparison<'_> {
-    /// Those without a step that use what the steps change. `after` has the effects of the steps.
+    /// Returns the definitions without a step that use what the steps change. `after` has the effects of the steps.
     #[boxed]
     pub(super) async fn affected(&self, steps: &[Step], after: &Image) -> Result<Vec<Definition>, ApplyError> {
         let changed = steps.iter().filter(|step| step.outcome != Outcome::Kept).map(|step| &step.definition);
@@ -160,8 +160,8 @@ impl Comparison<'_> {
         self.real.has_access(Operation::Alter, Resource::Processor(query.name()))
     }
 
-    /// It plans as the owner of the query, because the caller may not see what the query uses. The caller learns
-    /// nothing of that plan.
+    /// Whether a query keeps its plan. It is planned as its owner, because the caller may not see what the query uses.
+    /// The caller learns nothing of that plan.
     async fn keeps_plan(&self, query: &QuerySpec, after: &Image) -> Result<bool, QueryCause> {
         let before = &self.real.image;
         let owner = self.real.service.engine.owner(&before.processors[query.name()].owner);

@@ -75,7 +75,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Those before and after the request.
+    /// Returns the links between topics, both before and after the request.
     fn links(&self, steps: &[Step]) -> Vec<Link> {
         let mut links = Vec::new();
         let stored = self.real.image.processors.values().map(|processor| &*processor.spec);
@@ -99,7 +99,7 @@ fn reads_only_files(query: &QuerySpec, steps: &[Step]) -> bool {
         && query.reads.iter().all(|name| in_files.clone().any(|definition| definition.name() == name.as_str()))
 }
 
-/// These topics, and all from which their records come.
+/// Returns these topics, and all from which their records come.
 fn origins(topics: &[TopicName], links: &[Link]) -> BTreeSet<String> {
     let mut origins = BTreeSet::new();
     let mut waiting: Vec<_> = topics.iter().map(TopicName::as_str).collect();

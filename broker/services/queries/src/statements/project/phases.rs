@@ -12,7 +12,7 @@ use super::step::{Outcome, Step};
 pub(super) enum Phase {
     /// The definition stays as it is.
     Never,
-    /// It runs as an ordinary statement, before any rebuild begins.
+    /// The step runs as an ordinary statement, before any rebuild begins.
     AtOnce,
     InRebuild,
     /// A later request makes the change, when the rebuild has ended.
@@ -44,7 +44,7 @@ impl Comparison<'_> {
         phases.collect()
     }
 
-    /// Those of all rebuilds that the steps need, also in later requests. Empty if nothing is rebuilt.
+    /// Returns the changes of all rebuilds that the steps need, also in later requests, or none if nothing is rebuilt.
     pub(super) fn rebuild_changes(&self, steps: &[Step]) -> Vec<StatementChange> {
         let own = steps.iter().zip(self.in_rebuild(steps)).filter(|(_, is_part)| *is_part);
         let mut changes = self.with_processors(own.map(|(step, _)| step.draft.change.clone()).collect());
@@ -57,8 +57,8 @@ impl Comparison<'_> {
         changes
     }
 
-    /// Which steps belong to the rebuild. Replaced views, functions and declarations take effect together with its
-    /// rows, unless [`phases`](Self::phases) runs them earlier for a materialized view.
+    /// Returns which steps belong to the rebuild. Replaced views, functions and declarations take effect together with
+    /// its rows, unless [`phases`](Self::phases) runs them earlier for a materialized view.
     fn in_rebuild(&self, steps: &[Step]) -> Vec<bool> {
         let has_rebuild = self.has_rebuild(steps);
         let needed = with_dependencies(steps, &|_, step| {
@@ -77,8 +77,8 @@ impl Comparison<'_> {
         step.keeps_state() || step.is_materialized() || self.adds_to_stream(step)
     }
 
-    /// Which steps wait for the end of the rebuild. A materialized view is no part of a rebuild, so it gets its new
-    /// rows only afterwards, and all that needs these rows waits too.
+    /// Returns which steps wait for the end of the rebuild. A materialized view is not part of a rebuild, so it gets
+    /// its new rows only afterwards, and all that needs these rows waits too.
     pub(super) fn deferred_steps(&self, steps: &[Step]) -> Vec<bool> {
         let is_late = late_steps(steps);
         let mut sinks: BTreeSet<_> = self
@@ -115,8 +115,8 @@ impl Comparison<'_> {
     }
 }
 
-/// For each step, whether it runs outside the rebuild, but needs what takes effect only at the end of a rebuild. A
-/// replaced definition without a query can take effect earlier, and does so if the rebuild needs the view.
+/// Returns which steps run outside the rebuild, but need what takes effect only at the end of a rebuild. A replaced
+/// definition without a query can take effect earlier, and does so if the rebuild needs the view.
 fn late_steps(steps: &[Step]) -> Vec<bool> {
     let needs_rebuild = with_dependents(steps, &Step::is_rebuilt);
     let needs_replacement = with_dependents(steps, &|step| step.outcome == Outcome::Replaced && step.query().is_none());
@@ -129,7 +129,7 @@ fn late_steps(steps: &[Step]) -> Vec<bool> {
     flags.collect()
 }
 
-/// For each step, whether it is selected, or needs a selected one.
+/// Returns for each step whether it is selected, or needs a selected step.
 fn with_dependents(steps: &[Step], is_selected: &dyn Fn(&Step) -> bool) -> Vec<bool> {
     let mut flags = Vec::new();
     for step in steps {
@@ -138,7 +138,7 @@ fn with_dependents(steps: &[Step], is_selected: &dyn Fn(&Step) -> bool) -> Vec<b
     flags
 }
 
-/// For each step, whether it is selected, or a selected one needs it.
+/// Returns for each step whether it is selected, or a selected step needs it.
 fn with_dependencies(steps: &[Step], is_selected: &dyn Fn(usize, &Step) -> bool) -> Vec<bool> {
     let mut flags: Vec<_> = steps.iter().enumerate().map(|(index, step)| is_selected(index, step)).collect();
     for (index, step) in steps.iter().enumerate().rev() {

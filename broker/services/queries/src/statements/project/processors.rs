@@ -28,7 +28,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// For `REBUILD`: takes the processors that share a project with the rebuilt query or processor.
+    /// Takes, for `REBUILD`, the processors that share a project with the rebuilt query or processor.
     pub(super) fn take_project_of(&mut self, rebuilt: &ProcessorName) {
         let image = &self.real.image;
         let member = match image.query_of(rebuilt) {

@@ -20,7 +20,7 @@ pub(super) struct Step {
     pub(super) cause: Option<String>,
     /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
     pub(super) renames_column: bool,
-    /// Those of each materialized view that gets other rows by this step.
+    /// The dependents of each materialized view whose rows this step changes.
     pub(super) dependents: Vec<Dependents>,
 }
 
@@ -75,7 +75,7 @@ impl Step {
 }
 
 impl Outcome {
-    /// Its name in the plan that the client gets.
+    /// Returns the outcome's name in the plan that the client gets.
     pub(super) fn action(self) -> ChangeAction {
         match self {
             Self::Kept => ChangeAction::Keep,
