@@ -96,7 +96,7 @@ impl CatalogEntry {
         image.functions.get(name).map(|text| Self::parse(text))
     }
 
-    /// Each kind needs a member that the others lack.
+    /// Parses an entry of any kind. Each kind requires a field that the others lack.
     pub fn parse(text: &str) -> Self {
         serde_json::from_str(text)
             .map(Self::Declaration)

@@ -160,7 +160,7 @@ impl Definition {
         Some(if topic.name() == name { topic } else { Arc::new(topic.with_name(name.clone())) })
     }
 
-    /// Whether it is a shadow, and the user has accepted that its result loses rows.
+    /// Whether the processor is a shadow, and the user has accepted that its result loses rows.
     pub(crate) fn has_accepted_loss(&self) -> bool {
         let Some((rebuild, query)) = self.rebuild.as_ref().zip(self.image.spec.sql.query.as_ref()) else {
             return false;

@@ -122,7 +122,7 @@ impl ProcessorError {
         Self::Document(vec![(pointer.into(), detail.to_string())])
     }
 
-    /// The same error of a change that may be stored.
+    /// Marks the error as that of a change that may have been stored.
     pub(crate) fn possible(self) -> Self {
         match self {
             Self::Busy { reason, .. } => Self::Busy { reason, possible: true },

@@ -42,7 +42,7 @@ use flaws::TracedResult;
 pub use groups::KeptGroups;
 use state::State;
 pub(crate) use steps::Steps;
-use tally::Place;
+use tally::InputOffset;
 pub(crate) use tally::{Cause, Failure, LateRecord, Subject, Tally};
 pub use types::{InputRole, RunError, RunMode, RunStep, SinkRecord};
 
@@ -354,7 +354,7 @@ impl MemoryRun {
             }
         }
         let Some(operator) = &self.operator else {
-            return Ok(self.give(judged, &|offset| Cause::of_record(Place { input: index, offset })));
+            return Ok(self.give(judged, &|offset| Cause::of_record(InputOffset { input: index, offset })));
         };
         judged.outputs.retain_mut(|output| role.takes(output, self.mode));
         let mut state = operator.state.lock();

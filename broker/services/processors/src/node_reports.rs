@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::registry::log_lines::{LineLog, TracedLine, TracedPage};
 use crate::registry::processors::Processors;
 
-/// Most merged logs in memory. The one that was not read for the longest time is dropped first.
+/// The maximum number of merged logs in memory. The least recently read one is dropped first.
 const MERGED_LOGS_MAX: usize = 64;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -98,13 +98,13 @@ impl OperatorPlan {
         self.aggregator.load(engine, digest, &self.user).await
     }
 
-    /// Whether it is an aggregate or a rank over a table, which gets the old row of each change.
+    /// Whether the operator is an aggregate or a rank over a table, which gets the old row of each change.
     pub(crate) fn subtracts(&self) -> bool {
         self.options == OperatorOptions::Subtracting
             || (self.options == OperatorOptions::Rank && self.properties.routing == Routing::Regrouped)
     }
 
-    /// Whether it has an SQL aggregate whose result depends on the order of its records.
+    /// Whether the operator has an SQL aggregate whose result depends on the order of its records.
     pub(crate) fn depends_on_order(&self) -> bool {
         self.aggregator.aggregates().is_some_and(|plan| !plan.ignores_order())
     }
@@ -132,7 +132,7 @@ impl OperatorPlan {
         self.properties.stream_time != StreamTime::Unused
     }
 
-    /// Whether it has rows that only the advance of stream time gives.
+    /// Whether the operator has rows that appear only when stream time advances.
     pub(crate) fn waits_for_time(&self) -> bool {
         matches!(self.properties.stream_time, StreamTime::GivesRows | StreamTime::Shared | StreamTime::WallClock)
     }

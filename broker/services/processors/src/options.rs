@@ -5,9 +5,9 @@ use levada_model::limits::PROCESSORS_MAX;
 /// The options of a [`ProcessorService`](crate::ProcessorService).
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessorOptions {
-    /// Most memory for the state of all processors.
+    /// The memory limit for the state of all processors.
     pub memory_bytes: u64,
-    /// Most processors of the cluster, when this node adds one.
+    /// The maximum number of processors in the cluster, checked when this node adds one.
     pub processors_max: usize,
     /// A shorter change log is read so quickly that its task needs no standbys.
     pub standby_log_bytes: u64,

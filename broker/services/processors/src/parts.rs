@@ -23,7 +23,7 @@ impl InvalidDocument {
         Self { pointer: String::new(), detail: detail.to_string() }
     }
 
-    /// The same error within a part of the document.
+    /// Locates the error within a part of the definition.
     pub(crate) fn at(self, pointer: &str) -> Self {
         Self { pointer: format!("{pointer}{}", self.pointer), ..self }
     }

@@ -9,9 +9,9 @@ use levada_threads::{CpuWork, run_for};
 
 use crate::task_error::Halt;
 
-/// Most bytes of one read. The publisher commits as many together.
+/// The maximum bytes of one read. The publisher commits as many together.
 pub(crate) const STEP_BYTES_MAX: usize = 4 << 20;
-/// The same for records.
+/// The maximum number of records of one read.
 const STEP_RECORDS_MAX: usize = 50_000;
 
 pub(crate) struct Row {

@@ -47,13 +47,14 @@ pub(crate) struct Runner {
     processors: Weak<Processors>,
     /// What the tasks have followed.
     current: Option<Definition>,
-    /// Each returns the partitions that it read.
+    /// The running tasks. Each returns the partitions that it read.
     tasks: JoinSet<(Vec<PartitionKey>, TaskEnd)>,
     /// The partitions that tasks read.
     running: BTreeSet<PartitionKey>,
     stop: Arc<WatchedValue<bool>>,
     failure: Option<Failure>,
-    /// Why its owner may not run it. Unlike a failure this ends by itself, and each node finds it in the metadata.
+    /// Why the owner may not run the processor. Unlike a failure, this ends by itself, and each node finds it in the
+    /// metadata.
     denial: Option<String>,
     /// Whether the other nodes must be notified of the failure.
     is_failure_new: bool,

@@ -1,5 +1,5 @@
 //! How the versions of a schema fit the columns of SQL. Not here: how records are decoded (`steps::decoding`).
 
-pub(crate) mod misfits;
+pub(crate) mod mismatches;
 pub(crate) mod shapes;
 pub(crate) mod versions;

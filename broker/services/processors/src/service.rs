@@ -41,7 +41,7 @@ impl ProcessorService {
         Self::with_options(engine, ProcessorOptions::new(memory_bytes))
     }
 
-    /// The same with other options than the defaults.
+    /// Creates the service with other options than the defaults.
     pub fn with_options(engine: EngineHandle, options: ProcessorOptions) -> Self {
         let processors = Arc::new(Processors::new(engine.clone(), options));
         let reports = NodeReports::new(engine.clone(), processors.clone());

@@ -1,4 +1,5 @@
-//! What a task keeps between its turns: its positions, its progress, and its windows in memory and in its state file.
+//! What a task keeps between its iterations: its positions, its progress, and its windows in memory and in its state
+//! file.
 //!
 //! Not here: the change log, which is the durable copy of the windows (`tasks::operator`).
 

@@ -24,7 +24,7 @@ pub struct ProcessorInfo {
     pub rebuild: Option<RebuildStatus>,
     /// The fix that a failed processor waits for, if it then continues without a resume.
     pub waits_for: Option<AwaitedFix>,
-    /// What its last rebuild has changed, if it writes a table.
+    /// What the last rebuild has changed, if the processor writes a table.
     pub last_rebuild: Option<RebuiltTable>,
     pub state: ProcessorState,
     /// What needs attention although it runs.
@@ -32,8 +32,8 @@ pub struct ProcessorInfo {
     /// What the readers of its result are told, also because of earlier processors. `warnings` may have some of the
     /// same causes.
     pub result_warnings: Vec<Warning>,
-    /// One for each source partition, then one for each partition of its regrouped records; none while its positions
-    /// are being loaded. They report only what is committed and can be read.
+    /// One task for each source partition, then one for each partition of the regrouped records. The list is empty
+    /// while the positions are being loaded. Tasks report only what is committed and can be read.
     pub tasks: Vec<ProcessorTask>,
 }
 

@@ -18,7 +18,7 @@ use crate::changes::Returning;
 use crate::error::{ApplyError, QueryCause, QueryError};
 use crate::lines::SqlLines;
 use crate::lookup::{LookedUp, look_up};
-use crate::query::Outset;
+use crate::query::MirrorStart;
 use crate::request_context::{RequestContext, check_fields, check_order};
 use crate::service::QueryService;
 use crate::statements::{Answer, QueryCosts, SqlWriteOptions, is_change};
@@ -79,14 +79,14 @@ impl QueryService {
         let found = async {
             let topics = std::slice::from_ref(topic.name());
             let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
-            let outset = Outset::for_topics(self, who, topics, wait).await?;
+            let mirror_start = MirrorStart::for_topics(self, who, topics, wait).await?;
             if !wait.is_zero() {
                 // After the wait, the answer is what the topic has.
-                let _ = self.processors.wait_for_writers(topics, outset.rest_of(wait)).await;
+                let _ = self.processors.wait_for_writers(topics, mirror_start.rest_of(wait)).await;
             }
             self.wait_for_publishing(topics).await?;
             let mut found = look_up(self, who, &topic, key).await?;
-            found.warnings.extend(outset.all_warnings().cloned());
+            found.warnings.extend(mirror_start.all_warnings().cloned());
             Ok::<_, QueryCause>(found)
         };
         let check = &|| self.engine.check_access(who, Operation::Read, Resource::Topic(topic.name()));

@@ -43,12 +43,12 @@ use crate::service::QueryService;
 use crate::statements::Answer;
 use crate::tombstones::key_form;
 
-/// A row is read at most so often.
+/// The maximum number of times that a row is read.
 const READS_MAX: u32 = 50;
 /// The number of reads without a wait. Later reads back off, so that the statement outlasts a producer's burst.
 const READS_AT_ONCE: u32 = 10;
 const READ_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
-/// One append has at most so many rows, and about so many bytes.
+/// The maximum number of rows, and the approximate bytes, of one append.
 const APPEND_ROWS_MAX: usize = 1_000;
 const APPEND_BYTES: usize = 1 << 20;
 /// Marks the turn of an `Idempotency-Key`, so that it is never that of a row.
@@ -104,7 +104,7 @@ struct Row {
     /// The row of the query, with the values that it has computed.
     values: String,
     record_bytes: usize,
-    /// Whether it was stored while the query ran, so that an inner query on its table may have seen an earlier version.
+    /// Whether the row was stored while the query ran, so that an inner query may have seen an earlier version.
     is_too_new: bool,
 }
 

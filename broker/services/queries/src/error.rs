@@ -99,7 +99,7 @@ pub enum QueryCause {
         table: TopicName,
         /// Why, and what to do.
         cause: String,
-        /// Whether the client should connect again until the mirror has mended the table.
+        /// Whether the client should reconnect until the mirror has repaired the table.
         is_retryable: bool,
     },
     /// The key index of this topic needs a file, and the disk has no space for it.
@@ -160,7 +160,7 @@ impl From<QueryCause> for QueryError {
 }
 
 impl ApplyError {
-    /// The same, after changes may have been made.
+    /// Marks the error as one after which changes may have been made.
     pub(crate) fn partial(mut self) -> Self {
         self.error.is_partial = true;
         self
@@ -179,7 +179,7 @@ impl QueryCause {
         SqlError::too_large(Span::default(), detail).into()
     }
 
-    /// Whether a leader or the store is missing, the memory for reads is full, or a module is busy.
+    /// Whether a leader or object storage is unavailable, the memory for reads is full, or a module is busy.
     pub(crate) fn is_temporary(&self) -> bool {
         matches!(
             self,
@@ -194,7 +194,7 @@ impl QueryCause {
         matches!(self, Self::MirrorNotReady(_) | Self::CommitGone(_))
     }
 
-    /// The same error for a live or push query. An open page must outlast a table that fails for a while.
+    /// Adapts the error to a live or push query. An open page must outlast a table that fails for a while.
     pub(crate) fn for_lasting_query(mut self) -> Self {
         if let Self::MirrorTableFailed { is_retryable, .. } = &mut self {
             *is_retryable = true;
@@ -202,8 +202,8 @@ impl QueryCause {
         self
     }
 
-    /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause
-    /// by itself.
+    /// Copies the error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the
+    /// cause by itself.
     pub(crate) fn repeated(&self) -> Self {
         match self {
             Self::Sql(error) => error.clone().into(),

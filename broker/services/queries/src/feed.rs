@@ -57,7 +57,7 @@ struct Feed {
     topic: Arc<Topic>,
     running: Arc<AtomicUsize>,
     wakes: Arc<WakeBudget>,
-    /// One for each router, because each computes its column for all records.
+    /// One permit for each router, because each computes its column for all records.
     columns: PermitPool,
     /// Wakes the task.
     woken: Arc<Notify>,
@@ -102,7 +102,7 @@ impl Feeds {
         Some(self.subscribe_routed(&self.engine.topic_by_id(topic)?, None, who, woken))
     }
 
-    /// The same for a query. With a term, the subscription passes the records that cannot change the query's rows.
+    /// Subscribes a query. With a term, the subscription skips the records that cannot change the query's rows.
     pub(crate) fn subscribe_routed(
         &self,
         topic: &Arc<Topic>,

@@ -42,13 +42,13 @@ use crate::error::QueryCause;
 use crate::memory::{Memory, Share};
 pub(crate) use copies::Origin;
 use copies::RowCopies;
-pub(crate) use entries::{FoundPlaces, KeyHash, KeyHasher, Place};
+pub(crate) use entries::{FoundLocations, KeyHash, KeyHasher, KeyLocation};
 pub(crate) use form::{IndexForm, KeyForm, Spelling};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
 pub(crate) use order::OrderSelection;
 pub(crate) use replaced::Cut;
-pub(crate) use search::{PlacePages, Snapshot, WantedRows};
+pub(crate) use search::{LocationPages, Snapshot, WantedRows};
 pub(crate) use stream::{RecordSelection, TimeSelection};
 
 /// One read of a build.
@@ -60,7 +60,7 @@ const COLUMNS_BYTES: usize = 8 << 10;
 /// The idle time after which an index yields its memory to the copies of rows. Before that, rebuilding it would cost
 /// more than the copies save.
 const IDLE_TIME: Duration = Duration::from_secs(300);
-/// An index that lacks at most so many offsets is ready.
+/// The largest number of offsets that a ready index may lack.
 const READY_LAG_MAX: u64 = 10_000;
 
 /// All indexes, within the memory of SQL.
@@ -132,7 +132,7 @@ impl KeyIndexes {
         }
     }
 
-    /// The same for some keys in all spellings that the form knows, for a request that does not wait for a long build.
+    /// Finds some keys in all spellings that the form knows, for a request that does not wait for a long build.
     pub(crate) async fn find_keys(
         self: &Arc<Self>,
         who: &Principal,
@@ -176,7 +176,7 @@ impl KeyIndexes {
     pub(crate) fn read_copies<'a>(
         &self,
         origin: &Origin,
-        places: impl Iterator<Item = &'a Place>,
+        places: impl Iterator<Item = &'a KeyLocation>,
         bytes_max: usize,
         section: &mut SectionWriter,
     ) -> usize {
@@ -287,8 +287,8 @@ impl KeyIndexes {
     }
 }
 
-/// The warning about a [hidden](FoundPlaces::hidden) value.
-pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: Place) -> Warning {
+/// The warning about a [hidden](FoundLocations::hidden) value.
+pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &TopicName, place: KeyLocation) -> Warning {
     let example = describe_place(who, "an older value", place);
     let remedy = if image.writers_of(topic).any(|writer| image.query_of(writer).is_some()) {
         "REBUILD the table"
@@ -300,7 +300,7 @@ pub(crate) fn hidden_value_warning(image: &Image, who: &Principal, topic: &Topic
 }
 
 /// The warning about a row whose key another row has in another spelling.
-pub(crate) fn twin_warning(who: &Principal, topic: &TopicName, place: Place) -> Warning {
+pub(crate) fn duplicate_warning(who: &Principal, topic: &TopicName, place: KeyLocation) -> Warning {
     let example = describe_place(who, "one of them", place);
     let effect = format!("{topic} has a key in two spellings, so two rows have the same primary key{example}");
     let remedy = "DELETE the key, and write its row again in one spelling";
@@ -308,7 +308,7 @@ pub(crate) fn twin_warning(who: &Principal, topic: &TopicName, place: Place) -> 
 }
 
 /// Describes a location, except to the bearer of a ticket, to whom an offset would tell how much others write.
-fn describe_place(who: &Principal, what: &str, place: Place) -> String {
+fn describe_place(who: &Principal, what: &str, place: KeyLocation) -> String {
     if who.acts_for_ticket() {
         String::new()
     } else {

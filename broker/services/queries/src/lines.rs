@@ -21,7 +21,7 @@ pub(crate) use live_viewer::LiveViewer;
 pub(crate) use sender::{LineSender, SILENCE_MAX};
 pub(crate) use viewer::Viewer;
 
-/// A chunk is full when it has so many lines, or so many bytes.
+/// The number of lines, and of bytes, at which a chunk is full.
 const CHUNK_LINES: usize = 999;
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -60,7 +60,7 @@ impl SqlLines {
         Self { first: Some(first), is_push, viewer: Some(AnyViewer::Plain(Box::new(viewer))) }
     }
 
-    /// The same for a live query. `first` has the lines of the request's other statements.
+    /// Creates the lines of a live query. `first` has the lines of the request's other statements.
     pub(crate) fn of_live_query(mut first: SqlChunk, viewer: LiveViewer) -> Self {
         first.push(&viewer.columns_line());
         Self { first: Some(first), is_push: true, viewer: Some(AnyViewer::Live(Box::new(viewer))) }

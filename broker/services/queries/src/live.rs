@@ -79,7 +79,7 @@ struct LiveQuery {
     /// The time until which the plan keeps the joins of its memberships.
     joins_end: Instant,
     alarm: Arc<Alarm>,
-    /// One for each of the topics, from its first computation on.
+    /// One watch for each of the topics, from the first computation on.
     watches: Vec<Watch>,
     /// Changes when the writers of the topics stop, continue, or leave out records for a new cause.
     writers: Receiver<()>,
@@ -197,18 +197,18 @@ impl LiveQuery {
     async fn run_updates(&mut self) -> QueryCause {
         let usage = self.run.usage.clone();
         let mut backoff = RETRY_BACKOFF;
-        let mut turn = None;
+        let mut permit = None;
         loop {
             let time_before = usage.time();
             // The future of an update is large, and most runs wait most of the time.
-            let updated = usage.count(Box::pin(self.update_in_turn(turn.take())).as_mut()).await;
+            let updated = usage.count(Box::pin(self.update_with_permit(permit.take())).as_mut()).await;
             // A simulation must repeat, so its work takes no time.
             let work = if is_simulated() { Duration::ZERO } else { usage.time().saturating_sub(time_before) };
             let mut rest_end = Instant::now() + work * REST_FACTOR;
             match updated {
                 Ok(()) => {
                     backoff = RETRY_BACKOFF;
-                    turn = self.wait_for_work().await;
+                    permit = self.wait_for_work().await;
                 }
                 // Without a version the client has nothing to lose, and can try another node.
                 Err(cause) if self.version.is_some() && is_temporary(&cause) => {
@@ -219,16 +219,16 @@ impl LiveQuery {
             }
             self.run.note_due();
             if Instant::now() < rest_end {
-                turn = None;
+                permit = None;
                 sleep_until(rest_end).await;
             }
         }
     }
 
-    /// A slow update gives its turn up, so that it does not delay the other runs.
-    async fn update_in_turn(&mut self, turn: Option<OwnedSemaphorePermit>) -> Result<(), QueryCause> {
+    /// A slow update gives its permit up, so that it does not delay the other runs.
+    async fn update_with_permit(&mut self, permit: Option<OwnedSemaphorePermit>) -> Result<(), QueryCause> {
         let mut update = std::pin::pin!(self.update());
-        if let Some(_turn) = turn
+        if let Some(_permit) = permit
             && let Ok(updated) = timeout(TIME_SLICE, &mut update).await
         {
             return updated;
@@ -238,16 +238,16 @@ impl LiveQuery {
 
     /// Waits for an arrival, or until the result may have changed and `interval_ms` has passed.
     async fn wait_for_work(&mut self) -> Option<OwnedSemaphorePermit> {
-        let turn = self.until_due().await;
+        let permit = self.until_due().await;
         if Instant::now() >= self.interval_end {
-            return turn;
+            return permit;
         }
-        drop(turn);
+        drop(permit);
         let _ = timeout_at(self.interval_end, self.run.until_arrival()).await;
         None
     }
 
-    /// Returns after an arrival, or when the result may have changed. It has a [`clock_turn`] if only the clock has
+    /// Returns after an arrival, or when the result may have changed. It has a [`clock_permit`] if only the clock has
     /// woken it.
     async fn until_due(&mut self) -> Option<OwnedSemaphorePermit> {
         let is_writer_behind = self.mirror_lag.is_some() || self.writer_lag.as_ref().is_some_and(|lag| !lag.is_stopped);
@@ -263,7 +263,7 @@ impl LiveQuery {
             () = self.alarm.until_set() => {}
             () = until_outer_news(self.outer.as_ref()) => {}
             () = self.service.engine.wait_for_image(|image| definitions::have_changed(&self.prepared, image)) => {}
-            turn = clock_turn(&self.service, &self.run, due_at) => return Some(turn),
+            permit = clock_permit(&self.service, &self.run, due_at) => return Some(permit),
         }
         None
     }
@@ -361,10 +361,10 @@ async fn until_outer_news(outer: Option<&Outer>) {
 
 /// The clock wakes many runs at each whole second. Only a few of them compute at a time, so a write never waits behind
 /// all of them.
-async fn clock_turn(service: &QueryService, run: &LiveRun, due_at: Option<Instant>) -> OwnedSemaphorePermit {
+async fn clock_permit(service: &QueryService, run: &LiveRun, due_at: Option<Instant>) -> OwnedSemaphorePermit {
     let Some(due_at) = due_at else { return pending().await };
     sleep_until(due_at).await;
     run.note_due();
-    let turns = service.clock_turns.get_or_insert_with(run.principal.to_string(), || Semaphore::new(core_count()));
-    Box::pin(turns.acquire_owned()).await.expect("it is never closed")
+    let permits = service.clock_permits.get_or_insert_with(run.principal.to_string(), || Semaphore::new(core_count()));
+    Box::pin(permits.acquire_owned()).await.expect("it is never closed")
 }

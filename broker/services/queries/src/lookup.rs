@@ -10,7 +10,7 @@ use levada_processors::{is_table_topic, lost_rows};
 use levada_threads::{boxed, run_schema_work};
 
 use crate::error::{QueryCause, QueryError};
-use crate::key_index::{Cut, FoundPlaces, IndexForm, KeyForm, Place, WantedRows, hidden_value_warning};
+use crate::key_index::{Cut, FoundLocations, IndexForm, KeyForm, KeyLocation, WantedRows, hidden_value_warning};
 use crate::mirrors::{only_partition, until_stable};
 use crate::service::QueryService;
 
@@ -88,7 +88,7 @@ async fn find(
     let keys = [service.indexes.hasher.hash(&key)];
     let mut removed = None;
     loop {
-        let FoundPlaces { mut rows, hidden } = service.indexes.find_keys(who, topic, form, &keys).await?.places;
+        let FoundLocations { mut rows, hidden } = service.indexes.find_keys(who, topic, form, &keys).await?.places;
         let warnings = hidden
             .iter()
             .take(1)
@@ -110,7 +110,7 @@ async fn read(
     service: &QueryService,
     who: &Principal,
     topic: &Topic,
-    place: Place,
+    place: KeyLocation,
     mut form: KeyForm,
     key: Vec<u8>,
 ) -> Result<Option<Fetched>, FetchError> {

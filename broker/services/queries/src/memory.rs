@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 
 use crate::error::QueryCause;
 
-/// A query may always have so much, so that large ones do not end the small ones.
+/// The memory that a query may always have, so that large queries do not end the small ones.
 const FREE_BYTES: usize = 64 << 10;
-/// The same for a run without a permit, of which a node has many more.
+/// The memory that a run without a permit may always have. A node has many more of these runs.
 const FREE_BYTES_WITHOUT_PERMIT: usize = 4 << 10;
 
 /// The limit that they share.

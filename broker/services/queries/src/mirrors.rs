@@ -27,7 +27,7 @@ pub use record::{CommitRecord, DeclarationHash, TableCommit};
 pub(crate) use waits::MirrorLag;
 pub use waits::{MirrorFuture, MirrorProgress};
 
-/// A query gives up after so many commits that it could not read.
+/// The number of unreadable commits after which a query gives up.
 pub(crate) const COMMIT_ATTEMPTS_MAX: usize = 4;
 
 /// The mirrors, as the readers of this node see them.

@@ -29,7 +29,7 @@ impl QueryService {
         self.plan_with_own_image(context, statement).await
     }
 
-    /// The same with the metadata that this node has.
+    /// Plans a statement with the metadata that this node has.
     pub(crate) async fn plan_with_own_image(
         &self,
         context: &RequestContext,

@@ -9,9 +9,9 @@ mod computation;
 mod costs;
 mod cursor;
 mod members;
+mod mirror_start;
 mod names;
 mod once;
-mod outset;
 mod partition_part;
 mod preparation;
 mod results;
@@ -44,8 +44,8 @@ pub(crate) use computation::{ClockReading, Computation, Earlier, Extent, compute
 pub(crate) use costs::explain;
 pub(crate) use cursor::{Cursor, StreamPosition};
 pub(crate) use members::Memberships;
+pub(crate) use mirror_start::MirrorStart;
 use names::PlannedNames;
-pub(crate) use outset::Outset;
 pub(crate) use preparation::{outer_hash, prepare, prepare_once, prepare_plan, request_hash};
 use results::Results;
 pub(crate) use sources::SECOND_MS;
@@ -56,7 +56,7 @@ pub(crate) use table_scan::GAP_OFFSETS_MAX;
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;
-/// A run that has scanned keeps so many bytes of current rows even when memory is short.
+/// The bytes of current rows that a run which has scanned keeps even when memory is short.
 const SMALL_ROWS_BYTES_MAX: usize = 64 << 10;
 /// The approximate memory of the plan, the compiled steps and the empty operators of a run with state.
 const STATEFUL_RUN_BYTES: usize = 40 << 10;
@@ -67,7 +67,7 @@ struct Query {
     run: Arc<Run>,
     /// The permissions of the only viewer, or what all viewers of a shared run have in common.
     permissions: Arc<Permissions>,
-    /// None while it runs.
+    /// The planned names. The task takes them when it begins to run.
     names: Option<PlannedNames>,
     stages: Stages,
     /// How often it may still begin again, because its commit is gone.
@@ -93,7 +93,7 @@ impl Query {
         run: &Arc<Run>,
         permissions: Arc<Permissions>,
         cursor: Option<&str>,
-        outset: &Outset,
+        mirror_start: &MirrorStart,
     ) -> Result<Box<Self>, QueryCause> {
         let PreparedQuery { plan, properties, interval_ms, .. } = &**prepared;
         let who = &permissions.who;
@@ -104,13 +104,13 @@ impl Query {
             permissions: permissions.clone(),
             prepared: prepared.clone(),
             compiled: Arc::default(),
-            commits: if plan.is_push { Commits::default() } else { outset.commits.clone() },
+            commits: if plan.is_push { Commits::default() } else { mirror_start.commits.clone() },
             now: plan.now,
-            wait: if plan.is_push { prepared.wait } else { outset.rest_of(prepared.wait) },
+            wait: if plan.is_push { prepared.wait } else { mirror_start.rest_of(prepared.wait) },
             memory_bytes: share.bytes_max(),
         };
         let mut stages = Stages::new(service, inputs).await?;
-        stages.source_warnings.note_mirror_warnings(&outset.warnings);
+        stages.source_warnings.note_mirror_warnings(&mirror_start.warnings);
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if permit.is_none() && cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
@@ -128,7 +128,7 @@ impl Query {
             permissions,
             names: Some(PlannedNames::new(prepared)),
             stages,
-            restarts_left: if outset.is_pinned { 0 } else { COMMIT_ATTEMPTS_MAX - 1 },
+            restarts_left: if mirror_start.is_pinned { 0 } else { COMMIT_ATTEMPTS_MAX - 1 },
             results: Results::new(plan, *interval_ms),
             warned: Vec::new(),
             share,

@@ -48,7 +48,7 @@ impl RequestContext {
         }
     }
 
-    /// The same request, to plan its last statement again for this principal.
+    /// Copies the request, to plan its last statement again for this principal.
     pub(crate) fn again_for(&self, who: Principal) -> Self {
         Self {
             who,

@@ -11,7 +11,7 @@ use levada_sql::plan::{QuerySource, Sample};
 
 use crate::service::QueryService;
 
-/// Most bytes that are read for a sample, besides one batch of each partition.
+/// The maximum bytes that are read for a sample, besides one batch of each partition.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 /// The records that are enough to see the format of keys. A look-up must stay quick.
 const KEY_SAMPLE_RECORDS: usize = 8;

@@ -7,7 +7,7 @@ use levada_api::{ProcessorRow, ValueFormatWord};
 use levada_engine::{EngineHandle, StartPosition, Topic};
 use levada_metadata::Image;
 use levada_model::{Principal, RecordPart, SchemaId, TopicName};
-use levada_processors::{FieldMisfit, ReadSize, SchemaVersions, stored_declaration, type_of, value_misfits};
+use levada_processors::{FieldMismatch, ReadSize, SchemaVersions, stored_declaration, type_of, value_mismatches};
 use levada_sql::plan::{Declaration, QuerySource, Stage};
 use levada_sql::syntax::{ColumnDefinition, parse_columns};
 use levada_sql::{read_columns, source_rows};
@@ -16,7 +16,7 @@ use levada_threads::boxed;
 use crate::sample::readable_topic;
 use crate::service::QueryService;
 
-/// Most warnings about one source.
+/// The maximum number of warnings about one source.
 const WARNINGS_MAX: usize = 5;
 /// The last records of a partition, which show the message of a topic.
 const LAST_RECORDS: ReadSize = ReadSize { records: 8, bytes: 1 << 20 };
@@ -123,9 +123,9 @@ impl Reading {
         if message == schema.message(self.message.as_deref()).unwrap_or_default() {
             return None;
         }
-        let missing = value_misfits(&self.columns, &type_of(&schema.shape(message)))
+        let missing = value_mismatches(&self.columns, &type_of(&schema.shape(message)))
             .into_iter()
-            .find(|misfit| misfit.types.is_none())?;
+            .find(|mismatch| mismatch.types.is_none())?;
         Some(format!(
             "the last records of {} have the message {name}, which has no field {}: declare a stream or a table with \
              VALUE_FORMAT='PROTOBUF' and VALUE_SCHEMA_FULL_NAME='{name}'",
@@ -144,7 +144,7 @@ impl Reading {
         let mut warnings = Vec::new();
         let mut paths = Vec::new();
         for version in &versions.all {
-            for FieldMisfit { path, types } in &version.misfits {
+            for FieldMismatch { path, types } in &version.mismatches {
                 levada_model::cancellation_point();
                 if paths.contains(&path) {
                     continue;

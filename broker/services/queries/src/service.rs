@@ -41,15 +41,15 @@ pub struct QueryService {
     /// The compiled definitions that live runs keep, by the hash of a principal's name and the definition.
     pub(crate) compiled: WeakMap<KeyHash, OnceCell<CompiledDocument>>,
     /// The permits for the live runs that only the clock has woken, by the name of their principal.
-    pub(crate) clock_turns: WeakMap<String, Semaphore>,
+    pub(crate) clock_permits: WeakMap<String, Semaphore>,
     /// The secret for the row keys of all live runs, so that a row keeps its key when a member moves to another run.
     pub(crate) row_secret: RandomState,
-    /// One for each live run while it computes. They are apart from `permits`, so that a wave of versions rejects no
-    /// other query.
+    /// One permit for each live run while it computes. They are apart from `permits`, so that a wave of versions
+    /// rejects no other query.
     pub(crate) live_permits: PermitPool,
-    /// One for each run that scans, or keeps a state over all rows.
+    /// One permit for each run that scans, or keeps a state over all rows.
     permits: PermitPool,
-    /// One for each viewer. Most viewers need none of `permits`.
+    /// One permit for each viewer. Most viewers need none of `permits`.
     viewer_permits: PermitPool,
 }
 
@@ -76,7 +76,7 @@ impl QueryService {
         Self::with_queries_max(processors, memory_bytes, SQL_QUERIES_MAX)
     }
 
-    /// The same with another limit than [`SQL_QUERIES_MAX`], so that a test needs few queries to reach it.
+    /// Creates the service with another limit than [`SQL_QUERIES_MAX`], so that a test needs few queries to reach it.
     pub fn with_queries_max(processors: Arc<ProcessorService>, memory_bytes: u64, queries_max: usize) -> Arc<Self> {
         let indexes = Arc::new(KeyIndexes::new(processors.clone(), memory_bytes));
         let mirrors = Arc::new(Mirrors::new(processors.clone()));
@@ -92,7 +92,7 @@ impl QueryService {
             outer_runs: LiveRuns::default(),
             live_statements: WeakMap::default(),
             compiled: WeakMap::default(),
-            clock_turns: WeakMap::default(),
+            clock_permits: WeakMap::default(),
             row_secret: RandomState::new(),
             live_permits: PermitPool::new(SQL_LIVE_COMPUTATIONS_MAX, "computations of live queries of this node"),
             processors,

@@ -108,7 +108,7 @@ impl Search {
         keys
     }
 
-    /// The same bytes for all spellings of a decoded key.
+    /// Returns bytes that are equal for all spellings of a decoded key.
     fn identify(&self, key: &[u8]) -> Vec<u8> {
         self.columns.as_ref().and_then(|columns| columns.respell(key)).unwrap_or_else(|| key.to_vec())
     }

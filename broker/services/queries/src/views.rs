@@ -109,7 +109,7 @@ impl ViewQuery {
         }
         match &self.open.insert(open).last {
             Some(Err(reason)) => Err(ViewError::Failed(reason.clone())),
-            Some(Ok(stored)) if let Some(warning) = stored.keys.twin_warning() => {
+            Some(Ok(stored)) if let Some(warning) = stored.keys.duplicate_warning() => {
                 next.warnings.push(warning);
                 Ok(ViewVersion { flawed_values: FlawedValues::default(), ..next })
             }

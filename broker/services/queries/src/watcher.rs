@@ -53,7 +53,7 @@ struct Watcher {
     /// The indexes, which are used only to hash keys.
     indexes: Arc<KeyIndexes>,
     topic: Arc<Topic>,
-    /// One for each routing column, because each is computed for all records.
+    /// One permit for each routing column, because each is computed for all records.
     column_permits: PermitPool,
     /// The watched partitions. The list is empty before the first read.
     partitions: AsyncMutex<Vec<WatchedPartition>>,

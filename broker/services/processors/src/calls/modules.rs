@@ -44,7 +44,7 @@ impl ProcessorService {
         dry_run_module(&self.engine, &self.dry_runs, who, name, request).await
     }
 
-    /// The same with a script that is not stored in place of the active version. `who` must be allowed to upload it.
+    /// Dry-runs a script that is not stored, in place of the active version. `who` must be allowed to upload it.
     #[boxed]
     pub async fn dry_run_script(
         &self,

@@ -303,8 +303,8 @@ impl ProcessorService {
         Ok(ProcessorDryRun { warning: Warning::join(&warnings), ..run })
     }
 
-    /// The same with a script that is not stored in place of the aggregator or the stateful module. `who` must be
-    /// allowed to upload it.
+    /// Dry-runs a processor with a script that is not stored in place of the aggregator or the stateful module. `who`
+    /// must be allowed to upload it.
     #[boxed]
     pub async fn dry_run_processor_script(
         &self,
@@ -422,7 +422,7 @@ impl ProcessorService {
     }
 }
 
-/// Replaces a text that may quote records. A processor that was just deleted has no document.
+/// Replaces a message that may quote records. A processor that was just deleted has no definition.
 fn hidden_details(spec: Option<&ProcessorSpec>) -> String {
     let topics = spec.map_or("sources", describe_read_topics);
     let text = format!("the details need the permission to read the {topics} of the processor");

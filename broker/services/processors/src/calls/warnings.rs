@@ -19,7 +19,8 @@ impl ProcessorService {
         self.selected_warnings(who, topic, None, freshness).await.warnings
     }
 
-    /// The same for the rows that a term selects: without the records whose keys show that they belong to other rows.
+    /// Returns the warnings for the rows that a term selects, without the records whose keys show that they belong to
+    /// other rows.
     #[boxed]
     pub async fn selected_warnings(
         &self,
@@ -33,7 +34,7 @@ impl ProcessorService {
         self.processors.result_warnings(who, &image, Some(topic), term, writers, freshness).await
     }
 
-    /// The same for the result of one processor. The caller has checked that `who` may see the processor.
+    /// Returns the warnings for the result of one processor. The caller has checked that `who` may see the processor.
     #[boxed]
     pub async fn processor_warnings(
         &self,

@@ -63,7 +63,7 @@ pub(crate) async fn check(
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
 
-/// The same for a document of which only the steps are used.
+/// Checks a definition of which only the steps are used.
 pub(crate) async fn check_steps(
     engine: &EngineHandle,
     who: &Principal,

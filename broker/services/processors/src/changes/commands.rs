@@ -245,7 +245,7 @@ impl Processors {
         self.propose_if(&Principal::broker(), command, None, &|_| true).await.map(drop)
     }
 
-    /// The same for `who`, if the newest image meets a condition. `spec` is the document in the command.
+    /// Proposes a command for `who`, if the newest image meets a condition. `spec` is the definition in the command.
     pub(crate) async fn propose_if(
         self: &Arc<Self>,
         who: &Principal,
@@ -271,7 +271,7 @@ impl Processors {
         if image.nodes.has(Feature::ProcessorLimit) { self.processors_max } else { limits::PROCESSORS_MAX }
     }
 
-    /// The same for a command, which leaves out the default.
+    /// Returns the limit for a command, which omits the default.
     pub(crate) fn limit_in_command(&self, image: &Image) -> Option<usize> {
         Some(self.limit(image)).filter(|limit| *limit != limits::PROCESSORS_MAX)
     }

@@ -36,7 +36,7 @@ struct Start {
 #[derive(PartialEq)]
 enum Activity {
     Running,
-    /// The processor counts as failed, but its tasks continue as soon as the rules are mended.
+    /// The processor counts as failed, but its tasks continue as soon as the rules are fixed.
     WaitsForRules,
     /// All tasks have ended.
     Stopped,
@@ -79,7 +79,7 @@ impl Processors {
         }
     }
 
-    /// The same for a reset, with its outcome. A dry run has no command.
+    /// Returns the command for a reset, with its outcome. A dry run has no command.
     pub(super) async fn reset_command(
         self: &Arc<Self>,
         known: &Image,

@@ -20,7 +20,7 @@ pub fn is_same_plan(image: &Image, query: &ProcessorName, planned: &Stages) -> b
     documents(&stored).eq(documents(planned)) && have_same_view(&stored, planned)
 }
 
-/// Whether it makes the same rows of the same records, wherever it begins and whatever it does after an error.
+/// Whether a plan makes the same rows from the same records, wherever it begins and whatever it does after an error.
 pub fn gives_same_rows(image: &Image, query: &ProcessorName, planned: &Stages) -> bool {
     let stored = stored_stages(image, query);
     documents(&stored).map(deciding_parts).eq(documents(planned).map(deciding_parts))
@@ -47,7 +47,7 @@ pub(super) fn stored_stages(image: &Image, query: &ProcessorName) -> Vec<(Proces
     stages.collect()
 }
 
-/// Each with numbers for the topics between the stages.
+/// Returns the definition of each stage, with numbers for the topics between the stages.
 fn documents(stages: &Stages) -> impl Iterator<Item = String> {
     stages.iter().map(move |(_, spec)| {
         stages.iter().enumerate().fold(spec.document.clone(), |text, (index, (stage, _))| {

@@ -31,7 +31,7 @@ pub struct StatementChange {
     pub stages: Vec<(ProcessorName, Arc<ProcessorSpec>)>,
     /// The processors to delete, with their states.
     pub deleted: Vec<ProcessorName>,
-    /// What it does to the results in these topics.
+    /// What the change does to the results in these topics.
     pub result_updates: Vec<(TopicName, ResultUpdate)>,
     /// A topic that the caller deletes afterwards.
     pub deleted_topic: Option<TopicName>,
@@ -189,7 +189,7 @@ impl StatementChange {
         acceptances.flat_map(|(topic, accepted)| accepted.of_topics.iter().map(|(source, _)| source).chain([topic]))
     }
 
-    /// Whether it declares or drops this name, in any case.
+    /// Whether the change declares or drops this name, ignoring case.
     fn declares(&self, name: &str) -> bool {
         match &self.declaration {
             Some(Command::Declare { name: own, .. }) => own.as_str().eq_ignore_ascii_case(name),

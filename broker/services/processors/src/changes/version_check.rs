@@ -50,7 +50,7 @@ impl Processors {
         Ok(())
     }
 
-    /// The same for tasks of this node. The metadata may not name the version yet.
+    /// Tests a version for the tasks of this node. The metadata may not name the version yet.
     pub(crate) async fn test_version(
         &self,
         stores: &[&Store],

@@ -80,11 +80,11 @@ fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
         let at = format!("/sources/{index}/name");
         errors.check_name(&at, name);
         let mut others = document.sources.iter().enumerate().filter(|(other, _)| *other != index);
-        let twin = others.find(|(other, candidate)| match &candidate.name {
+        let duplicate = others.find(|(other, candidate)| match &candidate.name {
             Some(its_name) => its_name == name && *other < index,
             None => candidate.topic == *name,
         });
-        if let Some((other, _)) = twin {
+        if let Some((other, _)) = duplicate {
             errors.push(at, format!("source {other} has this name too: give each source its own name"));
         }
     }

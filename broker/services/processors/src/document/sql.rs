@@ -14,7 +14,7 @@ use crate::parts::{from_text, to_text};
 /// The records of a source that decide the result of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SourceUse {
-    /// Each record, as in a stream.
+    /// Every record counts, as in a stream.
     Records,
     /// The last record of each key.
     CurrentRows,

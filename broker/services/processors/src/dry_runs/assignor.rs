@@ -82,7 +82,7 @@ impl AssignorRun {
         Ok(shares.map_err(|reason| ModuleCallError::Failed { reason: self.with_names(reason) }))
     }
 
-    /// Replaces the ids of topics in a text, which the client does not know, by their names.
+    /// Replaces the ids of topics in a message, which the client does not know, by their names.
     fn with_names(&self, text: String) -> String {
         self.names.iter().fold(text, |text, (id, name)| text.replace(&id.to_string(), name.as_str()))
     }

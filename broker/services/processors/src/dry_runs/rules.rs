@@ -35,7 +35,7 @@ struct RunRules<'a> {
 }
 
 impl Documents {
-    /// Gives `compared` today's rules, and `tried` the same rules after the changes. The changes may mend rules that
+    /// Gives `compared` today's rules, and `tried` the same rules after the changes. The changes may fix rules that
     /// cannot be used today. The caller has checked that `who` may read the rules.
     pub(super) async fn with_rules(
         engine: &EngineHandle,

@@ -108,7 +108,7 @@ pub struct DryRunSide {
     pub logs: Vec<LogLine>,
     /// Instructions; always the same.
     pub instructions: u64,
-    /// Most memory of an instance.
+    /// The peak memory of an instance.
     pub memory_peak_bytes: u64,
     /// The time that it took.
     pub elapsed: Duration,

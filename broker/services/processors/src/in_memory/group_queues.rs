@@ -10,7 +10,7 @@ use levada_sql::{GroupRow, GroupRows, Value};
 use levada_streams::TIME_MS_MAX;
 
 use super::groups::{KeyedRow, RowColumns};
-use super::tally::Place;
+use super::tally::InputOffset;
 use crate::operator::merge::{Queue, Queued, merge_by_time};
 use crate::steps::outcome::Output;
 use crate::steps::regrouped::time_unless_ahead;
@@ -70,19 +70,19 @@ impl GroupQueues {
     }
 
     /// Adds the record and the time of the next rows to `merged`, until an input that `has_more` must be read again.
-    pub(super) fn merge(&mut self, has_more: &dyn Fn(usize) -> bool, merged: &mut Vec<(Place, Timestamp)>) {
+    pub(super) fn merge(&mut self, has_more: &dyn Fn(usize) -> bool, merged: &mut Vec<(InputOffset, Timestamp)>) {
         self.queues.iter_mut().enumerate().for_each(|(input, queue)| queue.has_more = has_more(input));
         merge_by_time(&mut self.queues, &mut |input, rows| {
-            merged.extend(rows.iter().map(|row| (Place { input, offset: row.offset }, row.timestamp)));
+            merged.extend(rows.iter().map(|row| (InputOffset { input, offset: row.offset }, row.timestamp)));
         });
     }
 
     /// Takes the rows for the next items of a [merge](Self::merge).
-    pub(super) fn take(&mut self, merged: &[(Place, Timestamp)]) -> impl Iterator<Item = KeyedRow<'_>> {
+    pub(super) fn take(&mut self, merged: &[(InputOffset, Timestamp)]) -> impl Iterator<Item = KeyedRow<'_>> {
         let Self { queues, contents, taken } = self;
         let queues = &*queues;
         let contents = &*contents;
-        merged.iter().map(move |&(Place { input, .. }, time)| {
+        merged.iter().map(move |&(InputOffset { input, .. }, time)| {
             let GroupRow { key, columns, .. } = &queues[input].outputs[taken[input]];
             let Contents { bytes, values, .. } = &contents[input];
             taken[input] += 1;

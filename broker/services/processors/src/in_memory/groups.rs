@@ -19,7 +19,7 @@ use changes::ChangedGroups;
 use kept::Expiry;
 pub use kept::KeptGroups;
 
-/// The groups of so many rows are looked up together.
+/// The number of rows whose groups are looked up together.
 const ROWS_AHEAD: usize = 32;
 
 /// The groups of a run, in the order of their first records.

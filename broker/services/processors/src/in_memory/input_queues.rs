@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_model::{Offset, Timestamp};
 
 use super::group_queues::GroupQueues;
-use super::tally::Place;
+use super::tally::InputOffset;
 use crate::operator::merge::{Queue, merge_by_time};
 use crate::steps::outcome::{BatchOutcome, Output};
 
@@ -25,13 +25,13 @@ pub(super) struct Merged {
     /// The outputs, whose offsets count all outputs of the run. Rows for groups stay in their queues.
     pub(super) outputs: Vec<Output>,
     /// The record of each output, and the time to which the output advances stream time.
-    pub(super) origins: Vec<(Place, Timestamp)>,
+    pub(super) origins: Vec<(InputOffset, Timestamp)>,
     /// The number of these outputs that the operator has taken.
     pub(super) used: usize,
     /// The number of all earlier outputs.
     pub(super) before: u64,
     /// The record of the last output that the operator has taken, or is taking.
-    pub(super) last: Place,
+    pub(super) last: InputOffset,
     pub(super) bytes: usize,
 }
 
@@ -126,7 +126,7 @@ impl Merged {
     pub(super) fn add(&mut self, input: usize, outputs: &[Output], ahead_ms: i64) {
         for output in outputs {
             levada_model::cancellation_point();
-            self.origins.push((Place { input, offset: output.offset }, output.advances_to(ahead_ms)));
+            self.origins.push((InputOffset { input, offset: output.offset }, output.advances_to(ahead_ms)));
             self.outputs.push(Output { offset: Offset(self.before + self.outputs.len() as u64), ..output.clone() });
             self.bytes += memory_bytes(output);
         }
@@ -144,7 +144,7 @@ impl Merged {
     }
 
     /// The record of the output with this offset; the last one for an output that is gone.
-    pub(super) fn place_of(&self, offset: Offset) -> Place {
+    pub(super) fn place_of(&self, offset: Offset) -> InputOffset {
         let origin = offset.0.checked_sub(self.before).and_then(|index| self.origins.get(index as usize));
         origin.map_or(self.last, |(place, _)| *place)
     }

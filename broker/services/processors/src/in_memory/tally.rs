@@ -22,7 +22,7 @@ pub(crate) struct Tally {
     /// The trace, which only a dry run has.
     pub(crate) trace: Option<Box<Trace>>,
     /// The records that count for a warning. Only for kept groups whose rows leave, which take these places out.
-    pub(super) flawed: Option<Vec<Place>>,
+    pub(super) flawed: Option<Vec<InputOffset>>,
     /// The topic and partition of the last records of each input that has had records.
     partitions: Vec<Option<(TopicName, PartitionIndex)>>,
 }
@@ -43,14 +43,14 @@ pub(crate) struct Trace {
 
 /// A record of an input.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct InputOffset {
     pub(crate) input: usize,
     pub(crate) offset: Offset,
 }
 
 /// A record or a timer that has failed. A timer has the place of the last record.
 pub(crate) struct Failure {
-    pub(crate) place: Place,
+    pub(crate) place: InputOffset,
     /// The key, or `None` for a failure in the steps.
     pub(crate) key: Option<String>,
     pub(crate) timer: Option<Timestamp>,
@@ -60,7 +60,7 @@ pub(crate) struct Failure {
 
 /// A record that came too late for a window.
 pub(crate) struct LateRecord {
-    pub(crate) place: Place,
+    pub(crate) place: InputOffset,
     pub(crate) key: String,
     /// The record's event time.
     pub(crate) time: Timestamp,
@@ -69,7 +69,7 @@ pub(crate) struct LateRecord {
 /// The record that has caused a result.
 #[derive(Clone)]
 pub(crate) struct Cause {
-    pub(crate) place: Place,
+    pub(crate) place: InputOffset,
     pub(crate) subject: Subject,
     /// The index of a stateful module's output; none for the sink.
     pub(crate) output: Option<usize>,
@@ -86,7 +86,7 @@ pub(crate) enum Subject {
 }
 
 impl Cause {
-    pub(super) fn of_record(place: Place) -> Self {
+    pub(super) fn of_record(place: InputOffset) -> Self {
         Self { place, subject: Subject::Record, output: None }
     }
 }
@@ -102,19 +102,19 @@ impl Tally {
     }
 
     /// Where a record is stored. The one row of an aggregate without records has no record.
-    pub(super) fn locate(&self, Place { input, offset }: Place) -> RecordLocation {
+    pub(super) fn locate(&self, InputOffset { input, offset }: InputOffset) -> RecordLocation {
         let partition = self.partitions.get(input).cloned().flatten();
         let (topic, index) = partition.unwrap_or((TopicName::new("none").expect("it is a name"), PartitionIndex(0)));
         (topic, index, offset)
     }
 
     /// The place of a record that an input has had.
-    pub(super) fn place_of(&self, record: &WaitingRecord) -> Place {
+    pub(super) fn place_of(&self, record: &WaitingRecord) -> InputOffset {
         let RecordPlace { topic, partition, offset } = record.place();
         let mut inputs = self.partitions.iter().map(Option::as_ref);
         let input =
             inputs.position(|input| input.is_some_and(|(name, index)| name.as_str() == topic && *index == partition));
-        Place { input: input.expect("each input of a dry run is one partition"), offset }
+        InputOffset { input: input.expect("each input of a dry run is one partition"), offset }
     }
 
     /// Counts the outcome of the steps for records of an input.
@@ -125,15 +125,19 @@ impl Tally {
             trace.output_bytes +=
                 judged.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
         }
-        self.add(judged, &|offset| Place { input, offset })
+        self.add(judged, &|offset| InputOffset { input, offset })
     }
 
-    /// The same for the results of the operator, whose offsets are indexes of their causes.
+    /// Counts the outcome for the results of the operator, whose offsets are indexes of their causes.
     pub(super) fn add_results(&mut self, judged: &BatchOutcome, causes: &[Cause]) -> Result<(), RunError> {
         self.add(judged, &|index| causes[index.0 as usize].place)
     }
 
-    pub(super) fn add(&mut self, judged: &BatchOutcome, place_of: &dyn Fn(Offset) -> Place) -> Result<(), RunError> {
+    pub(super) fn add(
+        &mut self,
+        judged: &BatchOutcome,
+        place_of: &dyn Fn(Offset) -> InputOffset,
+    ) -> Result<(), RunError> {
         let mut counts = std::mem::take(&mut self.counts);
         counts.add_located(judged, &ALL, &|offset| self.locate(place_of(offset)));
         self.counts = counts;
@@ -162,14 +166,14 @@ impl Tally {
     ///
     /// # Errors
     /// If a query is beyond a limit.
-    pub(super) fn reject(&mut self, place: Place, rejection: &Rejection) -> Result<(), RunError> {
+    pub(super) fn reject(&mut self, place: InputOffset, rejection: &Rejection) -> Result<(), RunError> {
         self.reject_of_key(place, None, None, rejection)
     }
 
-    /// The same for a record, a window or a timer of a group key.
+    /// Rejects a record, a window or a timer of a group key.
     pub(super) fn reject_of_key(
         &mut self,
-        place: Place,
+        place: InputOffset,
         key: Option<&str>,
         timer: Option<Timestamp>,
         rejection: &Rejection,

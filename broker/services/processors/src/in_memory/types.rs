@@ -49,7 +49,7 @@ pub type SinkRecord = (Offset, Timestamp, Record);
 /// What a call of [`advance`](super::MemoryRun::advance) has done.
 #[derive(Debug)]
 pub enum RunStep {
-    /// Nothing, because it needs a [`push`](super::MemoryRun::push).
+    /// The run has no output, because it needs a [`push`](super::MemoryRun::push).
     Needs {
         /// The index of the input.
         input: usize,
@@ -58,7 +58,7 @@ pub enum RunStep {
     },
     /// A slice of work, with these results. There may be none.
     Gave(Vec<SinkRecord>),
-    /// Nothing, because the round is over.
+    /// The run has no output, because the round is over.
     Ended,
 }
 

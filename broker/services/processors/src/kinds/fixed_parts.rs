@@ -4,10 +4,10 @@ use levada_api::{ProcessorDocument, ProcessorInput};
 
 use crate::parts::to_text;
 
-/// A JSON pointer to a part of the document, and a text that changes with it.
+/// A JSON pointer to a part of the definition, and a string that changes with that part.
 pub(crate) type FixedPart = (&'static str, String);
 
-/// Each list of inputs, after the pointer to the part that has it.
+/// Returns each list of inputs, after the pointer to the part that has it.
 pub(crate) fn input_lists(document: &ProcessorDocument) -> Vec<(&'static str, &[ProcessorInput])> {
     match &document.join {
         Some(join) => vec![("/join/left", &join.left.inputs), ("/join/right", &join.right.inputs)],

@@ -12,7 +12,7 @@ pub(crate) struct OperatorProperties {
     pub(crate) time_use: TimeUse,
     pub(crate) routing: Routing,
     pub(crate) stream_time: StreamTime,
-    /// Whether it reads in rounds, each of which waits for the processors that write its sources.
+    /// Whether the operator reads in rounds, each of which waits for the processors that write its sources.
     pub(crate) has_rounds: bool,
     pub(crate) results: ResultMeaning,
     /// Whether users can read the entries of its state. Regrouped records then name the versions of their steps'

@@ -44,7 +44,7 @@ enum SqlPlan {
 /// The module that an operator calls, with its config.
 enum OperatorModule {
     Aggregator {
-        /// One for each call in SQL, and otherwise one. They differ only in their configs.
+        /// One extension for each call in SQL, and otherwise a single one. They differ only in their configs.
         calls: Vec<Extension<dyn Aggregator>>,
         /// The largest accumulator.
         bytes_max: usize,
@@ -89,7 +89,7 @@ impl AggregatorSource {
         source
     }
 
-    /// Whether it computes expressions of SQL. Their work does not follow from the size of the records.
+    /// Whether the aggregator computes SQL expressions. Their work does not follow from the size of the records.
     pub(crate) fn has_expressions(&self) -> bool {
         self.plan.is_some()
     }
@@ -198,8 +198,8 @@ impl LoadedAggregator {
         self.version.as_ref().map(|(version, _)| version)
     }
 
-    /// The same with the current rules of its module. Before this call they are empty, which is enough to read or test
-    /// the state.
+    /// Gives the aggregator its module's current rules. Before this call they are empty, which is enough to read or
+    /// test the state.
     pub(crate) async fn with_current_rules(mut self, engine: &EngineHandle) -> Result<Self, RulesError> {
         if let (Some(rules), Some((version, user))) = (&self.source.rules, &self.version) {
             self.with_rules = Some(Box::pin(rules.current(engine, user, version, self.trial.as_deref())).await?);

@@ -15,7 +15,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, WarningCode};
 use crate::steps::findings::{Findings, WarningRule};
 use crate::steps::outcome::{Locate, Output, RowRole};
 
-/// Most keys whose first versions a join remembers. Each old record of a further key counts as doubtful.
+/// The limit for the keys whose first versions a join remembers. Each old record of a further key counts as doubtful.
 const KEYS_MAX: usize = 200_000;
 /// The approximate memory for one remembered key.
 const KEY_BYTES: usize = 24;

@@ -92,7 +92,7 @@ impl Comparison {
         self.page(Offset(u64::MAX), WrittenRows::Changed)
     }
 
-    /// The same, and also the rows that have not changed. Blocks.
+    /// Returns the next page, including the rows that have not changed. Blocks.
     pub fn next_rows(&mut self) -> Result<DifferencePage, FileError> {
         self.page(Offset(u64::MAX), WrittenRows::All)
     }

@@ -31,7 +31,7 @@ pub struct Confirmations {
 pub struct RebuildEffect {
     pub name: TopicName,
     pub topic: TopicName,
-    /// Whether it is a table.
+    /// Whether the result is a table.
     pub is_table: bool,
     /// Whether the readers of a stream get records again: its own, or those of a `LATE_TOPIC`.
     pub repeats: bool,
@@ -41,7 +41,7 @@ pub struct RebuildEffect {
     pub outdated: Vec<ProcessorName>,
     /// What the end of the rebuild stores about the dependents.
     pub(super) updates: Vec<(TopicName, ResultUpdate)>,
-    /// Why it loses rows; empty if it does not.
+    /// Why the result loses rows. The list is empty if it loses none.
     pub losses: Vec<String>,
 }
 

@@ -372,7 +372,7 @@ impl<'a> Publisher<'a> {
 }
 
 impl StoppedShadow {
-    /// Where it has stopped in the hidden partition; none if it does not read the result.
+    /// Returns where the shadow has stopped in the hidden partition, or `None` if it does not read the result.
     fn position_in(&self, target: &Target<'_>) -> Option<Position> {
         self.definition.image.spec.source(target.topic.name())?;
         let at = target.hidden_partition();

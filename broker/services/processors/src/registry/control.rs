@@ -70,7 +70,7 @@ impl Control {
         }
     }
 
-    /// A processor whose tasks wait for mended rules counts as failed, like one whose owner lacks a permission.
+    /// A processor whose tasks wait for a fix of the rules counts as failed, like one whose owner lacks a permission.
     pub(crate) fn state(&self) -> ProcessorState {
         match (self.runner_state(), self.rules_fault()) {
             (ProcessorState::Running, Some(reason)) => ProcessorState::Failed { reason, at: None },
@@ -83,7 +83,7 @@ impl Control {
         self.status.read(|status| status.state.clone())
     }
 
-    /// Why a task of this node waits for mended rules.
+    /// Returns why a task of this node waits for a fix of the rules.
     pub(crate) fn rules_fault(&self) -> Option<String> {
         self.rules_faults.lock().values().next().cloned()
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use levada_threads::WatchedValue;
 use tokio::time::timeout;
 
-/// How long a request waits for the commits. A task may be in a slow turn, or its disk may hang.
+/// How long a request waits for the commits. A task may be in a slow iteration, or its disk may hang.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// The deferred positions of one processor on this node. They are numbered in the order in which they were deferred.

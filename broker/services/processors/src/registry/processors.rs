@@ -40,12 +40,12 @@ pub(crate) struct Processors {
     pub(crate) batch_pools: BatchPools,
     /// Limits the commits that run at the same time.
     pub(crate) commits: Semaphore,
-    /// The same for commits of a position alone. They are small, and all of a moment should share their syncs.
+    /// Limits the commits of a position alone. They are small, and concurrent ones should share their fsyncs.
     pub(crate) position_commits: Semaphore,
     pub(crate) commit_clock: Arc<CommitClock>,
     /// Limits the changelogs that are read at the same time to one for each core.
     pub(crate) restores: Semaphore,
-    /// The same for standbys. They have their own, so that no task waits for them.
+    /// Limits the changelog reads of standbys. They have their own permits, so that no task waits for them.
     pub(crate) standby_reads: Semaphore,
     /// The size of a change log above which it gets standbys.
     pub(crate) standby_log_bytes: u64,

@@ -5,7 +5,7 @@ use levada_model::{ConnectType, TimeUnit};
 use levada_sql::Type;
 use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX};
 
-/// Most digits of a `DECIMAL`.
+/// The maximum number of digits of a `DECIMAL`.
 const DIGITS_MAX: u32 = 28;
 
 /// What no type of SQL can hold is `JSON`.

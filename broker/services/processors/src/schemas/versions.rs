@@ -7,7 +7,7 @@ use levada_model::{RecordPart, SchemaId, Subject, TopicName};
 use levada_sql::Type;
 use levada_sql::syntax::{ColumnDefinition, ColumnRole};
 
-use super::misfits::{FieldMisfit, compare_field, find_field, misfits};
+use super::mismatches::{FieldMismatch, compare_field, find_field, mismatches};
 use super::shapes::type_of;
 
 /// The number of newest versions that are compared.
@@ -24,7 +24,7 @@ pub struct SchemaVersions {
 pub struct SchemaVersion {
     pub number: u32,
     pub id: SchemaId,
-    pub misfits: Vec<FieldMisfit>,
+    pub mismatches: Vec<FieldMismatch>,
     values: Type,
 }
 
@@ -42,14 +42,14 @@ impl SchemaVersions {
         let all = live.take(VERSIONS_MAX).filter_map(|(number, id)| {
             let schema = engine.schemas().compiled(registry, id).ok()?;
             let values = type_of(&schema.shape(schema.message(message).unwrap_or_default()));
-            Some(SchemaVersion { number, id, misfits: value_misfits(columns, &values), values })
+            Some(SchemaVersion { number, id, mismatches: value_mismatches(columns, &values), values })
         });
         Self { all: all.collect(), subject }
     }
 
     /// Whether some version gives a column, or a field in one, with a type that fits.
     pub fn has_fitting(&self, path: &str) -> bool {
-        self.all.iter().any(|version| version.misfits.iter().all(|misfit| misfit.path != path))
+        self.all.iter().any(|version| version.mismatches.iter().all(|mismatch| mismatch.path != path))
     }
 
     /// The name that a missing field probably has in a version: a field of a similar type beside it, which the newest
@@ -62,20 +62,23 @@ impl SchemaVersions {
                 && type_at(&version.values, other)
                     .is_some_and(|own| own == wanted || (own.is_number() && wanted.is_number()))
         };
-        let only_there = misfits(&version.values, &complete.values).into_iter().filter(|misfit| misfit.types.is_none());
+        let only_there =
+            mismatches(&version.values, &complete.values).into_iter().filter(|mismatch| mismatch.types.is_none());
         let (read, unread): (Vec<_>, Vec<_>) = only_there
-            .map(|misfit| misfit.path)
+            .map(|mismatch| mismatch.path)
             .filter(|other| is_candidate(other))
-            .partition(|other| complete.misfits.iter().any(|read| read.path.eq_ignore_ascii_case(other)));
+            .partition(|other| complete.mismatches.iter().any(|read| read.path.eq_ignore_ascii_case(other)));
         // If the statement reads a new name for each missing field, the other fields are just new.
-        let lacking =
-            version.misfits.iter().filter(|misfit| misfit.types.is_none() && parent(&misfit.path) == parent(missing));
+        let lacking = version
+            .mismatches
+            .iter()
+            .filter(|mismatch| mismatch.types.is_none() && parent(&mismatch.path) == parent(missing));
         if lacking.count() > read.len() { unread.into_iter().next() } else { None }
     }
 }
 
 /// The columns of the value that records of this type do not give.
-pub fn value_misfits(columns: &[ColumnDefinition], values: &Type) -> Vec<FieldMisfit> {
+pub fn value_mismatches(columns: &[ColumnDefinition], values: &Type) -> Vec<FieldMismatch> {
     let mut found = Vec::new();
     for column in columns.iter().filter(|column| column.role == ColumnRole::Value) {
         compare_field("", &column.name, &column.sql_type, values, &mut found);
@@ -87,7 +90,7 @@ fn parent(path: &str) -> &str {
     path.rsplit_once("->").map_or("", |(parent, _)| parent)
 }
 
-/// The type of the field with the path of a [`FieldMisfit`], which does not name the elements of an array or a map.
+/// The type of the field with the path of a [`FieldMismatch`], which does not name the elements of an array or a map.
 fn type_at<'a>(values: &'a Type, path: &str) -> Option<&'a Type> {
     match values {
         Type::Array(part) | Type::Map(part) => type_at(part, path),

@@ -21,7 +21,7 @@ use crate::task_error::Halt;
 pub(crate) const GARBAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The same if they must write changes too.
 const GARBAGE_INTERVAL_WITH_CHANGES: Duration = Duration::from_secs(60);
-/// A checkpoint may copy a page of the file for each key. A page is at most so many times the memory of a key.
+/// A checkpoint may copy a page of the file for each key. This is the largest ratio of a page to a key's memory.
 const PAGE_TO_KEY_RATIO: u64 = 16;
 
 /// Whether the owner of the state has other work.

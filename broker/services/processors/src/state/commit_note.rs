@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::positions::Position;
 use crate::steps::counts::Counts;
 
-/// Most versions of each step's module, and of the aggregator, that a note remembers.
+/// The maximum number of versions of each step's module, and of the aggregator, that a note remembers.
 const VERSIONS_MAX: usize = 8;
 
 /// What a task stores with each commit, as JSON.

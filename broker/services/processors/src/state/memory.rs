@@ -2,7 +2,7 @@
 //! (`checkpoints`).
 //!
 //! Each owner has an equal share, which its processors divide, and their tasks divide that again. Near the limit, a
-//! task frees what it uses above its share. Standbys have no share: they use what the tasks leave. Turns and
+//! task frees what it uses above its share. Standbys have no share: they use what the tasks leave. Iterations and
 //! uncommitted changes cannot be freed, so each has a small part of the limit.
 
 use std::collections::HashMap;
@@ -31,12 +31,13 @@ const STANDBYS_PERCENT: u64 = 30;
 const CHANGED_DIVISOR: u64 = 16;
 /// The change log after a checkpoint stays below this part of the limit.
 const UNSAVED_LOG_DIVISOR: u64 = 4;
-/// The turns of one processor together use about this part of the limit, and so do the uncommitted changes of one task.
+/// The iterations of one processor together use about this part of the limit, and so do the uncommitted changes of one
+/// task.
 const WORK_DIVISOR: u64 = 8;
-/// The memory of one changed window during a turn: its plan, its row, and its old values.
-const TURN_WINDOW_BYTES: u64 = 700;
+/// The memory of one changed window during an iteration: its plan, its row, and its old values.
+const ITERATION_WINDOW_BYTES: u64 = 700;
 /// With fewer windows, an iteration would spend most of its time on overhead.
-const TURN_WINDOWS_MIN: usize = 1_000;
+const ITERATION_WINDOWS_MIN: usize = 1_000;
 /// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
 const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;
 /// A group of this size endangers no node, however low the limit is.
@@ -57,8 +58,8 @@ pub(crate) struct MemoryShare {
     all: Arc<StateMemory>,
     owner: Principal,
     tasks: Total,
-    /// A turn takes one permit or more.
-    turns: Semaphore,
+    /// An iteration takes one permit or more.
+    iterations: Semaphore,
 }
 
 /// The part of one task or standby.
@@ -99,7 +100,7 @@ impl StateMemory {
     }
 
     fn windows_per_permit(&self) -> usize {
-        let windows = self.limit_bytes / WORK_DIVISOR / TURN_WINDOW_BYTES;
+        let windows = self.limit_bytes / WORK_DIVISOR / ITERATION_WINDOW_BYTES;
         (usize::try_from(windows).unwrap_or(usize::MAX) / PROCESSOR_BATCHES_EACH_MAX).max(1)
     }
 }
@@ -107,28 +108,28 @@ impl StateMemory {
 impl MemoryShare {
     pub(crate) fn new(all: Arc<StateMemory>, owner: Principal) -> Self {
         *all.processors.lock().entry(owner.clone()).or_default() += 1;
-        Self { all, owner, tasks: Total::default(), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
+        Self { all, owner, tasks: Total::default(), iterations: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
     }
 
-    /// The number of changed windows at which a turn ends. Large turns are faster, so few tasks divide all permits
-    /// among them.
-    pub(crate) fn turn_windows_max(&self) -> usize {
+    /// The number of changed windows at which an iteration ends. Large iterations are faster, so few tasks divide all
+    /// permits among them.
+    pub(crate) fn iteration_windows_max(&self) -> usize {
         let tasks = usize::try_from(self.tasks.count()).unwrap_or(usize::MAX).clamp(1, PROCESSOR_BATCHES_EACH_MAX);
         let windows = self.all.windows_per_permit().saturating_mul(PROCESSOR_BATCHES_EACH_MAX / tasks);
-        windows.clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
+        windows.clamp(ITERATION_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
     }
 
-    /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than
-    /// their part, fewer tasks take turns at once.
-    pub(crate) async fn reserve_turn(&self, windows: Windows) -> SemaphorePermit<'_> {
+    /// Waits for the memory of an iteration. An iteration cannot be smaller than the windows of one record. If they
+    /// need more than their part, fewer tasks run an iteration at once.
+    pub(crate) async fn reserve_iteration(&self, windows: Windows) -> SemaphorePermit<'_> {
         let of_record = match windows {
             Windows::None | Windows::Session { .. } | Windows::Timers { .. } => 1,
             Windows::Hopping { size_ms, advance_ms } => usize::try_from(size_ms / advance_ms).unwrap_or(usize::MAX),
             Windows::Sliding { .. } => limits::WINDOWS_PER_RECORD_MAX,
         };
-        let permits = of_record.max(self.turn_windows_max()).div_ceil(self.all.windows_per_permit());
+        let permits = of_record.max(self.iteration_windows_max()).div_ceil(self.all.windows_per_permit());
         let permits = u32::try_from(permits.min(PROCESSOR_BATCHES_EACH_MAX)).expect("it is small");
-        self.turns.acquire_many(permits).await.expect("it is never closed")
+        self.iterations.acquire_many(permits).await.expect("it is never closed")
     }
 
     /// What the processor may keep while memory is short.
@@ -208,7 +209,7 @@ impl MemoryUse {
         if all.tasks.bytes() > all.percent(TARGET_PERCENT) { usual.min(self.share_bytes() / 4) } else { usual }
     }
 
-    /// Most memory for the parts of one key, which are always in memory together.
+    /// Returns the memory limit for the parts of one key, which are always in memory together.
     pub(super) fn group_bytes_max(&self) -> u64 {
         self.share.all.limit_bytes.max(HARMLESS_GROUP_BYTES)
     }

@@ -9,7 +9,7 @@ use super::commit_note::Note;
 
 /// The last block of a commit. A checkpoint stores it as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct CommitPoint {
     pub(crate) change_log: TopicId,
     pub(crate) offset: Offset,
     /// An epoch in which the log had the block.
@@ -21,7 +21,7 @@ pub(crate) struct Place {
     pub(crate) note: Note,
 }
 
-impl Place {
+impl CommitPoint {
     /// The place of the commit that ends with this block of a log.
     pub(crate) fn of_block(
         log: &PartitionHandle,

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use super::commit_note::Note;
 use super::files::StateFiles;
 use super::memory::{MemoryShare, MemoryUse};
-use super::place::Place;
+use super::place::CommitPoint;
 use super::positions::Position;
 use super::progress::{Progress, Report};
 use crate::definition::Role;
@@ -30,7 +30,7 @@ use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::task_error::Halt;
 
-/// How long a query waits for a task that is in a turn, a commit or a checkpoint.
+/// How long a query waits for a task that is in an iteration, a commit or a checkpoint.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The waits after failures of a file. Each new attempt reads the change log again.
 const FILE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(10));
@@ -86,14 +86,14 @@ pub(crate) struct Store {
 /// The state of a task.
 pub(crate) struct OperatorState {
     pub(crate) operator: Operator,
-    /// Whether it has all commits of the change log. Only then do the task and queries use it.
+    /// Whether the state has all commits of the changelog. Only then do the task and queries use it.
     pub(crate) is_current: bool,
-    /// Whether it has rows that only the advance of stream time gives.
+    /// Whether the operator has rows that appear only when stream time advances.
     pub(crate) waits_for_time: bool,
     /// The note of the last commit, for the present input.
     pub(crate) note: Note,
     /// The place of the last commit; none before the first one.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<CommitPoint>,
     pub(crate) saved: Option<SavedState>,
     /// The size of the commits that no file has.
     pub(crate) unsaved_log_bytes: u64,
@@ -163,7 +163,7 @@ impl Stores {
 
 /// The use of the state.
 impl Store {
-    /// Runs a job between two turns of the task, with the aggregator that made the committed values.
+    /// Runs a job between two iterations of the task, with the aggregator that made the committed values.
     ///
     /// # Errors
     /// [`ProcessorError::Busy`].
@@ -323,7 +323,7 @@ impl Store {
         let Some(file) = self.shared.node.files.open(self.log_key(), self.memory.file_cache_bytes())? else {
             return Ok(());
         };
-        let place = serde_json::from_slice::<Place>(&state.operator.start_from(file.clone())?);
+        let place = serde_json::from_slice::<CommitPoint>(&state.operator.start_from(file.clone())?);
         let place = place.map_err(|_| FileError::Failed("a migration was interrupted".to_owned()))?;
         state.saved = Some(SavedState { file, offset: Some(place.offset), written_at: Instant::now() });
         state.place = Some(place);

@@ -34,7 +34,7 @@ use crate::steps::counts::Counts;
 use crate::steps::pipeline::steps_at;
 use crate::types::{ProcessorInfo, ProcessorProgress, ProcessorState, ProcessorWaiting};
 
-/// Most processors of a list that are described at the same time.
+/// The maximum number of a list's processors that are described at the same time.
 const DESCRIBED_AT_ONCE_MAX: usize = 32;
 /// How long a description waits for the markers of a transaction.
 const MARKERS_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -68,7 +68,7 @@ pub(crate) struct RunnerReport {
     /// The task's input and the lag in bytes of each standby on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     standbys: Vec<(PartitionKey, u64)>,
-    /// Why one of its tasks waits for mended rules. `state` does not show that.
+    /// Why one of the tasks waits for a fix of the rules. `state` does not show that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules_fault: Option<String>,
 }

@@ -49,7 +49,7 @@ const RECENT_AGE_MAX: Duration = Duration::from_secs(1);
 pub enum Freshness {
     /// All before the call. It costs a call to a coordinator for each processor.
     Latest,
-    /// All of this node, and those of other nodes that are a second old. It is for frequent calls.
+    /// All commits of this node, and those of other nodes that are a second old. Frequent calls use this.
     Recent,
 }
 

@@ -30,7 +30,7 @@ pub struct WriterLag {
     pub processor: ProcessorName,
     /// Why, as words that follow its name.
     pub reason: String,
-    /// Whether it is paused or has failed.
+    /// Whether the writer is paused or has failed.
     pub is_stopped: bool,
 }
 

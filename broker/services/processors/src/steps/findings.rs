@@ -18,9 +18,9 @@ const LARGE_SHARE: u64 = 100;
 const MANY_RECORDS: u64 = 1_000;
 /// How long a small share is in the warning after its last record.
 const RECENT_MS: i64 = 24 * 60 * 60 * 1_000;
-/// Most characters that a finding quotes of a record.
+/// The maximum number of characters that a finding quotes from a record.
 const QUOTED_CHARS_MAX: usize = 80;
-/// The same for the reason of a failure, which often ends with its remedy.
+/// The maximum number of characters quoted from the reason of a failure, which often ends with its remedy.
 const REASON_CHARS_MAX: usize = 300;
 
 /// The cause of rows that have no group. This text and the next one are keys of a stored format, and never change.
@@ -427,12 +427,12 @@ pub(crate) fn summary_code(code: WarningCode) -> Option<WarningCode> {
     }
 }
 
-/// The start of a text of a record, on one line.
+/// Returns the start of a string from a record, on one line.
 pub(crate) fn excerpt(text: &str) -> String {
     start_of(text, QUOTED_CHARS_MAX)
 }
 
-/// The same for the reason of a failure.
+/// Returns the start of a failure's reason, on one line.
 pub(crate) fn short_reason(reason: &str) -> String {
     start_of(reason, REASON_CHARS_MAX)
 }

@@ -46,7 +46,7 @@ pub(super) enum RecordFlawKind {
     OtherUnit,
     CompactDate,
     TimeRange,
-    /// The filter at this step index cannot use the record.
+    /// The filter at this step index drops the record because of the type of its field.
     Filter(usize),
     /// The same for a record that passes without the field.
     Untested(usize),
@@ -160,7 +160,7 @@ impl BatchOutcome {
         of_flaws.chain(self.rejected.keys()).copied()
     }
 
-    /// The result of so many steps for no records.
+    /// Creates the outcome of this number of steps for no records.
     pub(crate) fn new(steps: usize) -> Self {
         Self { passed: vec![Vec::new(); steps], ..Self::default() }
     }

@@ -37,7 +37,7 @@ const READ_BYTES_MIN: usize = 64 << 10;
 
 /// The steps of a processor.
 pub(crate) struct Pipeline {
-    /// One for each input and each side of a join that reads the topic. The right side is first.
+    /// One branch for each input and each side of a join that reads the topic. The right side is first.
     branches: Vec<Branch>,
     /// The decoding, which only the records of a source need.
     decoding: Option<Decoding>,

@@ -82,7 +82,7 @@ impl Output {
         serde_json::from_slice(origin.modules).ok()
     }
 
-    /// Whether it is a regrouped record whose time is held back.
+    /// Whether this is a regrouped record whose time is held back.
     pub(crate) fn is_held(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
     }
@@ -165,7 +165,7 @@ pub(crate) fn release_record(ReleasedTime { limit, is_last, shared }: ReleasedTi
     Record { value: Some(value.into()), ..Record::default() }
 }
 
-/// Whether it says up to which time the regroup task has read all records.
+/// Whether a record says up to which time the regroup task has read all records.
 pub(crate) fn is_time_record(record: &CallRecord<'_>) -> bool {
     record.key.is_none() && record.value.is_none()
 }

@@ -103,7 +103,8 @@ impl RenamedFields {
             self.reads.iter().flat_map(|(row, steps)| read_columns(row, steps).unwrap_or_default()).collect();
         let versions = SchemaVersions::compare(engine, registry, topic, run.message.as_deref(), &columns);
         let version = versions.all.iter().find(|version| version.id == run.id)?;
-        let mut missing = version.misfits.iter().filter(|misfit| misfit.types.is_none()).map(|misfit| &misfit.path);
+        let mut missing =
+            version.mismatches.iter().filter(|mismatch| mismatch.types.is_none()).map(|mismatch| &mismatch.path);
         let (path, other) = missing.find_map(|path| Some((path, versions.other_name(version, path)?)))?;
         Some(Rename {
             // Nodes below feature level 18 tell the consequence by the first word.

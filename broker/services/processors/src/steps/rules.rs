@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::rules_config::with_rules;
 pub(crate) use reader::{RulesEnd, RulesError, RulesReader, keeps_rules};
 
-/// How long a task reads rules in one turn. It continues in the next turn.
+/// How long a task reads rules in one iteration. It continues in the next iteration.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long the rejection of the same rules by the same version counts. The cause can be a time limit, which an
 /// operator may raise.

@@ -24,7 +24,7 @@ pub(crate) use flaws::describe_field;
 #[derive(Default)]
 pub(super) struct Scan {
     pointers: JsonPointers,
-    /// Whether it gets the stored records.
+    /// Whether the scan gets the stored records.
     is_first: bool,
     time: Option<usize>,
     time_unit: Option<TimeUnit>,
@@ -125,12 +125,12 @@ impl Scan {
         Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, properties, None)? })
     }
 
-    /// Whether it gets the stored records.
+    /// Whether the scan gets the stored records.
     pub(crate) fn is_first(&self) -> bool {
         self.is_first
     }
 
-    /// Whether it passes all records as they are.
+    /// Whether the scan passes all records unchanged.
     pub(crate) fn is_empty(&self) -> bool {
         self.time.is_none() && self.steps.is_empty() && matches!(self.end, End::Pass)
     }
@@ -328,7 +328,7 @@ fn shared(key: Cow<'_, str>, output: &Output) -> Bytes {
     }
 }
 
-/// The place of a text that is a part of the value.
+/// Returns the byte range of a string that is a part of the value.
 fn range_in(value: &[u8], part: &str) -> Range<usize> {
     let start = part.as_ptr().addr() - value.as_ptr().addr();
     start..start + part.len()

@@ -55,8 +55,7 @@ impl Slices {
         self.scheduler.run(&self.who, slice).await
     }
 
-    /// The same for a slice that is usually brief. A clone begins on the calling thread, so the slice must have no
-    /// effects.
+    /// Runs a slice that is usually brief. A clone begins on the calling thread, so the slice must have no effects.
     pub async fn run_brief<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Clone + Send + 'static) -> T {
         if !is_simulated() && !self.scheduler.is_driving() {
             consume_budget().await;
@@ -77,12 +76,12 @@ impl SliceSize {
     pub(crate) const FIRST: Self = Self(FIRST_RECORDS);
     pub(crate) const MAX: Self = Self(MODULE_CALL_RECORDS_MAX);
 
-    /// Notes the time that so many records have taken in a slice.
+    /// Notes the time that this number of records has taken in a slice.
     pub(crate) fn note(&mut self, records: usize, time: Duration) {
         self.aim_at(SLICE, records, time);
     }
 
-    /// The same for work that should take `target`. The size grows in steps, because the next records may cost more.
+    /// Adapts the size to work that should take `target`. It grows in steps, because the next records may cost more.
     pub(crate) fn aim_at(&mut self, target: Duration, records: usize, time: Duration) {
         let fitting = target.as_nanos() * records as u128 / time.as_nanos().max(1);
         if records >= self.0 / 2 || time > target {

@@ -16,7 +16,7 @@ use super::slices::Slices;
 pub struct ReadSize {
     /// The maximum number of records.
     pub records: usize,
-    /// Most stored bytes.
+    /// The maximum number of stored bytes.
     pub bytes: usize,
 }
 

@@ -14,7 +14,7 @@ use super::operator::output::store_all;
 use super::task::batches::FailedPart;
 use super::task::commit_session::{CommitSession, Stored, latest_time, portion_len};
 use super::task::source::Batch;
-use super::task::{Plan, Task, Turn, Work};
+use super::task::{Iteration, Plan, Task, Work};
 use crate::definition::TaskId;
 use crate::document::has_sink_time;
 use crate::operator::emitted::output_topic;
@@ -51,14 +51,14 @@ impl Work for ForwardTask {
         task.begin_at(0, position).await
     }
 
-    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+    async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt> {
         if !task.sources[0].has_news() {
-            return Ok(Turn::Nothing(None));
+            return Ok(Iteration::Nothing(None));
         }
-        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let Some(_permits) = task.permits(processors).await else { return Ok(Iteration::Done) };
         let mut batch = match task.next_batch(processors, 0).await? {
             Continue(batch) => batch,
-            Break(turn) => return Ok(turn),
+            Break(iteration) => return Ok(iteration),
         };
         let outputs = batch.outputs.clone();
         let end = batch.input.next;
@@ -73,7 +73,7 @@ impl Work for ForwardTask {
             }
         }
         task.settle(processors, &mut batch, end).await?;
-        Ok(Turn::Done)
+        Ok(Iteration::Done)
     }
 
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {

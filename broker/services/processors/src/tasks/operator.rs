@@ -29,7 +29,7 @@ use super::mixed_sources::{MixingWatch, has_mixed_source, may_reorder_groups};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
-use super::task::{Task, Turn, Work};
+use super::task::{Iteration, Task, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
 use crate::kinds::properties::OperatorInput;
@@ -52,7 +52,7 @@ use output::FailedWindows;
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
 const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
-/// Most bytes that the steps after the operator make in one turn, unless they are of one row.
+/// The maximum bytes that the steps after the operator make in one iteration, unless they come from one row.
 const RESULTS_BYTES_MAX: usize = 32 << 20;
 
 /// The work of an operator task.
@@ -75,13 +75,13 @@ pub(crate) struct OperatorTask {
     failed_windows: FailedWindows,
     /// The failed attempts for the next rows, the next timer, or the next waiting record.
     attempts: u32,
-    /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
+    /// The row limit of the operator's next call. It halves when the later steps make too much output of the rows.
     rows_max: usize,
     /// Watches for a mixed source. Only a regroup task can hold stream time for one.
     mixing: MixingWatch,
     /// The check for an aggregate that depends on order. It applies while the watch finds a mixed stream.
     order_check: Option<(OrderCheck, MixingWatch)>,
-    /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
+    /// The record limit of the next call, for SQL aggregates. Their work does not follow from the size of the records.
     sql_size: SliceSize,
 }
 
@@ -117,13 +117,13 @@ impl Work for OperatorTask {
         self.take_over(task, processors).await
     }
 
-    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+    async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt> {
         if let Some(first_batches) = self.first_batches.take() {
-            return self.take_first_turn(task, processors, &first_batches).await;
+            return self.run_first_iteration(task, processors, &first_batches).await;
         }
         if self.store.tidy(&processors.engine, Load::Busy).await? == Rest::Commit {
             task.note_change();
-            return Ok(Turn::Commit);
+            return Ok(Iteration::Commit);
         }
         self.follow_wall_clock(task, processors).await?;
         let mut state = self.state().await;
@@ -135,14 +135,14 @@ impl Work for OperatorTask {
         }
         let has_backlog = state.operator.has_backlog();
         self.store.delete_swept(processors, state).await;
-        let turn = if has_backlog || task.sources[0].has_news() {
+        let iteration = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
         } else {
             if self.operator_plan.spec.idle_ms.is_some() {
                 task.refresh_sources().await?;
             }
             self.store.tidy(&processors.engine, Load::Idle).await?;
-            self.take_idle_turn(&task.sources[0], processors).await?
+            self.run_idle_iteration(&task.sources[0], processors).await?
         };
         let state = self.state().await;
         self.store.count_memory(&state);
@@ -155,10 +155,10 @@ impl Work for OperatorTask {
         let is_much = state.operator.uncommitted_bytes() as u64 > self.store.memory.uncommitted_bytes_max().min(room);
         // Without any state, it cannot get a file while it waits.
         let may_have_file = state.operator.part_count() > 0 || state.operator.has_file();
-        Ok(match turn {
-            Turn::Done if is_much => Turn::Commit,
-            Turn::Nothing(None) if may_have_file => Turn::Nothing(Some(FILE_CHECK_INTERVAL)),
-            turn => turn,
+        Ok(match iteration {
+            Iteration::Done if is_much => Iteration::Commit,
+            Iteration::Nothing(None) if may_have_file => Iteration::Nothing(Some(FILE_CHECK_INTERVAL)),
+            iteration => iteration,
         })
     }
 
@@ -215,23 +215,24 @@ impl OperatorTask {
 
     /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group
     /// of this task, stream time must not have advanced yet: the stored records of that group would all be late.
-    async fn take_first_turn(
+    async fn run_first_iteration(
         &mut self,
         task: &mut Task,
         processors: &Processors,
         first_batches: &OnceCell<()>,
-    ) -> Result<Turn, Halt> {
-        let mut turn = Ok(Turn::Done);
+    ) -> Result<Iteration, Halt> {
+        let mut iteration = Ok(Iteration::Done);
         // Then the wait for the permits includes the wait for a cold first batch. Its read reports an error.
         drop(task.sources[0].partition.try_load(task.sources[0].position.next));
         if task.sources[0].has_news()
             && let Some(_permits) = task.permits(processors).await
         {
             // The batch is read again later, so that waiting tasks use no memory.
-            turn = self.next_batch(task, processors).await.map(|next| next.break_value().unwrap_or(Turn::Done));
+            iteration =
+                self.next_batch(task, processors).await.map(|next| next.break_value().unwrap_or(Iteration::Done));
         }
         // After the other errors, the runner stops all tasks.
-        if matches!(turn, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
+        if matches!(iteration, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
             task.plan.control.unchecked.modify(|tasks| _ = tasks.remove(&self.store.index));
             let all_checked = first_batches.get_or_init(|| async {
                 task.plan.control.first_batches_checked().await;
@@ -242,27 +243,32 @@ impl OperatorTask {
             });
             _ = task.plan.until_stopped(timeout(FIRST_BATCHES_WAIT_MAX, all_checked)).await;
         }
-        turn
+        iteration
     }
 
     /// Writes final rows that wait, fires due timers, or else processes the next records.
-    async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
-        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+    async fn process(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        has_backlog: bool,
+    ) -> Result<Iteration, Halt> {
+        let Some(_permits) = task.permits(processors).await else { return Ok(Iteration::Done) };
         let shared = self.store.shared.clone();
-        let _memory = shared.node.memory.reserve_turn(self.operator_plan.window_options.windows).await;
+        let _memory = shared.node.memory.reserve_iteration(self.operator_plan.window_options.windows).await;
         if has_backlog {
             let moment = processors.engine.moment(None);
             let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
             task.sources[0].is_whole = true;
             return match folded {
-                FoldOutcome::Outputs(..) => Ok(Turn::Done),
-                FoldOutcome::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
+                FoldOutcome::Outputs(..) => Ok(Iteration::Done),
+                FoldOutcome::Retry(waiting) => Ok(Iteration::Retry(0, waiting)),
                 FoldOutcome::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
             };
         }
         let mut batch = match self.next_batch(task, processors).await? {
             Continue(batch) => batch,
-            Break(turn) => return Ok(turn),
+            Break(iteration) => return Ok(iteration),
         };
         let (released, next_release) = batch.releases_around(task.sources[0].position.next);
         if let Some(mut released) = released {
@@ -279,27 +285,31 @@ impl OperatorTask {
             last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
         }
         let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
-        let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
+        let iteration = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
             FoldOutcome::Outputs(count, rejected) => {
                 batch.judged.rejected.extend(rejected);
                 let next = batch.offset_of(first + count).min(end);
                 task.settle(processors, &mut batch, next).await?;
-                Turn::Done
+                Iteration::Done
             }
             FoldOutcome::RecordFailed(rejection) => {
                 self.reject_output(task, processors, moment, &mut batch, first, rejection).await?
             }
-            FoldOutcome::Retry(waiting) => Turn::Retry(0, waiting),
+            FoldOutcome::Retry(waiting) => Iteration::Retry(0, waiting),
         };
         if task.sources[0].position.next < batch.input.next {
             self.batch = Some(batch);
         } else {
             self.follow_time_records(&batch).await;
         }
-        Ok(turn)
+        Ok(iteration)
     }
 
-    async fn next_batch(&mut self, task: &mut Task, processors: &Processors) -> Result<ControlFlow<Turn, Batch>, Halt> {
+    async fn next_batch(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+    ) -> Result<ControlFlow<Iteration, Batch>, Halt> {
         if let Some(batch) = self.batch.take() {
             return Ok(Continue(batch));
         }

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::mixed_sources::{MixingWatch, has_mixed_source};
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
-use super::task::{Task, Turn, Work};
+use super::task::{Iteration, Task, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
 use crate::operator::OperatorPlan;
@@ -118,8 +118,8 @@ impl RegroupTask {
         &task.sources[..self.source_count]
     }
 
-    /// Reads the next batch of each source that has none. Returns the turn if it is over.
-    async fn fill(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
+    /// Reads the next batch of each source that has none. Returns the result of the iteration if it is over.
+    async fn fill(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Iteration>, Halt> {
         loop {
             // Also after the last read: a source then shows all records that were stored before those of the batches.
             task.refresh_sources().await?;
@@ -130,7 +130,7 @@ impl RegroupTask {
                 if !self.batches.contains_key(&source) && task.sources[source].has_news() {
                     match task.next_batch(processors, source).await? {
                         Continue(batch) => drop(self.batches.insert(source, batch)),
-                        Break(turn) => return Ok(Some(turn)),
+                        Break(iteration) => return Ok(Some(iteration)),
                     }
                 }
             }
@@ -151,9 +151,9 @@ impl RegroupTask {
         waiting.unwrap_or(count)
     }
 
-    /// Copies the next batch of each partition of the table that is not at its end. Returns the turn if the merge must
-    /// wait.
-    async fn copy_table(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
+    /// Copies the next batch of each partition of the table that is not at its end. Returns the result of the iteration
+    /// if the merge must wait.
+    async fn copy_table(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Iteration>, Halt> {
         let copies = &task.sources[self.source_count..];
         let ends = self
             .copy_ends
@@ -165,7 +165,7 @@ impl RegroupTask {
             }
             let mut batch = match task.next_batch(processors, source).await? {
                 Continue(batch) => batch,
-                Break(turn) => return Ok(Some(turn)),
+                Break(iteration) => return Ok(Some(iteration)),
             };
             self.note_copies(&task.sources[source], &batch);
             let next = batch.input.next;
@@ -181,7 +181,7 @@ impl RegroupTask {
             task.settle(processors, &mut batch, next).await?;
             is_behind |= next < end;
         }
-        Ok(is_behind.then_some(Turn::Done))
+        Ok(is_behind.then_some(Iteration::Done))
     }
 
     fn queue(&self, task: &Task, batch: &Batch) -> Queue {
@@ -284,7 +284,7 @@ impl Work for RegroupTask {
         self.open_history(task, processors).await
     }
 
-    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+    async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt> {
         let available = task.sources.iter().try_for_each(|source| source.partition.check_available());
         available.map_err(|error| Halt::Backoff(error.to_string()))?;
         if !self.clock.has_hold() {
@@ -294,11 +294,11 @@ impl Work for RegroupTask {
         if self.clock.is_starting() {
             task.refresh_sources().await?;
             self.clock.note_sources_seen(Instant::now());
-            return Ok(if self.clock.is_starting() { Turn::Pause(HOLD_STEP) } else { Turn::Done });
+            return Ok(if self.clock.is_starting() { Iteration::Pause(HOLD_STEP) } else { Iteration::Done });
         }
         self.follow_wall_clock(task, processors).await?;
         if !task.sources.iter().any(Source::has_news) {
-            return self.take_quiet_turn(task, processors).await;
+            return self.run_quiet_iteration(task, processors).await;
         }
         let bytes_max = limits::PROCESSOR_REGROUPED_BYTES_MAX;
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
@@ -317,20 +317,20 @@ impl Work for RegroupTask {
                 full.index()
             )));
         }
-        if let Some(turn) = self.prepare_round(task, processors).await? {
-            return Ok(turn);
+        if let Some(iteration) = self.prepare_round(task, processors).await? {
+            return Ok(iteration);
         }
         if self.follow_writers(task, processors).await? {
-            return Ok(Turn::Done);
+            return Ok(Iteration::Done);
         }
-        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let Some(_permits) = task.permits(processors).await else { return Ok(Iteration::Done) };
         if self.copy_ends.is_some() {
             task.refresh_sources().await?;
-        } else if let Some(turn) = self.fill(task, processors).await? {
-            return Ok(turn);
+        } else if let Some(iteration) = self.fill(task, processors).await? {
+            return Ok(iteration);
         }
-        if let Some(turn) = self.copy_table(task, processors).await? {
-            return Ok(turn);
+        if let Some(iteration) = self.copy_table(task, processors).await? {
+            return Ok(iteration);
         }
         self.copy_ends = None;
         self.note_versions(task, processors);
@@ -338,7 +338,7 @@ impl Work for RegroupTask {
         let is_blocked = self.write_earliest(task, processors).await?;
         let positions = task.sources.iter().map(|source| source.position.next);
         let is_early = self.rounds.note_merge(positions, is_blocked, Instant::now());
-        Ok(if is_early { Turn::Pause(DELAY_STEP) } else { Turn::Done })
+        Ok(if is_early { Iteration::Pause(DELAY_STEP) } else { Iteration::Done })
     }
 
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {

@@ -1,10 +1,10 @@
-//! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a
-//! turn does (`forward`, `regroup`, `operator`).
+//! What all tasks of processors do: run iterations and commit, until they are stopped or cannot continue. Not here:
+//! what an iteration does (`forward`, `regroup`, `operator`).
 //!
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports
 //! the reason. While it waits, it keeps no engine alive.
 //!
-//! The file is long because it has the whole loop of a task: turns, commits and waits share its state.
+//! The file is long because it has the whole loop of a task: iterations, commits and waits share its state.
 
 pub(crate) mod batches;
 mod bisection;
@@ -49,8 +49,9 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The waits before a retry.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX);
 
-/// A task that needs more turns after a wait has much to do, so the commits of other tasks do not wait for its commit.
-const EXPECTED_TURNS_MAX: u32 = 4;
+/// A task that needs more iterations after a wait has much to do, so the commits of other tasks do not wait for its
+/// commit.
+const EXPECTED_ITERATIONS_MAX: u32 = 4;
 
 /// What distinguishes the kinds of tasks.
 pub(crate) trait Work {
@@ -58,7 +59,7 @@ pub(crate) trait Work {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
 
     /// Processes the next records, about one batch.
-    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt>;
+    async fn run_iteration(&mut self, task: &mut Task, processors: &Processors) -> Result<Iteration, Halt>;
 
     /// Commits the work, and reports it.
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
@@ -74,15 +75,15 @@ pub(crate) trait Work {
     }
 }
 
-/// The result of a turn. Nothing after the positions is stored.
-pub(crate) enum Turn {
+/// The result of an iteration. Nothing after the positions is stored.
+pub(crate) enum Iteration {
     /// There may be more records.
     Done,
     /// The same, but the task must commit first.
     Commit,
     /// There were no records. The duration is the longest wait before the next iteration.
     Nothing(Option<Duration>),
-    /// The next turn comes after this time, also if there are records.
+    /// The next iteration comes after this time, also if there are records.
     Pause(Duration),
     /// A record or a window of the source with this index failed, and is retried after a wait.
     Retry(usize, ProcessorWaiting),
@@ -252,14 +253,14 @@ impl Task {
                 self.wait_for_backup(work, processors).await?;
                 continue;
             }
-            let turn = self.take_turn(work, &processors).await;
+            let iteration = self.run_iteration(work, &processors).await;
             drop(processors);
-            self.expected_commit.take_if(|(_, turns_left)| {
-                *turns_left -= 1;
-                *turns_left == 0 || !matches!(turn, Ok(Turn::Done))
+            self.expected_commit.take_if(|(_, iterations_left)| {
+                *iterations_left -= 1;
+                *iterations_left == 0 || !matches!(iteration, Ok(Iteration::Done))
             });
-            match turn {
-                Ok(Turn::Retry(source, waiting)) => {
+            match iteration {
+                Ok(Iteration::Retry(source, waiting)) => {
                     let wait = BACKOFF.wait_after(waiting.attempts.unwrap_or(1));
                     self.sources[source].progress.lock().waiting = Some(waiting);
                     self.sleep(wait).await;
@@ -269,16 +270,16 @@ impl Task {
                     self.set_waiting(Some(reason));
                     self.sleep(backoff.next_wait()).await;
                 }
-                Ok(turn) => {
+                Ok(iteration) => {
                     backoff.reset();
-                    match turn {
-                        Turn::Nothing(wait_max) => {
+                    match iteration {
+                        Iteration::Nothing(wait_max) => {
                             self.wait(wait_max).await;
                             if self.pace.may_commit_now() || self.reads_regrouped() {
                                 self.expect_commit();
                             }
                         }
-                        Turn::Pause(time) => _ = self.sleep(time).await,
+                        Iteration::Pause(time) => _ = self.sleep(time).await,
                         _ => (),
                     }
                 }
@@ -290,7 +291,8 @@ impl Task {
     /// One record or one moment often wakes several tasks. If each announces its commit, they share their syncs.
     fn expect_commit(&mut self) {
         if let Some(processors) = self.plan.processors.upgrade() {
-            self.expected_commit = self.session.expect_commit(&processors).map(|commit| (commit, EXPECTED_TURNS_MAX));
+            self.expected_commit =
+                self.session.expect_commit(&processors).map(|commit| (commit, EXPECTED_ITERATIONS_MAX));
         }
     }
 
@@ -306,36 +308,36 @@ impl Task {
         Ok(())
     }
 
-    /// Takes a turn, and commits if it is time for that.
-    async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
+    /// Runs an iteration, and commits if it is time for that.
+    async fn run_iteration(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Iteration, Halt> {
         let checked =
             self.check_topics().and_then(|()| self.check_quota()).and_then(|()| self.check_allowance(processors));
-        // Before the turn: then the task keeps its state while it waits, and the rows between two stages stop too.
-        let turn = match checked
+        // Before the iteration: then the task keeps its state while it waits, and the rows between two stages stop too.
+        let iteration = match checked
             .and_then(|()| Ok(self.plan.sinks().try_for_each(|sink| processors.engine.check_disks(sink))?))
         {
             Ok(()) => match self.check_rules(work, processors).await {
-                Ok(()) => work.take_turn(self, processors).await,
+                Ok(()) => work.run_iteration(self, processors).await,
                 Err(halt) => Err(halt),
             },
             Err(halt) => Err(halt),
         };
         self.note_uncommitted(processors);
-        let commits = match &turn {
-            Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Pause(_) | Turn::Commit)) => {
-                // A turn that only asks the store again does not end the wait for it.
+        let commits = match &iteration {
+            Ok(iteration @ (Iteration::Done | Iteration::Nothing(_) | Iteration::Pause(_) | Iteration::Commit)) => {
+                // An iteration that only asks the store again does not end the wait for it.
                 if !self.sources.iter().any(|source| source.partition.is_loading_at(source.position.next)) {
                     self.set_waiting(None);
                 }
-                let workload = match turn {
-                    Turn::Nothing(_) if processors.commits.available_permits() > 0 => Workload::Idle,
-                    Turn::Nothing(_) => Workload::IdleOnBusyNode,
+                let workload = match iteration {
+                    Iteration::Nothing(_) if processors.commits.available_permits() > 0 => Workload::Idle,
+                    Iteration::Nothing(_) => Workload::IdleOnBusyNode,
                     _ => Workload::Busy,
                 };
-                self.pace.decide(workload) || matches!(turn, Turn::Commit)
+                self.pace.decide(workload) || matches!(iteration, Iteration::Commit)
             }
             // Before a long wait, so that readers get what is done.
-            Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
+            Ok(Iteration::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
                 self.is_whole()
             }
             Err(Halt::Restart(_) | Halt::Shutdown) => false,
@@ -344,10 +346,10 @@ impl Task {
             self.commit(work, processors).await?;
         }
         // A commit may leave work, such as the rest of a sweep.
-        if commits && matches!(turn, Ok(Turn::Nothing(_))) { Ok(Turn::Done) } else { turn }
+        if commits && matches!(iteration, Ok(Iteration::Nothing(_))) { Ok(Iteration::Done) } else { iteration }
     }
 
-    /// Notes what a turn has left to commit. Stream time and findings count as state.
+    /// Notes what an iteration has left to commit. Stream time and findings count as state.
     fn note_uncommitted(&mut self, processors: &Processors) {
         let has_moved = self.sources.iter().any(Source::has_moved);
         let has_findings = self.sources.iter().any(|source| {
@@ -484,7 +486,7 @@ impl Task {
         self.sources.iter().try_for_each(Source::check)
     }
 
-    /// Checks that the owner has module time left, if a turn may need some.
+    /// Checks that the owner has module time left, if an iteration may need some.
     fn check_quota(&self) -> Result<(), Halt> {
         if !self.plan.has_modules() {
             return Ok(());

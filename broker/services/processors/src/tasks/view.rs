@@ -79,7 +79,7 @@ impl ViewTask {
         }
     }
 
-    /// Runs until it is stopped. A failed version does not end it, because the next write can mend the cause.
+    /// Runs until it is stopped. A failed version does not end the task, because the next write can fix the cause.
     pub(crate) async fn run(mut self) -> TaskEnd {
         let mut backoff = BACKOFF;
         let mut waiting = None;

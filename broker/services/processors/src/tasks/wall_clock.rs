@@ -18,7 +18,8 @@ use crate::registry::processors::Processors;
 use crate::status::writers::{WriterLag, WriterWait};
 use crate::task_error::Halt;
 
-/// The time between two questions to the writers, and between two turns of an idle task whose check is not complete.
+/// The time between two questions to the writers, and between two iterations of an idle task whose check is not
+/// complete.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// A task that has not reached the ends after this time is behind, and begins another check. Without this allowance, a
 /// steady load would stop the clock: there is always a newer record.

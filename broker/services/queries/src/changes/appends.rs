@@ -47,7 +47,7 @@ impl Change<'_> {
         Ok(outdated)
     }
 
-    /// The same for rows whose records are known.
+    /// Stores rows whose records are known.
     pub(super) async fn store_records(&mut self, rows: Vec<Replacement>) -> Result<Vec<Vec<u8>>, QueryCause> {
         let mut outdated = Vec::new();
         let mut waiting = vec![rows];

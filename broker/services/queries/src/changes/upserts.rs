@@ -16,12 +16,12 @@ use super::records::Replacement;
 use super::returning::{ChangedRow, sections_of};
 use super::{Action, Change, READS_MAX, Row, into_appends, pause_after, suspicions};
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, KeyForm, Place, Snapshot, WantedRows};
+use crate::key_index::{IndexForm, KeyForm, KeyLocation, Snapshot, WantedRows};
 use crate::service::QueryService;
 use crate::statements::produce_record;
 use crate::tombstones::{key_form, read_uncommitted};
 
-/// An error shows at most so much of a key.
+/// The maximum number of characters that an error shows of a key.
 const SHOWN_KEY_CHARS_MAX: usize = 200;
 
 /// A row after `VALUES`.
@@ -183,14 +183,15 @@ impl Change<'_> {
     }
 
     /// The places of those keys that have a row.
-    async fn current_places(&self, keys: Vec<&Vec<u8>>) -> Result<BTreeMap<Vec<u8>, Place>, QueryCause> {
+    async fn current_places(&self, keys: Vec<&Vec<u8>>) -> Result<BTreeMap<Vec<u8>, KeyLocation>, QueryCause> {
         if keys.is_empty() {
             return Ok(BTreeMap::new());
         }
         let by_hash: HashMap<_, _> = keys.into_iter().map(|key| (self.service.indexes.hasher.hash(key), key)).collect();
         let hashes: Vec<_> = by_hash.keys().copied().collect();
         let form = self.form.clone().with_spellings_of(KeyColumns::with_spellings(&self.plan.row).as_ref());
-        let wanted = if form.can_have_twins() { WantedRows::Spellings(&hashes) } else { WantedRows::Keys(&hashes) };
+        let wanted =
+            if form.can_have_duplicates() { WantedRows::Spellings(&hashes) } else { WantedRows::Keys(&hashes) };
         let form = IndexForm::of_keys(form);
         let Snapshot { places, other_spelling, .. } =
             self.service.indexes.find(self.who, &self.topic, &form, wanted).await?;
@@ -205,7 +206,10 @@ impl Change<'_> {
     }
 
     /// The error for a table that has a key in another spelling at this place.
-    async fn spelling_refusal(&self, Place { partition, offset, .. }: Place) -> Result<QueryCause, QueryCause> {
+    async fn spelling_refusal(
+        &self,
+        KeyLocation { partition, offset, .. }: KeyLocation,
+    ) -> Result<QueryCause, QueryCause> {
         let offsets = (partition, offset..offset.advance(1));
         let key = read_uncommitted(self.service, self.who, &self.topic, offsets, String::new(), |key, fetched| {
             if let Some(stored) = fetched.records().flatten().find_map(|stored| stored.record.key) {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use levada_api::{KeyFormatWord, ProcessorDocument, ProcessorRow, SchemaBreak, SchemaBreakKind};
 use levada_engine::{Schema, Shape, Topic, column_takes};
 use levada_model::{RecordPart, Resource, Subject, TableConfig, TopicName};
-use levada_processors::{FieldMisfit, compare_column, compare_field, find_field, type_of};
+use levada_processors::{FieldMismatch, compare_column, compare_field, find_field, type_of};
 use levada_sql::syntax::{ColumnDefinition, ColumnRole, parse_columns};
 use levada_sql::{Type, read_columns, source_rows};
 
@@ -133,7 +133,7 @@ impl Change {
                 let detail = match find_field(fields, &column.name, false) {
                     None => VANISHES.to_owned(),
                     Some(field) if column_takes(column.kind, field) => return None,
-                    Some(field) => misfit(&type_of(field), &column.kind),
+                    Some(field) => mismatch(&type_of(field), &column.kind),
                 };
                 Some((column.name.clone(), detail))
             });
@@ -162,11 +162,11 @@ fn add(kind: SchemaBreakKind, name: &str, broken: Vec<Broken>, breaks: &mut Vec<
     }
 }
 
-fn describe(FieldMisfit { path, types }: FieldMisfit) -> Broken {
-    (path, types.map_or_else(|| VANISHES.to_owned(), |[field, column]| misfit(&field, &column)))
+fn describe(FieldMismatch { path, types }: FieldMismatch) -> Broken {
+    (path, types.map_or_else(|| VANISHES.to_owned(), |[field, column]| mismatch(&field, &column)))
 }
 
-fn misfit(field: &Type, column: &dyn Display) -> String {
+fn mismatch(field: &Type, column: &dyn Display) -> String {
     format!(
         "the schema gives {field}, and the column is {column}: keep the type of the field, or change the column first"
     )

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 use super::tail::{FedRead, Positions, StoredRecord, Tail};
 
-/// A viewer that has not taken so many wanted records leaves.
+/// The number of wanted records that a viewer may leave untaken before it leaves the feed.
 const WANTED_MAX: usize = 1 << 10;
 /// The approximate memory for one key that a viewer holds.
 const KEY_BYTES: usize = 80;

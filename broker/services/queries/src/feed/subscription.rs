@@ -19,7 +19,7 @@ use super::tail::{FedRead, Positions, Tail};
 use super::{Feed, SUBSCRIPTIONS_MIN, State};
 use crate::reader::batch_bytes;
 
-/// A viewer changes so many of its keys at once, and then lets the others use the feed.
+/// The number of keys that a viewer changes at once, before it lets the others use the feed.
 const KEYS_AT_ONCE: usize = 1 << 10;
 /// The waits until this node has the schemas of some records.
 const SCHEMA_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));

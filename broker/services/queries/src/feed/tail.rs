@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 /// How long a read stays, if the memory suffices.
 const AGE_MAX: Duration = Duration::from_secs(5);
-/// Most records of one read that go to all routed viewers. Such a record gives only a warning, and one writer of many
-/// must not make all viewers leave the feed.
+/// The limit for the records of one read that go to all routed viewers. Such a record gives only a warning, and one
+/// writer of many must not make all viewers leave the feed.
 const FOR_ALL_MAX: usize = 16;
 /// The memory of a read besides its records: its allocations, and its entries in the tail.
 const READ_OVERHEAD_BYTES: usize = 1 << 10;

@@ -36,7 +36,7 @@ pub(super) struct WakeBudget {
 
 #[derive(Default)]
 pub(super) struct UnroutedSubscriptions {
-    /// Each with its viewer, and what wakes that viewer.
+    /// The subscriptions, each with its viewer and the notifier that wakes that viewer.
     subscriptions: BTreeMap<SubscriptionId, (Principal, Arc<Notify>)>,
     /// The memory of the reads for which the viewers were not woken yet.
     waiting_bytes: usize,
@@ -48,7 +48,7 @@ impl WakeBudget {
         Self { cores: cores as u32, spent_until: Mutex::new(Instant::now()) }
     }
 
-    /// Counts the wake-ups of so many viewers, and returns the pause after them.
+    /// Counts the wake-ups of this number of viewers, and returns the pause after them.
     fn spend(&self, viewers: usize, now: Instant) -> Duration {
         if viewers <= SUBSCRIPTIONS_WITHOUT_PAUSE {
             return Duration::ZERO;

@@ -14,7 +14,7 @@ use levada_sql::{Rank, Route, RouteValue, RoutedRecord};
 use super::column::UNKNOWN;
 use super::order::{BoundSearch, WantedRanks};
 
-/// New records join the block before them while both have at most so many together.
+/// New records join the block before them while the total stays within this number.
 const JOINED_RECORDS_MAX: usize = 2_048;
 /// The time of a record whose time column cannot be computed. It is in each range.
 const UNKNOWN_MS: i64 = i64::MIN;
@@ -71,7 +71,7 @@ struct Entry {
 }
 
 /// What the blocks know of the first of some offsets.
-pub(super) enum Finding {
+pub(super) enum BlockLookup {
     /// All wanted records before an offset. There may be none.
     Copies(Copies, Offset),
     /// The offsets of the first wanted records. There is at least one.
@@ -99,7 +99,7 @@ impl WantedRecords {
 }
 
 impl Blocks {
-    pub(super) fn find(&self, wanted: &WantedRecords, offsets: Range<Offset>, size: ReadSize) -> Finding {
+    pub(super) fn find(&self, wanted: &WantedRecords, offsets: Range<Offset>, size: ReadSize) -> BlockLookup {
         find(&self.0[self.position(offsets.start)..], wanted, offsets, size)
     }
 
@@ -218,7 +218,7 @@ impl Block {
         overlap(times, &wanted.times) && (*has_unranked || wanted.ranks.iter().any(|wanted| overlap(ranks, &wanted)))
     }
 
-    pub(super) fn find(&self, wanted: &WantedRecords, size: ReadSize) -> Finding {
+    pub(super) fn find(&self, wanted: &WantedRecords, size: ReadSize) -> BlockLookup {
         find(std::slice::from_ref(self), wanted, self.offsets.clone(), size)
     }
 
@@ -333,7 +333,7 @@ impl Copies {
 }
 
 /// The first block must end after the first offset.
-fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: ReadSize) -> Finding {
+fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: ReadSize) -> BlockLookup {
     let mut found = Copies::default();
     let mut next = offsets.start;
     for block in blocks {
@@ -344,14 +344,14 @@ fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: 
             let Some(list) = &block.list else { break };
             let entries = list.select(wanted, &offsets);
             if list.copies.is_none() && !entries.is_empty() && found.stamps.is_empty() {
-                return Finding::Offsets(entries.iter().take(size.records).map(|entry| entry.offset).collect());
+                return BlockLookup::Offsets(entries.iter().take(size.records).map(|entry| entry.offset).collect());
             }
             for Entry { offset, timestamp, copy, .. } in entries {
                 let has_room = found.stamps.len() < size.records && found.encoded.len() < size.bytes;
                 if !has_room {
-                    return Finding::Copies(found, *offset);
+                    return BlockLookup::Copies(found, *offset);
                 }
-                let Some(copies) = &list.copies else { return Finding::Copies(found, *offset) };
+                let Some(copies) = &list.copies else { return BlockLookup::Copies(found, *offset) };
                 found.encoded.extend_from_slice(&copies[copy.start as usize..copy.end as usize]);
                 found.stamps.push((*offset, *timestamp));
             }
@@ -359,10 +359,10 @@ fn find(blocks: &[Block], wanted: &WantedRecords, offsets: Range<Offset>, size: 
         next = block.offsets.end.min(offsets.end);
     }
     if next > offsets.start {
-        return Finding::Copies(found, next);
+        return BlockLookup::Copies(found, next);
     }
     let later = blocks.iter().map(|block| block.offsets.start).find(|start| *start > next);
-    Finding::NoList(later.map_or(offsets.end, |start| start.min(offsets.end)))
+    BlockLookup::NoList(later.map_or(offsets.end, |start| start.min(offsets.end)))
 }
 
 /// Returns the time of a route, or `None` for NULL, which is in no range.

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::file::IndexFile;
 use super::form::read_routes;
 use super::index::KeyIndex;
-use super::replaced::ReplacedPlaces;
+use super::replaced::ReplacedLocations;
 use super::{IN_PLACE_MAX, IndexForm, KeyIndexes, LockedIndex, Origin, READ_SIZE};
 use crate::error::QueryCause;
 use crate::reader::batch_bytes;
@@ -24,7 +24,7 @@ use crate::reader::batch_bytes;
 /// The cache of a file is this part of an index's memory, and at most so large.
 const CACHE_PART: usize = 16;
 const CACHE_BYTES_MAX: usize = 16 << 20;
-/// The keys in so many bytes of records are too little work for a slice, although each is parsed.
+/// The bytes of records up to which their keys are too little work for a slice, although each is parsed.
 const RESPELLED_BYTES_MAX: usize = 16 << 10;
 /// How long the file of a deleted topic may stay.
 const DELETION_CHECK: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ impl KeyIndexes {
                 }
                 // A long copy of a mirror may have committed meanwhile, and compaction may have used its records.
                 let reader = &index.partitions[at].reader;
-                if reader.next >= end && index.replaced.as_deref().is_some_and(ReplacedPlaces::may_be_compacted) {
+                if reader.next >= end && index.replaced.as_deref().is_some_and(ReplacedLocations::may_be_compacted) {
                     reader.partition.refresh().await?;
                     end = reader.partition.last_stable_offset();
                 }
@@ -132,7 +132,7 @@ impl KeyIndexes {
         IndexFile::create(self.processors.engine(), (memory_bytes / CACHE_PART).min(CACHE_BYTES_MAX), sender)
     }
 
-    /// No index takes the last space of the disk from the logs.
+    /// Checks the free space, so that no index takes the last of the disk from the logs.
     pub(super) fn check_disk(&self, topic: &Topic) -> Result<(), QueryCause> {
         if self.processors.engine().is_disk_low() { Err(QueryCause::DiskLow(topic.name().clone())) } else { Ok(()) }
     }

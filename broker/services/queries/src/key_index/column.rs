@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use levada_model::{Offset, PartitionIndex, cancellation_point};
 use levada_sql::{Rank, RouteValue};
 
-use super::entries::{KeyHash, Place};
+use super::entries::{KeyHash, KeyLocation};
 
 /// The value of the records whose column cannot be computed. Each query gets them, and warns as it does after a scan.
 /// In an index that has only an order, all records have it.
@@ -28,7 +28,7 @@ pub(super) struct Candidates {
 pub(super) struct Candidate {
     pub(super) value: RouteValue,
     pub(super) rank: Rank,
-    pub(super) place: Place,
+    pub(super) place: KeyLocation,
 }
 
 type Position = (RouteValue, Rank, PartitionIndex, Offset);
@@ -67,7 +67,7 @@ impl Candidates {
         self.keys.remove(&candidate.position());
     }
 
-    pub(super) fn retain(&mut self, is_kept: &dyn Fn(&Place) -> bool) {
+    pub(super) fn retain(&mut self, is_kept: &dyn Fn(&KeyLocation) -> bool) {
         self.keys.retain(|position, key| {
             cancellation_point();
             is_kept(&Candidate::new(*position, *key).place)
@@ -81,7 +81,7 @@ impl Candidates {
         &mut self,
         value: RouteValue,
         ranks: &RangeInclusive<Rank>,
-        is_row: &dyn Fn(&Place) -> bool,
+        is_row: &dyn Fn(&KeyLocation) -> bool,
         visit: &mut dyn FnMut(Candidate) -> bool,
     ) {
         let mut gone = Vec::new();
@@ -101,7 +101,7 @@ impl Candidates {
 
 impl Candidate {
     fn new((value, rank, partition, offset): Position, key: KeyHash) -> Self {
-        Self { value, rank, place: Place { key, partition, offset } }
+        Self { value, rank, place: KeyLocation { key, partition, offset } }
     }
 
     fn position(&self) -> Position {

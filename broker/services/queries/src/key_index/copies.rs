@@ -10,7 +10,7 @@ use levada_engine::{PartitionHandle, Topic};
 use levada_extension::{CallRecord, SectionWriter};
 use levada_model::{Header, LeaderEpoch, Offset, Record, Timestamp, TopicId};
 
-use super::entries::{KeyHash, Place};
+use super::entries::{KeyHash, KeyLocation};
 use crate::memory::Memory;
 
 /// This part (1/N) of the copies goes at a time.
@@ -55,7 +55,7 @@ impl Origin {
 
 impl RowCopies {
     /// Adds the row at a place to a section. Returns its size, or none if there is no copy.
-    pub(super) fn read(&mut self, origin: &Origin, place: &Place, section: &mut SectionWriter) -> Option<usize> {
+    pub(super) fn read(&mut self, origin: &Origin, place: &KeyLocation, section: &mut SectionWriter) -> Option<usize> {
         let copy = self.rows.get_mut(&(origin.topic, place.key))?;
         if copy.offset != place.offset || !copy.is_of(origin) {
             return None;

@@ -22,7 +22,7 @@ pub(crate) struct KeyHasher(RandomState, RandomState);
 
 /// Where the last record of a key is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct KeyLocation {
     pub(crate) key: KeyHash,
     pub(crate) partition: PartitionIndex,
     pub(crate) offset: Offset,
@@ -30,12 +30,12 @@ pub(crate) struct Place {
 
 /// The last records of some keys in each partition, without tombstones.
 #[derive(Default)]
-pub(crate) struct FoundPlaces {
+pub(crate) struct FoundLocations {
     /// The locations of the rows, ordered by partition and offset.
-    pub(crate) rows: Vec<Place>,
+    pub(crate) rows: Vec<KeyLocation>,
     /// The values that a later record of another partition hides. Compaction sees one partition, so it never removes
     /// them.
-    pub(crate) hidden: Vec<Place>,
+    pub(crate) hidden: Vec<KeyLocation>,
 }
 
 #[derive(Default)]
@@ -78,14 +78,14 @@ impl KeyHasher {
     }
 }
 
-impl Place {
+impl KeyLocation {
     pub(crate) fn at(&self) -> (PartitionIndex, Offset) {
         (self.partition, self.offset)
     }
 }
 
-impl FoundPlaces {
-    pub(super) fn add(&mut self, place: Place, is_row: bool) {
+impl FoundLocations {
+    pub(super) fn add(&mut self, place: KeyLocation, is_row: bool) {
         if is_row { self.rows.push(place) } else { self.hidden.push(place) }
     }
 }
@@ -108,7 +108,7 @@ impl Entries {
     }
 
     /// Whether this is the last record of its key in its partition.
-    pub(super) fn has(&self, place: &Place) -> bool {
+    pub(super) fn has(&self, place: &KeyLocation) -> bool {
         self.of_key(place.key).any(|entry| (entry.partition, entry.offset) == place.at())
     }
 
@@ -139,8 +139,8 @@ impl Entries {
     }
 
     /// Returns the locations of some keys, or of all keys.
-    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundPlaces {
-        let mut found = FoundPlaces::default();
+    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> FoundLocations {
+        let mut found = FoundLocations::default();
         match keys {
             Some(keys) => {
                 keys.iter()
@@ -153,11 +153,11 @@ impl Entries {
                 found.rows.shrink_to_fit();
             }
         }
-        found.rows.sort_unstable_by_key(Place::at);
+        found.rows.sort_unstable_by_key(KeyLocation::at);
         found
     }
 
-    fn add_place(&self, entry: &Entry, log_starts: &[Offset], found: &mut FoundPlaces) {
+    fn add_place(&self, entry: &Entry, log_starts: &[Offset], found: &mut FoundLocations) {
         if let Some(place) = entry.place()
             && entry.is_from(log_starts)
         {
@@ -177,7 +177,7 @@ impl Entry {
         self.offset >= offsets[self.partition.0 as usize]
     }
 
-    pub(super) fn place(&self) -> Option<Place> {
-        (!self.is_tombstone).then_some(Place { key: self.key, partition: self.partition, offset: self.offset })
+    pub(super) fn place(&self) -> Option<KeyLocation> {
+        (!self.is_tombstone).then_some(KeyLocation { key: self.key, partition: self.partition, offset: self.offset })
     }
 }

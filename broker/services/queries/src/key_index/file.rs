@@ -16,7 +16,7 @@ use levada_threads::random_id;
 use tokio::sync::oneshot;
 
 use super::column::{Candidate, Candidates};
-use super::entries::{Entries, Entry, FoundPlaces, KeyHash, Place};
+use super::entries::{Entries, Entry, FoundLocations, KeyHash, KeyLocation};
 use super::key_versions::{KeyVersion, Pass, View, field};
 
 /// The first byte of a key in the file is its table.
@@ -104,7 +104,7 @@ impl IndexFile {
         self.counts.candidates > 0
     }
 
-    /// Checks that the disk has room for so many entries. A write that fills the disk would stop the logs too.
+    /// Checks that the disk has room for this number of entries. A write that fills the disk would stop the logs too.
     pub(super) fn check_room(&self, engine: &EngineHandle, entries: usize) -> Result<(), FileError> {
         let (storage, folder) = engine.scratch_dir();
         let space = storage.space(&folder).map_err(file_error)?;
@@ -174,14 +174,14 @@ impl IndexFile {
             let (pass, offset) = place_in_candidate(at);
             let partition = now.0.iter().position(|span| span.pass == pass && span.offsets.start <= offset);
             let Some(partition) = partition.map(|index| PartitionIndex(index as u32)) else { return Continue(()) };
-            let place = Place { key: KeyHash::from_bytes(field(key, 0)), partition, offset };
+            let place = KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset };
             let rank = Rank(u64::from_be_bytes(field(at, 9)));
             if visit(Candidate { value, rank, place }) { Continue(()) } else { Break(()) }
         })
     }
 
     /// A value of any key that has a candidate. `later` has the entries that the file lacks.
-    pub(super) fn find_listed_value(&mut self, later: &Entries, now: &View) -> Result<Option<Place>, FileError> {
+    pub(super) fn find_listed_value(&mut self, later: &Entries, now: &View) -> Result<Option<KeyLocation>, FileError> {
         if !self.has_candidates() {
             return Ok(None);
         }
@@ -198,18 +198,18 @@ impl IndexFile {
     }
 
     /// Returns the locations of some keys. `later` has the entries that the file lacks.
-    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundPlaces, FileError> {
-        let mut found = FoundPlaces::default();
+    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<FoundLocations, FileError> {
+        let mut found = FoundLocations::default();
         for &key in keys {
             cancellation_point();
             let mut versions = read_versions(&self.file, key)?;
             versions.extend(later.of_key(key).map(|entry| version_of(entry, now)));
             versions.sort_unstable_by_key(KeyVersion::at);
             for (KeyVersion { partition, offset, .. }, is_row) in now.values_of(&versions) {
-                found.add(Place { key, partition, offset }, is_row);
+                found.add(KeyLocation { key, partition, offset }, is_row);
             }
         }
-        found.rows.sort_unstable_by_key(Place::at);
+        found.rows.sort_unstable_by_key(KeyLocation::at);
         Ok(found)
     }
 
@@ -232,9 +232,9 @@ impl FileScan {
     }
 
     /// Finds the rows among the next `count` locations of one partition.
-    pub(super) fn read(&mut self, count: usize) -> Result<FoundPlaces, FileError> {
+    pub(super) fn read(&mut self, count: usize) -> Result<FoundLocations, FileError> {
         let (partition, next) = self.next;
-        let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(FoundPlaces::default()) };
+        let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(FoundLocations::default()) };
         let end = place_key((span.pass, span.offsets.end));
         let mut places = Vec::new();
         self.file.scan(&place_key((span.pass, span.offsets.start.max(next))), &mut |at, key| {
@@ -242,7 +242,7 @@ impl FileScan {
                 return Break(());
             }
             let offset = Offset(u64::from_be_bytes(field(at, 5)));
-            places.push(Place { key: KeyHash::from_bytes(field(key, 0)), partition, offset });
+            places.push(KeyLocation { key: KeyHash::from_bytes(field(key, 0)), partition, offset });
             Continue(())
         })?;
         self.left = self.left.saturating_sub(places.len());
@@ -250,7 +250,7 @@ impl FileScan {
             Some(last) if places.len() == count => (partition, last.offset.advance(1)),
             _ => (PartitionIndex(partition.0 + 1), Offset(0)),
         };
-        let mut found = FoundPlaces { rows: Vec::with_capacity(places.len()), hidden: Vec::new() };
+        let mut found = FoundLocations { rows: Vec::with_capacity(places.len()), hidden: Vec::new() };
         for place in places {
             cancellation_point();
             let versions = read_versions(&self.file, place.key)?;

@@ -113,7 +113,7 @@ impl KeyForm {
         Self { decoder: decoder.and_then(|decoder| decoder.only([true, false])), columns: None }
     }
 
-    /// The same for an index that tells the spellings of these columns apart.
+    /// Returns the form for an index that tells the spellings of these columns apart.
     pub(crate) fn with_spellings_of(self, columns: Option<&KeyColumns>) -> Self {
         Self { columns: columns.filter(|columns| columns.has_spellings()).cloned().map(Arc::new), ..self }
     }
@@ -128,7 +128,7 @@ impl KeyForm {
     }
 
     /// Whether two spellings of one key are surely meant as one row.
-    pub(crate) fn can_have_twins(&self) -> bool {
+    pub(crate) fn can_have_duplicates(&self) -> bool {
         self.columns.as_ref().is_some_and(|columns| !columns.is_guessed())
     }
 

@@ -12,13 +12,13 @@ use levada_sql::{Rank, Route, RouteValue, RoutedRecord};
 use levada_streams::FileError;
 
 use super::column::{Candidate, Candidates, UNKNOWN};
-use super::entries::{Entries, FoundPlaces, KeyHash, KeyHasher, Place};
+use super::entries::{Entries, FoundLocations, KeyHash, KeyHasher, KeyLocation};
 use super::file::IndexFile;
 use super::form::{KeyForm, Spelling};
 use super::key_versions::{Pass, Span, View};
 use super::minutes::Minutes;
 use super::order::{OrderSelection, WantedRanks};
-use super::replaced::ReplacedPlaces;
+use super::replaced::ReplacedLocations;
 use crate::memory::Share;
 use crate::reader::Reader;
 
@@ -27,7 +27,7 @@ use crate::reader::Reader;
 const UNMOVED_PART: usize = 16;
 
 /// The places of some rows, and their [bound](WantedRanks::bound).
-type FoundRows = (FoundPlaces, Option<Rank>);
+type FoundRows = (FoundLocations, Option<Rank>);
 
 pub(super) struct KeyIndex {
     /// The entries in memory. If there is a file, these are only the ones that are later than the file's.
@@ -37,7 +37,7 @@ pub(super) struct KeyIndex {
     pub(super) candidates: Candidates,
     pub(super) minutes: Minutes,
     /// The replaced locations, which only the table of a mirror has.
-    pub(super) replaced: Option<Box<ReplacedPlaces>>,
+    pub(super) replaced: Option<Box<ReplacedLocations>>,
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
     pub(super) share: Share,
@@ -75,13 +75,13 @@ impl KeyIndex {
     }
 
     pub(super) fn of_mirror(share: Share) -> Self {
-        Self { replaced: Some(Box::new(ReplacedPlaces::new(share.bytes_max() / UNMOVED_PART))), ..Self::new(share) }
+        Self { replaced: Some(Box::new(ReplacedLocations::new(share.bytes_max() / UNMOVED_PART))), ..Self::new(share) }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.unwritten_bytes()
             + self.minutes.memory_bytes()
-            + self.replaced.as_deref().map_or(0, ReplacedPlaces::memory_bytes)
+            + self.replaced.as_deref().map_or(0, ReplacedLocations::memory_bytes)
             + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
     }
 
@@ -175,7 +175,7 @@ impl KeyIndex {
                 Some(Route::All | Route::Nobody) | None => continue,
             };
             let rank = order.map_or(Rank::ALWAYS_READ, Rank::of_record);
-            let place = Place { key, partition: record.partition, offset: record.offset };
+            let place = KeyLocation { key, partition: record.partition, offset: record.offset };
             self.candidates.insert(Candidate { value, rank, place });
         }
         Ok(())
@@ -220,7 +220,7 @@ impl KeyIndex {
         if candidates.len() > count_max {
             return Ok(None);
         }
-        candidates.sort_unstable_by_key(Place::at);
+        candidates.sort_unstable_by_key(KeyLocation::at);
         // In this order of the keys, their rows are sorted already. A file has its keys in the order of their hashes.
         let mut keys: Vec<_> = candidates.iter().map(|place| place.key).collect();
         if self.file.is_some() {
@@ -229,20 +229,20 @@ impl KeyIndex {
         }
         let mut places = self.places_of(&keys)?;
         places.rows.dedup();
-        places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
+        places.rows.retain(|place| candidates.binary_search_by_key(&place.at(), KeyLocation::at).is_ok());
         Ok(Some((places, wanted.bound)))
     }
 
     /// Blocks if the index has a file.
-    pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
+    pub(super) fn places_of(&self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
         match &self.file {
             Some(file) => file.places(keys, &self.entries, &self.view()),
             None => Ok(self.entries.places(Some(keys), &self.offsets_by(PartitionHandle::log_start))),
         }
     }
 
-    /// The same with the other spellings of these keys.
-    pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundPlaces, FileError> {
+    /// Returns the locations of these keys, including their other spellings.
+    pub(super) fn places_in_any_spelling(&mut self, keys: &[KeyHash]) -> Result<FoundLocations, FileError> {
         if self.candidates.iter().len() == 0 && !self.file.as_ref().is_some_and(IndexFile::has_candidates) {
             return self.places_of(keys);
         }
@@ -261,7 +261,7 @@ impl KeyIndex {
     }
 
     /// Any value whose key SQL writes in another way. The index must have no column. Blocks if it has a file.
-    pub(super) fn find_other_spelling(&mut self) -> Result<Option<Place>, FileError> {
+    pub(super) fn find_other_spelling(&mut self) -> Result<Option<KeyLocation>, FileError> {
         let view = self.view();
         let mut places = self.candidates.iter().map(|candidate| candidate.place);
         let found = places
@@ -273,7 +273,7 @@ impl KeyIndex {
     }
 
     /// All rows of an index without a file.
-    pub(super) fn all_places(&self) -> FoundPlaces {
+    pub(super) fn all_places(&self) -> FoundLocations {
         self.entries.places(None, &self.offsets_by(PartitionHandle::log_start))
     }
 
@@ -295,8 +295,9 @@ impl KeyIndex {
         view: &View,
         visit: &mut dyn FnMut(Candidate) -> bool,
     ) -> Result<(), FileError> {
-        let is_row =
-            |place: &Place| view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place);
+        let is_row = |place: &KeyLocation| {
+            view.0[place.partition.0 as usize].offsets.start <= place.offset && self.entries.has(place)
+        };
         self.candidates.visit_rows(value, ranks, &is_row, visit);
         self.file.as_ref().map_or(Ok(()), |file| file.read_candidates(value, ranks, view, visit))
     }
@@ -318,10 +319,10 @@ impl KeyIndex {
     /// Call it before the record has its entry. It removes the replaced record from the list at once, so that the list
     /// is empty when the last such key is deleted.
     fn list_spelling(&mut self, respelled: KeyHash, key: KeyHash, record: &CallRecord<'_>) {
-        let place = Place { key, partition: record.partition, offset: record.offset };
+        let place = KeyLocation { key, partition: record.partition, offset: record.offset };
         let new = Candidate { value: respelled.to_value(), rank: Rank::ALWAYS_READ, place };
         if let Some(old) = self.entries.of_key(key).find(|entry| entry.partition == record.partition) {
-            self.candidates.remove(Candidate { place: Place { offset: old.offset, ..place }, ..new });
+            self.candidates.remove(Candidate { place: KeyLocation { offset: old.offset, ..place }, ..new });
         }
         if record.value.is_some() {
             self.candidates.insert(new);

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use levada_model::limits::MIRROR_COMPACTION_LAG_MS;
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 
-use super::entries::{KeyHash, Place};
+use super::entries::{KeyHash, KeyLocation};
 
 /// Half of the least compaction lag, so that the clocks of the nodes may differ.
 const KEPT_MS: i64 = MIRROR_COMPACTION_LAG_MS as i64 / 2;
@@ -24,7 +24,7 @@ pub(crate) struct Cut {
 }
 
 /// The replacements of the last 30 s, within the last offsets.
-pub(super) struct ReplacedPlaces {
+pub(super) struct ReplacedLocations {
     /// The replacements, in offset order.
     replacements: VecDeque<Replacement>,
     /// The rows at an earlier end are unknown. An older record from there on may also have let compaction remove a
@@ -40,17 +40,17 @@ pub(super) struct ReplacedPlaces {
 struct Replacement {
     offset: Offset,
     timestamp: Timestamp,
-    old: Place,
+    old: KeyLocation,
 }
 
 /// Turns the places that an index has found into those at an earlier end.
 pub(super) struct Rewind {
     end: Offset,
     /// The locations that were current at `end` and have been replaced since, in offset order.
-    places: Vec<Place>,
+    places: Vec<KeyLocation>,
 }
 
-impl ReplacedPlaces {
+impl ReplacedLocations {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
             replacements: VecDeque::new(),
@@ -95,7 +95,7 @@ impl ReplacedPlaces {
         is_kept
     }
 
-    pub(super) fn push(&mut self, offset: Offset, timestamp: Timestamp, old: Place) {
+    pub(super) fn push(&mut self, offset: Offset, timestamp: Timestamp, old: KeyLocation) {
         self.replacements.push_back(Replacement { offset, timestamp, old });
     }
 
@@ -119,7 +119,7 @@ impl ReplacedPlaces {
             keys.sort_unstable();
             places.retain(|place| keys.binary_search(&place.key).is_ok());
         }
-        places.sort_unstable_by_key(Place::at);
+        places.sort_unstable_by_key(KeyLocation::at);
         Some(Rewind { end, places })
     }
 
@@ -130,7 +130,7 @@ impl ReplacedPlaces {
 
 impl Rewind {
     /// Takes the pages of a scan in their order.
-    pub(super) fn apply(&mut self, rows: &mut Vec<Place>, is_last: bool) {
+    pub(super) fn apply(&mut self, rows: &mut Vec<KeyLocation>, is_last: bool) {
         let count = match rows.last() {
             _ if is_last => self.places.len(),
             Some(last) => self.places.partition_point(|place| place.offset < last.offset),
@@ -139,7 +139,7 @@ impl Rewind {
         rows.truncate(rows.partition_point(|place| place.offset < self.end));
         if count > 0 {
             rows.extend(self.places.drain(..count));
-            rows.sort_by_key(Place::at);
+            rows.sort_by_key(KeyLocation::at);
         }
     }
 }

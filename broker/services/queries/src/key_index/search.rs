@@ -9,7 +9,7 @@ use levada_sql::{Rank, RouteValue};
 use levada_streams::FileError;
 use levada_threads::{run_blocking, run_to_completion};
 
-use super::entries::{FoundPlaces, KeyHash, Place};
+use super::entries::{FoundLocations, KeyHash, KeyLocation};
 use super::file::FileScan;
 use super::index::{IndexedPartition, KeyIndex};
 use super::replaced::{Cut, Rewind};
@@ -37,20 +37,20 @@ pub(crate) enum WantedRows<'a> {
 
 /// What an index had at one moment.
 pub(crate) struct Snapshot {
-    pub(crate) places: FoundPlaces,
+    pub(crate) places: FoundLocations,
     /// The places after those, for all keys of an index with a file.
-    pub(crate) pages: Option<PlacePages>,
+    pub(crate) pages: Option<LocationPages>,
     /// Set if the snapshot has only the [first](WantedRows::First) rows. All other rows have a greater rank.
     pub(crate) bound: Option<Rank>,
     pub(crate) partitions: Vec<IndexedPartition>,
     /// Any value whose key SQL writes in another way, if [spellings](WantedRows::Spellings) were wanted.
-    pub(crate) other_spelling: Option<Place>,
+    pub(crate) other_spelling: Option<KeyLocation>,
     /// The records that the index has read from the log for it.
     pub(crate) read: u64,
 }
 
 /// The places of a snapshot that are still in the file.
-pub(crate) struct PlacePages {
+pub(crate) struct LocationPages {
     scan: FileScan,
     /// The index counts the memory of the file, so it stays in use.
     index: SharedIndex,
@@ -63,8 +63,8 @@ impl KeyIndexes {
         &self,
         who: &Principal,
         topic: &Topic,
-        pages: &mut PlacePages,
-    ) -> Result<FoundPlaces, QueryCause> {
+        pages: &mut LocationPages,
+    ) -> Result<FoundLocations, QueryCause> {
         let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
         let mut scan = pages.scan.clone();
         let (places, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
@@ -138,7 +138,7 @@ impl KeyIndexes {
             }
         };
         if let Some(mut rewind) = rewind {
-            rewind.apply(&mut snapshot.places.rows, snapshot.pages.as_ref().is_none_or(PlacePages::has_ended));
+            rewind.apply(&mut snapshot.places.rows, snapshot.pages.as_ref().is_none_or(LocationPages::has_ended));
             if let Some(pages) = &mut snapshot.pages {
                 pages.rewind = Some(rewind);
             }
@@ -168,7 +168,7 @@ impl KeyIndexes {
         }
     }
 
-    /// Reads so many keys of an index, on a thread that fits. An error empties the index.
+    /// Reads a number of keys from an index, on a thread that suits that number. An error empties the index.
     async fn read<T: Send + 'static>(
         &self,
         who: &Principal,
@@ -203,7 +203,7 @@ impl KeyIndexes {
         let view = index.view();
         if let Some(file) = &mut index.file {
             let mut pages =
-                PlacePages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone(), rewind: None };
+                LocationPages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone(), rewind: None };
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
             let places = self.next_page(who, topic, &mut pages).await?;
@@ -219,17 +219,17 @@ impl KeyIndexes {
 
     /// A copied list of places leaves half of its query's memory.
     fn list_places_max(&self) -> usize {
-        self.memory.query_bytes_max() / 2 / size_of::<Place>()
+        self.memory.query_bytes_max() / 2 / size_of::<KeyLocation>()
     }
 }
 
 impl Snapshot {
-    fn new(places: FoundPlaces, partitions: Vec<IndexedPartition>) -> Self {
+    fn new(places: FoundLocations, partitions: Vec<IndexedPartition>) -> Self {
         Self { places, pages: None, bound: None, partitions, other_spelling: None, read: 0 }
     }
 }
 
-impl PlacePages {
+impl LocationPages {
     /// Estimates how many locations are left.
     pub(crate) fn left(&self) -> usize {
         self.scan.left

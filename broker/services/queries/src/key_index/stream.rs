@@ -17,7 +17,7 @@ use levada_sql::{Rank, RoutingColumn, RoutingTerm};
 use levada_threads::boxed;
 use tokio::sync::OwnedMutexGuard;
 
-use super::blocks::{ALL_TIMES, Block, Blocks, Finding, List, WantedRecords};
+use super::blocks::{ALL_TIMES, Block, BlockLookup, Blocks, List, WantedRecords};
 use super::form::{IndexForm, IndexKind, KeyForm, read_routes};
 use super::order::{OrderSelection, WantedRanks};
 use super::{IN_PLACE_MAX, KeyIndexes, READ_SIZE};
@@ -172,7 +172,7 @@ impl KeyIndexes {
             slices.run_brief(move || index.partitions[&partition].blocks.find(&selection.wanted, offsets, size)).await
         };
         let finding = match finding {
-            Finding::NoList(until) => {
+            BlockLookup::NoList(until) => {
                 // The reader keeps its position until the block is there, because the routes can fail.
                 let mut ahead = reader.clone();
                 let records = ahead.read(&self.processors, who, until, READ_SIZE).await?;
@@ -189,13 +189,13 @@ impl KeyIndexes {
         };
         drop(index);
         match finding {
-            Finding::Copies(copies, next) => {
+            BlockLookup::Copies(copies, next) => {
                 let sections = copies.into_section(reader.topic.name(), partition).into_iter().collect();
                 let batch = CallBatch { moment: self.processors.engine().moment(None), sections };
                 reader.skip_to(next);
                 Ok(StoredRecords { batch, next, removed: 0, damaged: 0 })
             }
-            Finding::Offsets(offsets) => {
+            BlockLookup::Offsets(offsets) => {
                 reader.skip_to(offsets[0]);
                 let end = offsets[offsets.len() - 1].advance(1);
                 let size = ReadSize { records: READ_SIZE.records.min((end.0 - reader.next.0) as usize), ..size };
@@ -205,7 +205,7 @@ impl KeyIndexes {
                 selection.pass(count - records.batch.record_count());
                 Ok(records)
             }
-            Finding::NoList(_) => unreachable!("a new block with wanted records has a list"),
+            BlockLookup::NoList(_) => unreachable!("a new block with wanted records has a list"),
         }
     }
 

@@ -9,7 +9,7 @@ use levada_sql::plan::GroupEffect;
 use crate::prepared::PreparedQuery;
 use crate::query::{ClockReading, SECOND_MS};
 
-/// A run tests so many seconds ahead, and then again. So it also notices a jump of the clock.
+/// The seconds that a run tests ahead before it tests again, so that it also notices a jump of the clock.
 const SECONDS_AHEAD: i64 = 30;
 
 /// `NOW()` of these queries at this time. Kept groups lose their rows in whole seconds, so a query with such groups

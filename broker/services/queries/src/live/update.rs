@@ -20,7 +20,7 @@ use crate::query::{Computation, Earlier, compute, describe, distinct_warnings, p
 use crate::request_context::RequestContext;
 use crate::watcher::Watch;
 
-/// A run rests after so many attempts at a version, each of which has ended with a new plan or a lost commit.
+/// The number of attempts at a version after which a run rests. Each has ended with a new plan or a lost commit.
 const ATTEMPTS_MAX: usize = 8;
 
 impl LiveQuery {

@@ -68,7 +68,7 @@ pub(crate) struct Changes {
     /// Whether the viewer needs the order of all keys.
     has_new_order: bool,
     /// The line `caught_up` with that order and without warnings, for one `as_of`. It is most of what the viewers of a
-    /// top get.
+    /// top-N query get.
     end_line: OnceLock<(Timestamp, Box<[u8]>)>,
 }
 

@@ -22,7 +22,7 @@ const READ_SIZE: ReadSize = ReadSize { records: 1_024, bytes: READ_BYTES_DEFAULT
 const MARKER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
 /// How long an answer of another node is recent enough for a warning.
 pub(super) const RECENT: Duration = Duration::from_secs(1);
-/// A warning waits so long for another node.
+/// How long a warning waits for another node.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// The internal topic of one mirror.
@@ -110,7 +110,7 @@ impl CommitLog {
     }
 }
 
-/// Each topic of a mirror has one.
+/// Returns the only partition of a mirror's topic.
 pub(crate) fn only_partition(topic: &Topic) -> Result<Arc<PartitionHandle>, FetchError> {
     match topic.state().partition(PartitionIndex(0)) {
         Some(partition) if !topic.is_deleted() => Ok(partition.clone()),

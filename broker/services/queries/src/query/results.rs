@@ -38,8 +38,8 @@ enum Phase {
     Changes,
 }
 
-/// The last record of each key, in the order in which the rows came and went. So the new positions of a top stay in
-/// their order.
+/// The last record of each key, in the order in which the rows came and went. So the new positions of a top-N query
+/// stay in their order.
 #[derive(Default)]
 struct LastRecords {
     numbers: HashMap<Bytes, u64>,

@@ -33,7 +33,7 @@ use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::FeedSubscription;
-use crate::key_index::{Cut, Place, RecordSelection, TimeSelection, hidden_value_warning, twin_warning};
+use crate::key_index::{Cut, KeyLocation, RecordSelection, TimeSelection, duplicate_warning, hidden_value_warning};
 use crate::lines::Permissions;
 use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
@@ -52,7 +52,7 @@ pub(super) struct Sources {
     options: SourceOptions,
     sources: Vec<Source>,
     /// The first ones are those of the earlier rounds.
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<SourcePart>,
     /// The records that were read for a look-up and that their stage has not taken, by part.
     ahead: BTreeMap<usize, VecDeque<CallBatch>>,
     /// The rounds. The sources of this clock are the parts.
@@ -73,9 +73,9 @@ pub(super) struct Sources {
     /// Rows that are left out, because their [consistency](Consistency) is in doubt.
     doubtful: u64,
     /// An older value of each table that has a key in two partitions.
-    hidden: BTreeMap<TopicName, Place>,
+    hidden: BTreeMap<TopicName, KeyLocation>,
     /// One of the two rows, for each table that has a key in two spellings.
-    twins: BTreeMap<TopicName, Place>,
+    duplicates: BTreeMap<TopicName, KeyLocation>,
     writer_lag: Option<Box<WriterLag>>,
     /// The consistency check, which only the query of a ticket has.
     consistency: Option<Box<Consistency>>,
@@ -109,7 +109,7 @@ pub(super) struct Source {
     pub(super) role: InputRole,
     pub(super) topic: Arc<Topic>,
     pub(super) begin: Begin,
-    /// Where it ends, if it is a table of a mirror in a bounded query.
+    /// Where the source ends, if it is a table of a mirror in a bounded query.
     pub(super) cut: Option<Cut>,
     /// The selected rows. After the round of a bounded query, a table that was looked up has all keys of the look-up
     /// here, including the missing ones.
@@ -118,7 +118,7 @@ pub(super) struct Source {
     pub(super) order: Option<Box<SourceOrder>>,
     /// All three for the index of a stream, once the source is open. A union has one for each term.
     pub(super) indexed: Vec<Arc<RecordSelection>>,
-    /// Whether it is a stream that gets its selection from a [look-up](Sources::look_up).
+    /// Whether the source is a stream that gets its selection from a [look-up](Sources::look_up).
     pub(super) awaits_keys: bool,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
@@ -132,7 +132,7 @@ pub(super) struct Source {
     pub(super) notes: Option<Box<SourceNotes>>,
     /// The term that selects the records which `tail:N` counts. Without one, all records count.
     pub(super) tail_term: Option<Box<RoutingTerm>>,
-    /// Whether it has got its first parts.
+    /// Whether the source has got its first parts.
     pub(super) is_open: bool,
 }
 
@@ -151,7 +151,7 @@ pub(super) enum Begin {
 }
 
 /// One input of a stage.
-pub(super) struct Part {
+pub(super) struct SourcePart {
     source: usize,
     kind: PartKind,
 }
@@ -192,7 +192,7 @@ impl Sources {
             lost: 0,
             doubtful: 0,
             hidden: BTreeMap::new(),
-            twins: BTreeMap::new(),
+            duplicates: BTreeMap::new(),
             writer_lag: None,
         }
     }
@@ -259,7 +259,7 @@ impl Sources {
     }
 
     async fn read_stored(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
-        let Part { source: index, kind } = &mut self.parts[part];
+        let SourcePart { source: index, kind } = &mut self.parts[part];
         let source = &self.sources[*index];
         let mut batch = match kind {
             PartKind::AwaitedScan => unreachable!("a look-up comes before the work of its join"),
@@ -275,7 +275,7 @@ impl Sources {
                 }
                 self.passed += std::mem::take(&mut scan.passed);
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
-                self.twins.extend(scan.twin.map(|place| (source.topic.name().clone(), place)));
+                self.duplicates.extend(scan.duplicate.map(|place| (source.topic.name().clone(), place)));
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
                     *kind = PartKind::Scan(None);
@@ -321,7 +321,7 @@ impl Sources {
 
     pub(super) fn lag(&self) -> u64 {
         let parts = self.parts.iter().filter(|part| self.sources[part.source].role != InputRole::Copy);
-        let lags = parts.map(|Part { source, kind }| match kind {
+        let lags = parts.map(|SourcePart { source, kind }| match kind {
             PartKind::AwaitedScan | PartKind::Given(_) => 0,
             PartKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.
@@ -339,7 +339,7 @@ impl Sources {
     pub(super) fn memory_bytes(&self) -> usize {
         let scans = self.parts.iter().map(|part| match &part.kind {
             PartKind::Scan(Some(scan)) => scan.memory_bytes(),
-            _ => size_of::<Part>(),
+            _ => size_of::<SourcePart>(),
         });
         let subscriptions = self.sources.iter().filter_map(|source| source.subscription.as_ref());
         let ahead = self.ahead.values().flatten().map(batch_bytes);
@@ -369,8 +369,9 @@ impl Sources {
             .hidden
             .iter()
             .map(|(topic, place)| hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place));
-        let twins = self.twins.iter().map(|(topic, place)| twin_warning(self.principal(), topic, *place));
-        lag.into_iter().chain(counts).chain(hidden).chain(twins)
+        let duplicates =
+            self.duplicates.iter().map(|(topic, place)| duplicate_warning(self.principal(), topic, *place));
+        lag.into_iter().chain(counts).chain(hidden).chain(duplicates)
     }
 }
 
@@ -380,7 +381,7 @@ impl Source {
     }
 }
 
-impl Part {
+impl SourcePart {
     /// Whether the round has records for it.
     pub(super) fn has_more(&self) -> bool {
         match &self.kind {

@@ -63,7 +63,7 @@ pub(super) struct Stages {
     /// The inputs for a restart, kept if a source has an order or is read at a commit, or if a ticket reads several.
     inputs: Option<Box<Inputs>>,
     pub(super) source_warnings: SourceWarnings,
-    /// All that the query reads.
+    /// All topics that the query reads.
     topics: Arc<[TopicName]>,
     page_times: PageTimes,
     /// The warning for an aggregate over the updates of another aggregate.

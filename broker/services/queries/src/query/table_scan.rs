@@ -1,6 +1,6 @@
 //! Reads the current rows of a table, each once: the records that its key index names, in the order of their offsets.
 
-mod twins;
+mod duplicates;
 mod union;
 
 use std::collections::VecDeque;
@@ -15,11 +15,11 @@ use levada_sql::{Rank, RoutingTerm};
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    Cut, FoundPlaces, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, OrderSelection, Origin, Place,
-    PlacePages, Snapshot, TimeSelection, WantedRows,
+    Cut, FoundLocations, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, KeyLocation, LocationPages,
+    OrderSelection, Origin, Snapshot, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
-use twins::TwinSearch;
+use duplicates::DuplicateSearch;
 
 /// Two records that are further apart get a read each.
 pub(crate) const GAP_OFFSETS_MAX: u64 = 256;
@@ -39,22 +39,22 @@ pub(super) struct TableScan {
     who: Principal,
     topic: Arc<Topic>,
     form: IndexForm,
-    places: VecDeque<Place>,
+    places: VecDeque<KeyLocation>,
     /// The places after those, if the index has a file.
-    pages: Option<PlacePages>,
+    pages: Option<LocationPages>,
     /// The places whose records compaction or retention has removed since the index has read them.
-    removed: Vec<Place>,
+    removed: Vec<KeyLocation>,
     /// Only a bounded query looks for the later records of removed keys. A push query reads them after the scan.
     is_bounded: bool,
-    /// Whether it reads a table of a mirror at a commit, so that no later record can take the place of a removed one.
+    /// Whether the scan reads a mirror's table at a commit, so that no later record can replace a removed one.
     is_at_commit: bool,
     has_missed_rows: bool,
-    /// The first [hidden](FoundPlaces::hidden) value of the keys so far.
-    pub(super) hidden: Option<Place>,
+    /// The first [hidden](FoundLocations::hidden) value of the keys so far.
+    pub(super) hidden: Option<KeyLocation>,
     /// The first row whose key an earlier row has in another spelling.
-    pub(super) twin: Option<Place>,
+    pub(super) duplicate: Option<KeyLocation>,
     /// The search for such a row, or `None` if there can be none or if one was found.
-    twin_search: Option<Box<TwinSearch>>,
+    duplicate_search: Option<Box<DuplicateSearch>>,
     /// Set if the scan has only the first rows in an order. All other rows have a greater rank.
     pub(super) bound: Option<Rank>,
     /// The records that were read from the log for the index, or that lie between its rows. The caller takes them.
@@ -74,7 +74,7 @@ impl RowSelection {
         if let Self::Term(term) = self { Some(term) } else { None }
     }
 
-    /// Each row meets one of them, unless there are none.
+    /// Returns the terms, of which each row meets one, unless there are none.
     pub(super) fn terms(&self) -> &[RoutingTerm] {
         match self {
             Self::All | Self::Keys(_) => &[],
@@ -129,7 +129,7 @@ impl TableScan {
         let topic = topic.clone();
         let hidden = places.hidden.first().copied();
         let places = places.rows.into();
-        let twin_search = TwinSearch::new(&form.keys, &partitions);
+        let duplicate_search = DuplicateSearch::new(&form.keys, &partitions);
         Ok((
             Self {
                 who: who.clone(),
@@ -142,8 +142,8 @@ impl TableScan {
                 is_at_commit: cut.is_some(),
                 has_missed_rows: false,
                 hidden,
-                twin: None,
-                twin_search,
+                duplicate: None,
+                duplicate_search,
                 bound,
                 passed: read,
             },
@@ -152,13 +152,13 @@ impl TableScan {
     }
 
     /// The places that it reads next, in the order of their partitions and offsets.
-    pub(super) fn places_mut(&mut self) -> &mut VecDeque<Place> {
+    pub(super) fn places_mut(&mut self) -> &mut VecDeque<KeyLocation> {
         &mut self.places
     }
 
     /// Whether its [places](Self::places_mut) are all selected rows, and no row must be compared with the others.
     pub(super) fn can_skip_rows(&self) -> bool {
-        self.pages.is_none() && self.bound.is_none() && self.twin_search.is_none()
+        self.pages.is_none() && self.bound.is_none() && self.duplicate_search.is_none()
     }
 
     /// Whether the file of its index has further places.
@@ -172,12 +172,12 @@ impl TableScan {
 
     /// Estimates how many rows are left.
     pub(super) fn left(&self) -> usize {
-        self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
+        self.places.len() + self.pages.as_ref().map_or(0, LocationPages::left)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
-            + self.twin_search.as_deref().map_or(0, TwinSearch::memory_bytes)
+        (self.places.capacity() + self.removed.capacity()) * size_of::<KeyLocation>()
+            + self.duplicate_search.as_deref().map_or(0, DuplicateSearch::memory_bytes)
     }
 
     /// Whether the scan of a push query has left out rows, because their records were removed.
@@ -192,12 +192,12 @@ impl TableScan {
         size: ReadSize,
     ) -> Result<Option<CallBatch>, QueryCause> {
         let Some(batch) = self.read_rows(service, size).await? else { return Ok(None) };
-        let Some(mut search) = self.twin_search.take() else { return Ok(Some(batch)) };
+        let Some(mut search) = self.duplicate_search.take() else { return Ok(Some(batch)) };
         let indexes = service.indexes.clone();
         let add = move || (search.add(&batch, &indexes), search, batch);
-        let (twin, search, batch) = service.processors.slices(&self.who).run(add).await;
-        self.twin = twin;
-        self.twin_search = twin.is_none().then_some(search);
+        let (duplicate, search, batch) = service.processors.slices(&self.who).run(add).await;
+        self.duplicate = duplicate;
+        self.duplicate_search = duplicate.is_none().then_some(search);
         Ok(Some(batch))
     }
 
@@ -208,7 +208,7 @@ impl TableScan {
         while self.places.is_empty()
             && let Some(pages) = self.pages.as_mut().filter(|pages| !pages.has_ended())
         {
-            let FoundPlaces { rows, hidden } = service.indexes.next_page(&self.who, &self.topic, pages).await?;
+            let FoundLocations { rows, hidden } = service.indexes.next_page(&self.who, &self.topic, pages).await?;
             self.places = rows.into();
             self.hidden = self.hidden.or(hidden.first().copied());
         }
@@ -283,7 +283,7 @@ impl TableScan {
             return Err(QueryCause::CommitGone(self.topic.name().clone()));
         }
         let removed = std::mem::take(&mut self.removed);
-        let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
+        let is_new = |place: &KeyLocation| removed.binary_search_by_key(&place.at(), KeyLocation::at).is_err();
         self.places = found.places.rows.into_iter().filter(is_new).collect();
         Ok(())
     }
@@ -293,11 +293,11 @@ impl TableScan {
 /// record.
 fn select(
     batch: &CallBatch,
-    places: Vec<Place>,
+    places: Vec<KeyLocation>,
     form: &mut KeyForm,
     hasher: &KeyHasher,
     visit: &dyn Fn(KeyHash, &CallRecord<'_>),
-) -> (SectionWriter, Vec<Place>) {
+) -> (SectionWriter, Vec<KeyLocation>) {
     let mut records = batch.records().flatten().peekable();
     let mut wanted = SectionWriter::default();
     let mut removed = Vec::new();

@@ -259,7 +259,7 @@ pub(super) fn check_existing(
     Err(SqlError::name_conflict(span, format!("the {} {name} exists: {remedy}", old.to_string().to_lowercase())))
 }
 
-/// Whether it is the query after `AS` in the declaration, and no `INSERT`.
+/// Whether a query is the one after `AS` in the declaration, and not an `INSERT`.
 pub(super) fn is_own(query: &QuerySpec, name: &TopicName) -> bool {
     query.writes == *name && query.name().as_str() == name.as_str()
 }

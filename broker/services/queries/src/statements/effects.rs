@@ -100,7 +100,7 @@ impl Attempt<'_> {
     }
 
     /// The running query that makes the same rows as a new `INSERT`, or has its text, whatever was declared since.
-    pub(super) fn twin_of(&self, change: &StatementChange) -> Option<&QuerySpec> {
+    pub(super) fn equivalent_query(&self, change: &StatementChange) -> Option<&QuerySpec> {
         let has_no_parameter = split_statements(self.text).iter().all(|statement| statement.parameters == 0);
         self.siblings_of(change).into_iter().find(|query| {
             (has_no_parameter && query.statement == self.text)
@@ -143,10 +143,10 @@ impl Attempt<'_> {
         let mut warnings = Vec::new();
         if let Some(text) = declared {
             change.declaration = Some(Command::Declare { name, declaration: Some(text.into()) });
-        } else if let Some(twin) = self.twin_of(&change) {
+        } else if let Some(equivalent) = self.equivalent_query(&change) {
             return Ok(vec![Warning::advice(format!(
                 "the statement would start nothing: it runs already as {}",
-                self.describe_query(twin)
+                self.describe_query(equivalent)
             ))]);
         } else {
             warnings.extend(self.sibling_warning(&change));

@@ -26,7 +26,7 @@ pub(super) struct List {
 
 /// What `EXPLAIN` says about a whole `SELECT`, in the row of its last stage.
 pub(crate) struct QueryCosts {
-    /// Whether it is routed, indexed and shared, with a line for each.
+    /// Whether the query is routed, indexed and shared, with a line for each.
     pub(crate) cost: String,
     /// Statements that avoid a scan for each value of a parameter.
     pub(crate) advice: Option<String>,

@@ -12,7 +12,7 @@ const LATE_ROWS: &str = "so a record that arrives before the mirror has its row 
     none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or CREATE TABLE with FOR \
     CURRENT ROWS after the joined table";
 
-/// One for each table that a stream looks up, if it is mirrored, or if processors make it from a mirrored one.
+/// Warns of each table that a stream looks up, if it is mirrored, or if processors make it from a mirrored one.
 pub(crate) fn mirrored_join_warnings(
     plan: &Plan,
     image: &Image,

@@ -65,8 +65,8 @@ impl Attempt<'_> {
         let mut change = self.query_change(&user_topic(name, self.span)?, query, self.span)?;
         change.schemas = Some(prepared);
         let done = SqlDone { topic: Some(topic.to_owned()), ..done("INSERT", name) };
-        if let Some(twin) = self.twin_of(&change) {
-            return self.keep_twin(twin, &change, done).map(Some);
+        if let Some(equivalent) = self.equivalent_query(&change) {
+            return self.keep_equivalent(equivalent, &change, done).map(Some);
         }
         let sibling = self.sibling_warning(&change);
         let processors = change.stages.iter().map(|(name, _)| name.to_string()).collect();
@@ -78,17 +78,22 @@ impl Attempt<'_> {
     }
 
     /// The answer of an `INSERT` whose rows another query makes already.
-    fn keep_twin(&self, twin: &QuerySpec, change: &StatementChange, mut done: SqlDone) -> Result<Answer, QueryCause> {
-        let last = &self.image.processors[twin.name()];
+    fn keep_equivalent(
+        &self,
+        equivalent: &QuerySpec,
+        change: &StatementChange,
+        mut done: SqlDone,
+    ) -> Result<Answer, QueryCause> {
+        let last = &self.image.processors[equivalent.name()];
         self.authorize(Operation::Write, Resource::Topic(&last.spec.sink))?;
-        twin.topics.iter().try_for_each(|source| self.authorize(Operation::Read, Resource::Topic(source)))?;
+        equivalent.topics.iter().try_for_each(|source| self.authorize(Operation::Read, Resource::Topic(source)))?;
         done.change = Some(SqlChange::Unchanged);
-        if self.catalog().sees(Resource::Processor(twin.name())) {
-            done.processors = twin.stages.iter().map(ToString::to_string).collect();
+        if self.catalog().sees(Resource::Processor(equivalent.name())) {
+            done.processors = equivalent.stages.iter().map(ToString::to_string).collect();
         }
         let remark = if last.paused {
             "is paused: RESUME it"
-        } else if is_same_plan(&self.image, twin.name(), &change.stages) {
+        } else if is_same_plan(&self.image, equivalent.name(), &change.stages) {
             return Ok(Answer::Done(done));
         } else {
             "keeps its earlier columns and properties: to replace it, give its name as QUERY_ID"
@@ -97,7 +102,7 @@ impl Attempt<'_> {
             done,
             vec![Warning::advice(format!(
                 "the statement runs already as {}, which {remark}",
-                self.describe_query(twin)
+                self.describe_query(equivalent)
             ))],
         ))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_engine::{Message, NewSchema, PreparedSchemas, RegistryError, Schema, Shape};
 use levada_model::{Compatibility, DecodedSchemas, Feature, RecordPart, SchemaId, SchemaType, Subject, TopicName};
-use levada_processors::{misfits, shape_of, type_of};
+use levada_processors::{mismatches, shape_of, type_of};
 use levada_sql::plan::{self, PersistentQuery, WrittenSchema, WrittenSchemas, copied_path};
 use levada_sql::{SqlError, Type};
 
@@ -55,11 +55,11 @@ impl Attempt<'_> {
         let Ok(latest) = self.service.processors.slices(self.who).run(compile).await else { return checked };
         match checked {
             Err(RegistryError::Incompatible { subject, level, conflicts }) => {
-                let missing = misfits(&new.sql_type, &latest).into_iter().find(|misfit| misfit.types.is_none());
-                let missing = missing.map(|misfit| {
+                let missing = mismatches(&new.sql_type, &latest).into_iter().find(|mismatch| mismatch.types.is_none());
+                let missing = missing.map(|mismatch| {
                     format!(
                         "its latest version has no field for the column {}: add one, or leave the column out",
-                        misfit.path
+                        mismatch.path
                     )
                 });
                 Err(RegistryError::Incompatible {

@@ -11,11 +11,11 @@ use levada_threads::boxed;
 use tokio::time::timeout;
 
 use super::Attempt;
-use crate::key_index::{IndexForm, WantedRows, twin_warning};
+use crate::key_index::{IndexForm, WantedRows, duplicate_warning};
 use crate::sample::readable_topic;
 use crate::tombstones::key_form;
 
-/// An `INSERT` waits at most so long for the index of a small table, because only a warning depends on it.
+/// The longest time that an `INSERT` waits for the index of a small table, because only a warning depends on it.
 const INDEX_WAIT: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
@@ -33,8 +33,8 @@ impl Attempt<'_> {
         keys.sort_unstable();
         let found = timeout(INDEX_WAIT, indexes.find_if_ready(self.who, &topic, &form, WantedRows::Spellings(&keys)));
         let found = found.await.ok()??;
-        if let Some(twin) = found.places.rows.iter().find(|place| keys.binary_search(&place.key).is_err()) {
-            return Some(twin_warning(self.who, topic.name(), *twin));
+        if let Some(duplicate) = found.places.rows.iter().find(|place| keys.binary_search(&place.key).is_err()) {
+            return Some(duplicate_warning(self.who, topic.name(), *duplicate));
         }
         found.other_spelling.is_some().then(|| {
             Warning::advice(format!(

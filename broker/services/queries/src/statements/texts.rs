@@ -46,7 +46,7 @@ impl Attempt<'_> {
         Ok(list.into())
     }
 
-    /// One for each entry that a list leaves out, because this node cannot read it.
+    /// Warns of each entry that a list leaves out because this node cannot read it.
     pub(super) fn unreadable_warnings(&self, plan: &Plan) -> Vec<String> {
         let kind = match plan {
             Plan::Show(ShowKind::Streams | ShowKind::Tables | ShowKind::Views | ShowKind::MaterializedViews) => {
@@ -68,7 +68,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// All that the principal may see. A result whose query it may not see is only a declaration.
+    /// Returns the texts that the principal may see. A result whose query it may not see is only a declaration.
     pub(super) async fn stored_texts(&self) -> Vec<StoredText> {
         self.service.read_catalog(self.who, self.image.clone(), list).await
     }

@@ -53,8 +53,8 @@ impl SqlWriteOptions {
         self.reject_append_options(statement)
     }
 
-    /// The options of the change that follows so many others. An idempotency key covers one append to a partition, so
-    /// each change has its own.
+    /// Returns the options of the change that follows `earlier_changes` others. An idempotency key covers one append to
+    /// a partition, so each change has its own.
     pub(crate) fn for_change(&self, earlier_changes: usize) -> Self {
         let mut options = self.clone();
         if let Idempotence::Key { key, .. } = &mut options.once

@@ -13,7 +13,7 @@ use levada_sql::ViewLayout;
 /// The approximate memory for one identity, besides its bytes.
 const ENTRY_BYTES: usize = 80;
 /// The key prefix of a *duplicate*: the later of two rows such as `7` and `"7"`, whose keys have the same text.
-const TWIN_PREFIX: &[u8] = "\u{FFFE}".as_bytes();
+const DUPLICATE_PREFIX: &[u8] = "\u{FFFE}".as_bytes();
 
 /// The keys of one version. The *identity* of a row is the text of its key columns, or else its hash.
 pub(super) struct KeyedRows {
@@ -22,7 +22,7 @@ pub(super) struct KeyedRows {
     hasher: Option<RowHasher>,
     identities: HashMap<Vec<u8>, Entry>,
     identity_bytes: usize,
-    twins: usize,
+    duplicates: usize,
 }
 
 /// The rows with one identity.
@@ -34,7 +34,7 @@ struct Entry {
 
 impl KeyedRows {
     pub(super) fn new(layout: Arc<ViewLayout>, hasher: Option<RowHasher>) -> Self {
-        Self { layout, hasher, identities: HashMap::new(), identity_bytes: 0, twins: 0 }
+        Self { layout, hasher, identities: HashMap::new(), identity_bytes: 0, duplicates: 0 }
     }
 
     /// Moves to the next version, and returns the deleted keys and then the changed rows. A row that is both removed
@@ -59,11 +59,11 @@ impl KeyedRows {
         self.identities.len() * ENTRY_BYTES + self.identity_bytes
     }
 
-    /// A query reads a twin as any row, but a look-up by its key does not find it.
-    pub(super) fn twin_warning(&self) -> Option<Warning> {
+    /// A query reads a duplicate as any row, but a look-up by its key does not find it.
+    pub(super) fn duplicate_warning(&self) -> Option<Warning> {
         let warning = "its key has had both a string and another value with the same text, such as \"7\" and 7, and a join by \
                        the key may miss one of these rows: CAST the key to STRING in its query";
-        (self.twins > 0).then(|| Warning::new(WarningCode::DoubtfulQuery, warning))
+        (self.duplicates > 0).then(|| Warning::new(WarningCode::DoubtfulQuery, warning))
     }
 
     /// Returns the key that is free now: of equal rows, that with the highest number.
@@ -73,7 +73,7 @@ impl KeyedRows {
         let number = entry.count;
         entry.count -= 1;
         if number == 1 {
-            self.twins -= usize::from(is_twin(&identity, entry.has_text_key));
+            self.duplicates -= usize::from(is_duplicate(&identity, entry.has_text_key));
             self.identities.remove(&identity);
             self.identity_bytes -= identity.len();
         }
@@ -87,7 +87,7 @@ impl KeyedRows {
         entry.count += 1;
         let number = entry.count;
         if number == 1 {
-            self.twins += usize::from(is_twin(&identity, has_text_key));
+            self.duplicates += usize::from(is_duplicate(&identity, has_text_key));
             self.identity_bytes += identity.len();
         } else if self.hasher.is_none() {
             return Err(format!(
@@ -108,10 +108,10 @@ impl KeyedRows {
         if has_text_key.is_none() {
             return Ok((plain, None));
         }
-        let twin = [TWIN_PREFIX, &plain].concat();
-        let is_twin = self.identities.get(&twin).is_some_and(|entry| entry.has_text_key == has_text_key)
+        let duplicate = [DUPLICATE_PREFIX, &plain].concat();
+        let is_duplicate = self.identities.get(&duplicate).is_some_and(|entry| entry.has_text_key == has_text_key)
             || self.identities.get(&plain).is_some_and(|entry| entry.has_text_key != has_text_key);
-        Ok((if is_twin { twin } else { plain }, has_text_key))
+        Ok((if is_duplicate { duplicate } else { plain }, has_text_key))
     }
 
     fn key_of(&self, mut identity: Vec<u8>, number: u32) -> Bytes {
@@ -123,8 +123,8 @@ impl KeyedRows {
 }
 
 /// The prefix alone is the key of NULL.
-fn is_twin(identity: &[u8], has_text_key: Option<bool>) -> bool {
-    has_text_key.is_some() && identity.strip_prefix(TWIN_PREFIX).is_some_and(|plain| !plain.is_empty())
+fn is_duplicate(identity: &[u8], has_text_key: Option<bool>) -> bool {
+    has_text_key.is_some() && identity.strip_prefix(DUPLICATE_PREFIX).is_some_and(|plain| !plain.is_empty())
 }
 
 fn text_of(row: &[u8]) -> Result<&str, String> {

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::key_index::KeyHash;
 
-/// The journal keeps at least so many tags, and at most twice as many.
+/// The least number of tags that the journal keeps. It keeps at most twice as many.
 const JOURNAL_TAGS: usize = 1 << 15;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,7 +15,7 @@ use crate::task_error::Halt;
 /// The readers that get records again.
 #[derive(Clone, Debug, Default)]
 pub struct ReaderEffects {
-    /// Each with its kind, such as `group billing`. The readers of tables are only in the consequences.
+    /// The readers with their kinds, such as `group billing`. The readers of tables are only in the consequences.
     pub names: BTreeSet<String>,
     /// A sentence for each reader that does more than read the records again.
     pub consequences: Vec<String>,

@@ -15,10 +15,10 @@ use levada_sql::{Faults, GroupState, SqlAggregator};
 
 use super::{Group, Groups, KeyedRow};
 use crate::in_memory::MemoryRun;
-use crate::in_memory::tally::{Place, Tally};
+use crate::in_memory::tally::{InputOffset, Tally};
 use crate::steps::findings::WarningRule;
 
-/// Up to so many kept groups have no spare capacity. Copying more of them for each run would take too long.
+/// The most kept groups whose spare capacity is trimmed. Copying more of them for each run would take too long.
 const TRIMMED_GROUPS_MAX: usize = 256;
 
 /// The groups of a bounded run, for the next run of the same document.
@@ -90,13 +90,13 @@ impl MemoryRun {
 }
 
 impl KeptGroups {
-    /// No groups yet. Their rows never leave.
+    /// Creates an empty set of groups whose rows never expire.
     pub fn lasting() -> Self {
         Self(Box::default())
     }
 
-    /// No groups yet. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may have so many
-    /// bytes.
+    /// Creates an empty set of groups. Each row needs [an end](crate::MemoryRun::note_ends), and the partial states may
+    /// use `bytes_max`.
     pub fn expiring(bytes_max: usize) -> Self {
         let partials =
             Partials { of_groups: Vec::new(), ends: BTreeMap::new(), bytes: 0, bytes_max, warning_end: None };
@@ -166,7 +166,7 @@ impl Groups {
     pub(in crate::in_memory) fn add_expiring<'a>(
         &mut self,
         sql: &SqlAggregator,
-        rows: impl Iterator<Item = (KeyedRow<'a>, Place)>,
+        rows: impl Iterator<Item = (KeyedRow<'a>, InputOffset)>,
         first: Offset,
         faults: &mut Faults,
     ) -> Vec<(Offset, ModuleCallError)> {
@@ -245,7 +245,7 @@ impl Expiry {
 }
 
 impl Partials {
-    fn end_of(&self, record: Place) -> Option<i64> {
+    fn end_of(&self, record: InputOffset) -> Option<i64> {
         let ends = self.ends.get(&record.input)?;
         Some(ends[ends.binary_search_by_key(&record.offset, |(offset, _)| *offset).ok()?].1)
     }
@@ -257,7 +257,7 @@ impl Partials {
     }
 
     /// Returns the partial for a row of the group at `place`, or `None` if its record has no end or memory is short.
-    fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: Place) -> Option<&mut Partial> {
+    fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: InputOffset) -> Option<&mut Partial> {
         let end = self.end_of(record)?;
         if place == self.of_groups.len() {
             self.of_groups.push(VecDeque::new());

@@ -20,7 +20,7 @@ use crate::steps::findings::Findings;
 pub(super) struct Acceptances<'a> {
     engine: &'a EngineHandle,
     image: &'a Image,
-    /// Each with the processors whose rows reach the readers only through the result that has the acceptance.
+    /// The acceptances, each with the processors whose rows reach the readers only through the result that has it.
     all: Vec<(&'a AcceptedWarnings, BTreeSet<&'a ProcessorName>)>,
 }
 

@@ -39,7 +39,7 @@ pub(crate) enum RulesError {
     /// The rules are not the cause. A retry may succeed.
     #[error("{0}")]
     Busy(String),
-    /// A user must mend the rules. The reason may quote them.
+    /// A user must fix the rules. The reason may quote them.
     #[error("the rules in {topic} cannot be used: {reason}")]
     Unusable { topic: TopicName, reason: String },
 }

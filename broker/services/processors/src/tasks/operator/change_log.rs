@@ -11,7 +11,7 @@ use levada_threads::run_blocking;
 
 use crate::registry::processors::Processors;
 use crate::state::commit_note::{Note, UsedModule};
-use crate::state::place::Place;
+use crate::state::place::CommitPoint;
 use crate::state::stores::{OperatorState, StateGuard, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
@@ -68,7 +68,7 @@ impl Store {
         let log = self.log();
         let state = run_blocking(move || {
             let block = written.changes.blocks.last().expect("each commit has a note");
-            state.place = Some(Place::of_block(&log, offset, written.log_epoch, block, note.clone()));
+            state.place = Some(CommitPoint::of_block(&log, offset, written.log_epoch, block, note.clone()));
             written.apply(&mut state);
             state.note = note;
             state.is_migrating = false;

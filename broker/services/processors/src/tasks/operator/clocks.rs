@@ -13,10 +13,10 @@ use crate::state::stores::OperatorState;
 use crate::steps::regrouped::is_time_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
-use crate::tasks::task::{Task, Turn};
+use crate::tasks::task::{Iteration, Task};
 use crate::tasks::wall_clock::CHECK_INTERVAL;
 
-/// The shortest wait for a timer, so that timers which follow each other closely share a turn.
+/// The shortest wait for a timer, so that timers which follow each other closely share an iteration.
 const TIMER_WAIT_MS_MIN: i64 = 10;
 /// The longest one. The clock can be set at any time.
 const TIMER_WAIT_MS_MAX: i64 = 1_000;
@@ -34,8 +34,8 @@ impl OperatorTask {
         }
     }
 
-    /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored
-    /// records.
+    /// Comes before each iteration. With the wall clock, stream time jumps to the present if the task has read all
+    /// stored records.
     pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
         if let Some(present) = clock.follow(task, processors).await? {
@@ -57,30 +57,30 @@ impl OperatorTask {
         }
     }
 
-    /// A turn without records and without a backlog.
-    pub(super) async fn take_idle_turn(&self, source: &Source, processors: &Processors) -> Result<Turn, Halt> {
+    /// An iteration without records and without a backlog.
+    pub(super) async fn run_idle_iteration(&self, source: &Source, processors: &Processors) -> Result<Iteration, Halt> {
         let mut state = self.state().await;
         let now = processors.engine.now();
         let Some(clock) = &self.wall_clock else { return Ok(self.follow_idle_time(&mut state, source, now)) };
         clock.check_writers()?;
         report_stream_time(&state, source);
         let wait = if clock.is_waiting() { CHECK_INTERVAL } else { timer_wait(state.operator.next_close(), now) };
-        Ok(Turn::Nothing(Some(wait)))
+        Ok(Iteration::Nothing(Some(wait)))
     }
 
     /// Lets stream time follow the clock after a silence of `idle_ms`.
-    fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Turn {
-        let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Turn::Nothing(None) };
+    fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Iteration {
+        let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Iteration::Nothing(None) };
         let is_regrouped = self.store.shared.layout.groups.is_some();
         let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
         if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
             state.operator.advance_idle(until);
             if state.operator.has_backlog() {
-                return Turn::Done;
+                return Iteration::Done;
             }
             report_stream_time(state, source);
         }
-        Turn::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
+        Iteration::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
     }
 }
 

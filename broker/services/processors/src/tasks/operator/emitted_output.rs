@@ -24,7 +24,7 @@ struct TopicRecords<'a> {
     topic: &'a Arc<Topic>,
     /// What the operator got.
     inputs: &'a [Output],
-    /// Each with its partition, unless the topic's partitioner is a module.
+    /// The emissions, each with its partition, unless the topic's partitioner is a module.
     records: Vec<(&'a Emission, Option<PartitionIndex>)>,
     latest: Timestamp,
     format: Option<SinkFormat>,

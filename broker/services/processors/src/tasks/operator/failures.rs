@@ -17,7 +17,7 @@ use crate::steps::outcome::{Output, Rejection, RowRole};
 use crate::task_error::Halt;
 use crate::tasks::task::batches::FailedPart;
 use crate::tasks::task::source::Batch;
-use crate::tasks::task::{Task, Turn};
+use crate::tasks::task::{Iteration, Task};
 use crate::types::ProcessorWaiting;
 
 impl OperatorTask {
@@ -31,7 +31,7 @@ impl OperatorTask {
         batch: &mut Batch,
         index: usize,
         rejection: Rejection,
-    ) -> Result<Turn, Halt> {
+    ) -> Result<Iteration, Halt> {
         let first = batch.offset_of(index);
         if self.operator_plan.subtracts()
             && batch.outputs[index].role == RowRole::Row
@@ -39,11 +39,11 @@ impl OperatorTask {
             && processors.engine.image().nodes.has(Feature::FailedRows)
         {
             let failed = Arc::new(vec![Output { role: RowRole::Failed, ..batch.outputs[index].clone() }]);
-            // Boxed, so that the future of each turn has no second copy of a fold.
+            // Boxed, so that the future of each iteration has no second copy of a fold.
             match Box::pin(self.fold(task, processors, moment, failed, 0..1)).await? {
-                FoldOutcome::Outputs(0, _) => return Ok(Turn::Done),
+                FoldOutcome::Outputs(0, _) => return Ok(Iteration::Done),
                 FoldOutcome::Outputs(..) => {}
-                FoldOutcome::Retry(waiting) => return Ok(Turn::Retry(0, waiting)),
+                FoldOutcome::Retry(waiting) => return Ok(Iteration::Retry(0, waiting)),
                 FoldOutcome::RecordFailed(rejection) => return Err(Halt::failed(rejection.reason)),
             }
         }

@@ -55,7 +55,7 @@ impl OperatorTask {
             mixing.is_mixed(&processors.engine.image(), &plan.definition).then_some(*check)
         });
         let position = task.sources[0].position.next;
-        let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
+        let rows_max = self.rows_max.min(self.store.shared.node.memory.iteration_windows_max());
         // Each event has a seed of its own. Groups and results have no position, so only their calls tell them apart.
         let (time, seed) = match operator_plan.properties.input {
             OperatorInput::Event => (processors.engine.now(), 0),
@@ -126,8 +126,8 @@ impl OperatorTask {
         Ok(FoldOutcome::Outputs(used, rejected))
     }
 
-    /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module
-    /// cannot be called now, it reverts the last call of the operator.
+    /// Runs the steps that follow the operator. Returns `None` if they make too much output of these rows. Then, and if
+    /// a module cannot be called now, it reverts the last call of the operator.
     async fn run_after(
         &mut self,
         task: &Task,

@@ -32,14 +32,14 @@ use crate::types::FailedRecord;
 const LATE_WINDOWS: &str = "late_windows";
 /// Header of a late record: the stream time when it arrived.
 const STREAM_TIME: &str = "stream_time";
-/// Most windows in that header; it has the last ones.
+/// The maximum number of windows in that header, which has the last ones.
 const LATE_WINDOWS_MAX: usize = 100;
-/// Most late records of one turn that get a line in the log.
+/// The maximum number of late records of one iteration that get a line in the log.
 const LATE_LINES_MAX: usize = 5;
-/// Most windows whose failure a task remembers.
+/// The maximum number of windows whose failure a task remembers.
 const FAILED_WINDOWS_MAX: usize = 10_000;
-/// Most rows that are records at the same time. Their buffers then stay in the CPU's cache, and below the size for
-/// which the allocator gets new pages from the system each time.
+/// The maximum number of rows that exist as records at the same time. Their buffers then stay in the CPU's cache, and
+/// below the size for which the allocator gets new pages from the system each time.
 const PORTION_ROWS_MAX: usize = 2_500;
 
 /// The outcome of one call of the operator, as records.
@@ -49,7 +49,7 @@ pub(super) struct OperatorOutput {
     pub(super) handled: Option<Vec<Output>>,
     /// The rows for the sink, or `None` if the results pass through steps.
     sink: Option<SinkRows>,
-    /// One for each late record, if the document names a topic for them.
+    /// One entry for each late record, if the definition names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,
     pub(super) unused: Counts,
     failing_unit: FailingUnit,
@@ -335,7 +335,7 @@ pub(crate) async fn store_all<T>(
     Ok(rejected)
 }
 
-/// The same for the items of one append. A part on which the validator fails is halved.
+/// Stores the items of one append. A part on which the validator fails is halved.
 async fn store_portion(
     task: &mut Task,
     processors: &Processors,

@@ -15,7 +15,7 @@ use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::state::checkpoints::Load;
 use crate::state::commit_note::{Note, UsedModule};
-use crate::state::place::Place;
+use crate::state::place::CommitPoint;
 use crate::state::stores::{OperatorState, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
@@ -26,7 +26,7 @@ pub(super) struct LogReader {
     commits: CommitReader,
     /// The log's epoch when the reading began.
     epoch: LeaderEpoch,
-    /// Whether it began after a place. The earlier state may then be the reason why a commit does not fit.
+    /// Whether the restore began after a commit point. The earlier state may then be why a commit does not fit.
     is_continued: bool,
 }
 
@@ -141,7 +141,7 @@ impl Store {
     }
 
     /// Leaves only a committed state: the one in memory, or else that of the file. Returns its place. Blocks.
-    fn return_to_place(&self, slot: &mut Option<OperatorState>) -> Result<Option<Place>, Halt> {
+    fn return_to_place(&self, slot: &mut Option<OperatorState>) -> Result<Option<CommitPoint>, Halt> {
         if slot.as_ref().is_some_and(|state| !state.can_continue()) {
             self.clear(slot);
         }
@@ -156,7 +156,7 @@ impl Store {
     }
 
     /// Why the state at a place is not what a restore of the log would give there.
-    async fn why_unfit(&self, engine: &EngineHandle, place: &Place) -> Result<Option<&'static str>, Halt> {
+    async fn why_unfit(&self, engine: &EngineHandle, place: &CommitPoint) -> Result<Option<&'static str>, Halt> {
         let log = self.log();
         let reason = if place.change_log != log.topic_id() {
             "it belongs to another changelog"
@@ -174,14 +174,16 @@ impl Store {
         Ok(Some(reason))
     }
 
-    async fn has_block(&self, engine: &EngineHandle, place: &Place) -> Result<bool, Halt> {
+    async fn has_block(&self, engine: &EngineHandle, place: &CommitPoint) -> Result<bool, Halt> {
         let fetched = self.read_blocks(engine, place.offset, 1).await?;
         // The marker of its transaction has not arrived yet.
         if fetched.next_offset == place.offset {
             return Err(self.log_has_changed());
         }
         let first = fetched.records().next().and_then(Result::ok).filter(|first| first.offset == place.offset);
-        Ok(first.and_then(|first| first.record.value).is_some_and(|block| Place::checksum_of(&block) == place.checksum))
+        Ok(first
+            .and_then(|first| first.record.value)
+            .is_some_and(|block| CommitPoint::checksum_of(&block) == place.checksum))
     }
 
     async fn read_blocks(&self, engine: &EngineHandle, from: Offset, count: usize) -> Result<Fetched, Halt> {
@@ -228,7 +230,7 @@ impl Store {
                 RestoreError::File(error) => self.wait_for_disk(&error),
                 error => self.damaged(error),
             })?;
-            state.place = Some(Place::of_block(&self.log(), record.offset, reader.epoch, &block, note));
+            state.place = Some(CommitPoint::of_block(&self.log(), record.offset, reader.epoch, &block, note));
             // The commit of another task ends a sweep of this one.
             (state.sweep_start, state.swept) = (None, None);
             self.tidy_locked(engine, state, Load::Busy)?;

@@ -12,7 +12,7 @@ use super::RegroupTask;
 use crate::registry::processors::Processors;
 use crate::status::writers::{CHECK_BACKOFF, WriterWait};
 use crate::task_error::Halt;
-use crate::tasks::task::{Task, Turn};
+use crate::tasks::task::{Iteration, Task};
 
 /// The time after which the task reports the writer for which it waits.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -27,7 +27,11 @@ pub(super) struct RoundWait {
 impl RegroupTask {
     /// Advances a round until it can read, if the task reads in rounds. Returns the iteration's result if the task must
     /// wait for the writers.
-    pub(super) async fn prepare_round(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
+    pub(super) async fn prepare_round(
+        &mut self,
+        task: &Task,
+        processors: &Processors,
+    ) -> Result<Option<Iteration>, Halt> {
         if !self.operator_plan.properties.has_rounds {
             return Ok(None);
         }
@@ -53,9 +57,9 @@ impl RegroupTask {
         ends.collect()
     }
 
-    /// Returns the turn unless the writers are done. The task waits without an open transaction, which would hide
-    /// records from other tasks.
-    async fn wait_for_writers(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
+    /// Returns the result of the iteration unless the writers are done. The task waits without an open transaction,
+    /// which would hide records from other tasks.
+    async fn wait_for_writers(&mut self, task: &Task, processors: &Processors) -> Result<Option<Iteration>, Halt> {
         let wait = self.round_wait.get_or_insert_with(|| {
             let writers = WriterWait::for_reader(&processors.engine.image(), &task.plan.definition.name);
             RoundWait { writers, began: Instant::now(), backoff: CHECK_BACKOFF }
@@ -63,7 +67,7 @@ impl RegroupTask {
         let lag = tokio::select! {
             biased;
             lag = wait.writers.check(processors) => lag,
-            () = task.plan.stopped() => return Ok(Some(Turn::Done)),
+            () = task.plan.stopped() => return Ok(Some(Iteration::Done)),
         };
         match lag {
             None => {
@@ -73,8 +77,8 @@ impl RegroupTask {
             Some(lag) if lag.is_stopped || wait.began.elapsed() > SILENT_WAIT_MAX => {
                 Err(Halt::Backoff(format!("{lag}, and this processor needs its results first")))
             }
-            Some(_) if task.session.has_work() => Ok(Some(Turn::Commit)),
-            Some(_) => Ok(Some(Turn::Pause(wait.backoff.next_wait()))),
+            Some(_) if task.session.has_work() => Ok(Some(Iteration::Commit)),
+            Some(_) => Ok(Some(Iteration::Pause(wait.backoff.next_wait()))),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::registry::processors::Processors;
 use crate::steps::regrouped::release_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
-use crate::tasks::task::{Task, Turn};
+use crate::tasks::task::{Iteration, Task};
 use crate::tasks::wall_clock::CHECK_INTERVAL;
 
 /// The time between two time records.
@@ -62,8 +62,12 @@ impl RegroupTask {
         Ok(())
     }
 
-    /// A turn without new records.
-    pub(super) async fn take_quiet_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+    /// An iteration without new records.
+    pub(super) async fn run_quiet_iteration(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+    ) -> Result<Iteration, Halt> {
         if self.clock.holds_any() {
             self.follow_writers(task, processors).await?;
             task.refresh_sources().await?;
@@ -84,7 +88,7 @@ impl RegroupTask {
             Some(_) => Some(self.time_records_at.saturating_duration_since(Instant::now())),
             None => self.write_time_records(task, processors).await?,
         };
-        Ok(Turn::Nothing(next_step.into_iter().chain(next_time_records).min()))
+        Ok(Iteration::Nothing(next_step.into_iter().chain(next_time_records).min()))
     }
 
     /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep

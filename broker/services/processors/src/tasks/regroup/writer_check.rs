@@ -48,7 +48,8 @@ impl RegroupTask {
         }
     }
 
-    /// Continues the check of mixed sources. Returns whether it has surveyed a batch, which is the work of a turn.
+    /// Continues the check of mixed sources. Returns whether it has surveyed a batch, which is the work of an
+    /// iteration.
     pub(super) async fn follow_writers(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
         if !self.clock.is_mixed() {
             return Ok(false);

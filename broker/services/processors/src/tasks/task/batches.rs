@@ -1,9 +1,9 @@
-//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and finding the records that
-//! fail. Not here: what happens to these (`error_rule`).
+//! The parts of an iteration that all kinds of tasks share: reading a batch, running the steps, and finding the records
+//! that fail. Not here: what happens to these (`error_rule`).
 //!
 //! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is
-//! retried, and after the last attempt the document's rule applies. Each turn processes one part, so that other tasks
-//! do not wait long for a permit.
+//! retried, and after the last attempt the document's rule applies. Each iteration processes one part, so that other
+//! tasks do not wait long for a permit.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use super::commit_session::Stored;
 use super::error_rule::WaitingLetters;
 use super::source::Batch;
-use super::{Plan, Task, Turn};
+use super::{Iteration, Plan, Task};
 use crate::document::permissions::present_owner;
 use crate::registry::processors::Processors;
 use crate::steps::input::Input;
@@ -46,8 +46,8 @@ pub(crate) struct FailedPart {
 }
 
 impl Plan {
-    /// Waits for work of a turn, but not for long after the tasks must stop. The turn is then given up: stored records
-    /// are aborted, or stored again with `at-least-once`.
+    /// Waits for work of an iteration, but not for long after the tasks must stop. The iteration is then given up:
+    /// stored records are aborted, or stored again with `at-least-once`.
     pub(crate) async fn unless_too_slow<T>(&self, work: impl Future<Output = T>) -> Result<T, Halt> {
         let too_slow = async {
             self.stopped().await;
@@ -62,14 +62,14 @@ impl Plan {
 }
 
 impl Task {
-    /// Reads the next records of a source, and runs the steps. Without a batch, the turn is over.
+    /// Reads the next records of a source, and runs the steps. Without a batch, the iteration is over.
     pub(crate) async fn next_batch(
         &mut self,
         processors: &Processors,
         source: usize,
-    ) -> Result<ControlFlow<Turn, Batch>, Halt> {
+    ) -> Result<ControlFlow<Iteration, Batch>, Halt> {
         let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
-            return Ok(Break(Turn::Done));
+            return Ok(Break(Iteration::Done));
         };
         self.sources[source].check_tombstones(&processors.engine);
         if self.plan.spec.operator.is_some() {
@@ -109,22 +109,22 @@ impl Task {
         processors: &Processors,
         batch: &mut Batch,
         FailedPart { first, middle, rejection }: FailedPart,
-    ) -> Result<Turn, Halt> {
+    ) -> Result<Iteration, Halt> {
         let bisection = &mut self.sources[batch.source].bisection;
         if let Some(middle) = middle {
             bisection.split(middle, batch.input.next);
-            return Ok(Turn::Done);
+            return Ok(Iteration::Done);
         }
         let attempts = bisection.failed_alone(first);
         if attempts < self.plan.spec.on_error.attempts && !rejection.is_exception {
             let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
-            return Ok(Turn::Retry(batch.source, waiting));
+            return Ok(Iteration::Retry(batch.source, waiting));
         }
         if !self.sources[batch.source].is_copy {
             batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
         }
         self.settle(processors, batch, first.advance(1)).await?;
-        Ok(Turn::Done)
+        Ok(Iteration::Done)
     }
 
     /// Whether the next call of [`isolate`](Self::isolate) for this record alone continues without the record.
@@ -222,8 +222,8 @@ impl Task {
         Ok(stored)
     }
 
-    /// Checks before a turn that the quotas let it write. The turn itself may exceed them, so that it is never repeated
-    /// for them.
+    /// Checks before an iteration that the quotas let it write. The iteration itself may exceed them, so that it is
+    /// never repeated for them.
     pub(super) fn check_allowance(&self, processors: &Processors) -> Result<(), Halt> {
         processors.engine.room_for_state(&self.plan.definition.name)?;
         Ok(processors.engine.check_write_quota(&self.owner(processors)?)?)
@@ -264,7 +264,7 @@ impl Task {
     }
 
     /// Reads a batch; none if the records were removed or cannot be read. Then the position moves. Also none if they
-    /// come from the store: the next turn waits for them before it gets its permits.
+    /// come from the store: the next iteration waits for them before it gets its permits.
     async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
         let bytes = self.batch_bytes(index);
         let source = &mut self.sources[index];

@@ -44,7 +44,7 @@ pub(super) enum Uncommitted {
     Changes,
 }
 
-/// What a task has to do after a turn, apart from a commit.
+/// What a task has to do after an iteration, apart from a commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Workload {
     /// The task may have more records.
@@ -96,7 +96,7 @@ impl CommitPace {
             || self.deferred_position().is_some_and(DeferredPosition::is_wanted)
     }
 
-    /// Decides after a turn whether the task commits now.
+    /// Decides after an iteration whether the task commits now.
     pub(super) fn decide(&mut self, workload: Workload) -> bool {
         if self.deferred_position().is_some_and(DeferredPosition::is_wanted) {
             if workload != Workload::Busy {

@@ -26,13 +26,13 @@ use crate::registry::processors::Processors;
 use crate::steps::outcome::Rejection;
 use crate::task_error::Halt;
 
-/// Most records that are stored in one append.
+/// The maximum number of records in one append.
 const PORTION_RECORDS_MAX: usize = 10_000;
-/// Most bytes that are stored in one append, except a single record.
+/// The maximum bytes of one append, unless it has a single record.
 const PORTION_BYTES_MAX: usize = 1 << 20;
 /// The bytes on their way to the disk above which a task waits for them.
 const PENDING_BYTES_MAX: usize = 8 << 20;
-/// The same for the number of its appends.
+/// The number of pending appends above which a task waits for them.
 const PENDING_APPENDS_MAX: usize = 1_024;
 /// A task also waits if a partition has this many waiting appends, so that many tasks together do not fill its queue.
 const QUEUED_APPENDS_MAX: usize = 16;
@@ -106,7 +106,7 @@ impl CommitSession {
         processors.engine.expect_commit(self.producer?)
     }
 
-    /// Whether it has something to commit.
+    /// Whether the session has something to commit.
     pub(crate) fn has_work(&self) -> bool {
         self.ticket.as_ref().is_some_and(Ticket::is_working)
     }

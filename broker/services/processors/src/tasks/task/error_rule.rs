@@ -15,7 +15,7 @@ use crate::steps::outcome::Rejection;
 use crate::task_error::Halt;
 use crate::types::FailedRecord;
 
-/// The letters of a turn are stored when they have so many bytes, or at its end.
+/// The dead letters of an iteration are stored when they reach this size, or when it ends.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// A dead letter that is not stored yet.
@@ -26,7 +26,7 @@ pub(super) struct Letter {
     reason: String,
 }
 
-/// Letters that wait to share an append, which costs far more than a letter.
+/// Dead letters that wait to share an append, which costs far more than one of them.
 #[derive(Default)]
 pub(super) struct WaitingLetters {
     letters: Vec<Letter>,
@@ -61,7 +61,7 @@ impl Task {
         Ok(())
     }
 
-    /// The same, but it only returns the dead letter. None if the record is skipped.
+    /// Applies the rule, but only returns the dead letter. Returns `None` if the record is skipped.
     pub(super) fn letter_by_rule(
         &mut self,
         processors: &Processors,
@@ -104,7 +104,7 @@ impl Task {
         Ok(Some(Letter { failed: failed.clone(), to, record, reason }))
     }
 
-    /// Stores the letters in order. An error names the record whose letter was not stored.
+    /// Stores the dead letters in order. An error names the record whose dead letter was not stored.
     pub(super) async fn store_waiting_letters(
         &mut self,
         processors: &Processors,
@@ -133,7 +133,7 @@ impl Task {
         Ok(())
     }
 
-    /// Stores and counts letters of records of one topic. The inner error is that of their own topic.
+    /// Stores and counts the dead letters of one topic's records. The inner error is that of the dead-letter topic.
     async fn store_letters(
         &mut self,
         processors: &Processors,

@@ -54,7 +54,7 @@ impl Plan {
         std::iter::once(&self.sink).chain(&self.outputs)
     }
 
-    /// Whether a turn may call a module: one of the document, or of a topic that it writes.
+    /// Whether an iteration may call a module: one of the document, or of a topic that it writes.
     pub(super) fn has_modules(&self) -> bool {
         let letters = match &self.spec.on_error.then {
             Then::DeadLetter(Some(name)) => {

@@ -29,7 +29,7 @@ pub(crate) struct Source {
     pub(crate) partition: Arc<PartitionHandle>,
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) source_use: SourceUse,
-    /// Whether it is the second position in the table of a stream-table join. The first one counts and rejects the
+    /// Whether this is the second position in a stream-table join's table. The first one counts and rejects the
     /// records.
     pub(crate) is_copy: bool,
     pub(crate) progress: Arc<Progress>,
@@ -38,7 +38,7 @@ pub(crate) struct Source {
     pub(crate) counts: Counts,
     /// Whether the committed position may lack findings that the report has.
     pub(crate) owes_findings: bool,
-    /// Whether it may be committed: no record after the position has had an effect.
+    /// Whether the position may be committed: no record after it has had an effect.
     pub(crate) is_whole: bool,
     /// The page times of all sources of the definition, as of the last batch.
     pub(crate) page_times: PageTimes,

@@ -24,7 +24,7 @@ use levada_threads::boxed;
 use super::{Begin, QueryKind, Source, Sources};
 use crate::error::QueryCause;
 use crate::hidden_records::HiddenSearch;
-use crate::key_index::{KeyForm, KeyHash, Place};
+use crate::key_index::{KeyForm, KeyHash, KeyLocation};
 use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::Reader;
 
@@ -44,7 +44,7 @@ pub(super) struct Consistency {
     /// The rows that the indexes have named in all attempts so far, by source.
     named: BTreeMap<usize, Named>,
     /// The rows of each source's scan after the first attempt, ordered by partition and offset.
-    rows: BTreeMap<usize, Vec<Place>>,
+    rows: BTreeMap<usize, Vec<KeyLocation>>,
     /// Where the sources that are open have changed within the window.
     changed_halves: HashSet<Half>,
     /// Whether this attempt gives no result. It still looks up the partners of its rows, so that the next knows them.
@@ -77,7 +77,7 @@ enum Half {
 /// What the index of a table has answered.
 #[derive(Clone, Default)]
 struct Named {
-    rows: Vec<Place>,
+    rows: Vec<KeyLocation>,
     keys: KeyForm,
     /// The values that were looked up.
     values: BTreeSet<RouteValue>,
@@ -88,7 +88,7 @@ struct Named {
 /// A table at the middle of a window.
 #[derive(Default)]
 struct Versions {
-    rows: HashMap<KeyHash, Place>,
+    rows: HashMap<KeyHash, KeyLocation>,
     /// The keys that have entered or left the source's own condition within the window.
     moved: HashSet<KeyHash>,
     /// All changes of rows within the window.
@@ -123,7 +123,9 @@ impl Consistency {
         }
         let known = self.rows.get(&index).map_or(&[][..], Vec::as_slice);
         let count = batch.record_count();
-        batch.retain(&mut |offset| offset < end || known.binary_search_by_key(&(partition, offset), Place::at).is_ok());
+        batch.retain(&mut |offset| {
+            offset < end || known.binary_search_by_key(&(partition, offset), KeyLocation::at).is_ok()
+        });
         (count - batch.record_count()) as u64
     }
 
@@ -150,7 +152,7 @@ impl Consistency {
         doubtful.extend(moved);
         rows.retain(|key, _| !doubtful.contains(key));
         let mut rows: Vec<_> = rows.into_values().collect();
-        rows.sort_unstable_by_key(Place::at);
+        rows.sort_unstable_by_key(KeyLocation::at);
         *scan.places_mut() = rows.clone().into();
         self.rows.insert(index, rows);
         doubtful
@@ -167,7 +169,7 @@ impl Ends {
         self.0.get(&(topic.id(), partition)).map_or(Offset(0), |hidden| hidden.start)
     }
 
-    fn cover(&self, topic: &Topic, place: &Place) -> bool {
+    fn cover(&self, topic: &Topic, place: &KeyLocation) -> bool {
         place.offset < self.of(topic, place.partition)
     }
 
@@ -416,7 +418,7 @@ impl Sources {
                         }
                     }
                     if offset < at && content.is_some() {
-                        versions.rows.insert(key, Place { key, partition: index, offset });
+                        versions.rows.insert(key, KeyLocation { key, partition: index, offset });
                     } else if offset < at {
                         versions.rows.remove(&key);
                     }
@@ -435,7 +437,7 @@ impl Sources {
         window: &Window,
         topic: &Topic,
         form: KeyForm,
-        rows: &HashMap<KeyHash, Place>,
+        rows: &HashMap<KeyHash, KeyLocation>,
     ) -> Result<Vec<KeyHash>, QueryCause> {
         let mut changed = Vec::new();
         for partition in topic.state_full().partitions() {

@@ -12,7 +12,7 @@ use levada_sql::limits::SQL_KEYS_MAX;
 use levada_sql::plan::LookUp;
 use levada_sql::{Route, RouteValue, RoutingTerm};
 
-use super::{Part, PartKind, Sources};
+use super::{PartKind, SourcePart, Sources};
 use crate::error::QueryCause;
 use crate::key_index::RecordSelection;
 use crate::query::partition_part::PartitionPart;
@@ -58,7 +58,7 @@ impl Sources {
         }
         let parts: Vec<_> = (0..self.parts.len()).filter(|part| self.source_of(*part).is_table_of(table)).collect();
         if let [part] = parts[..]
-            && let Part { source, kind: PartKind::AwaitedScan } = self.parts[part]
+            && let SourcePart { source, kind: PartKind::AwaitedScan } = self.parts[part]
         {
             self.sources[source].selection = keys.map_or(RowSelection::All, RowSelection::Term);
             self.parts[part].kind = self.open_scan(source).await?.0;

@@ -10,8 +10,8 @@ use levada_sql::plan::{GroupEffect, LivePlan};
 use levada_sql::{Route, RoutingTerm};
 use levada_threads::run_schema_work;
 
-use super::{Begin, Part, PartKind, Source, Sources};
-use crate::key_index::{KeyForm, KeyHash, KeyHasher, Place};
+use super::{Begin, PartKind, Source, SourcePart, Sources};
+use crate::key_index::{KeyForm, KeyHash, KeyHasher, KeyLocation};
 use crate::query::table_scan::RowSelection;
 use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
@@ -143,14 +143,14 @@ impl Sources {
 
     /// The rows that the first source is about to read, which are none in a stream. None if it cannot
     /// [skip](Self::skip_rows) any.
-    pub(in crate::query) fn skippable_rows(&mut self) -> Option<Vec<Place>> {
+    pub(in crate::query) fn skippable_rows(&mut self) -> Option<Vec<KeyLocation>> {
         let PartKind::Scan(Some(scan)) = &mut self.parts[0].kind else { return Some(Vec::new()) };
         (scan.can_skip_rows() && scan.left() <= KEYS_MAX).then(|| scan.places_mut().iter().copied().collect())
     }
 
     /// Leaves some of these rows unread, and still notes their keys. They must be in the same order.
-    pub(in crate::query) fn skip_rows(&mut self, rows: &[Place]) {
-        if let Part { source, kind: PartKind::Scan(Some(scan)) } = &mut self.parts[0]
+    pub(in crate::query) fn skip_rows(&mut self, rows: &[KeyLocation]) {
+        if let SourcePart { source, kind: PartKind::Scan(Some(scan)) } = &mut self.parts[0]
             && let Some(notes) = &mut self.sources[*source].notes
         {
             let mut skipped = rows.iter().peekable();
@@ -159,7 +159,7 @@ impl Sources {
         }
     }
 
-    /// One for each partition of each source.
+    /// Returns the reader of each partition of each source.
     pub(in crate::query) fn readers_mut(&mut self) -> impl Iterator<Item = &mut Reader> {
         self.parts.iter_mut().filter_map(|part| match &mut part.kind {
             PartKind::Partition(part) => Some(&mut part.reader),

@@ -12,7 +12,7 @@ use crate::key_index::OrderSelection;
 
 /// The first bound leaves this part (1/N) more rows than the sort needs, because conditions and joins often drop a few.
 const SPARE_PART: usize = 4;
-/// Each further bound leaves at least so many times the rows, so the earlier attempts cost little beside the last one.
+/// The least factor by which each further bound adds rows, so the earlier attempts cost little beside the last one.
 const WIDENING_FACTOR: usize = 4;
 
 /// The [`ReadOrder`] of a source in one attempt.
@@ -36,7 +36,7 @@ impl SourceOrder {
 }
 
 impl Sources {
-    /// Each bound, after the stage that sorts the rows of its source.
+    /// Returns each bound, after the stage that sorts the rows of its source.
     pub(in crate::query) fn bounds(&self) -> impl Iterator<Item = (usize, Rank)> {
         let orders = self.sources.iter().flat_map(|source| &source.order);
         orders.filter_map(|order| order.sort.zip(order.bound))

@@ -9,7 +9,7 @@ use levada_model::Offset;
 use levada_streams::{PendingRows, RoundOrder, RoundStep, SourceEnd, SourceSelection};
 use tokio::time::Instant;
 
-use super::{Begin, Part, PartKind, Source, Sources};
+use super::{Begin, PartKind, Source, SourcePart, Sources};
 use crate::error::QueryCause;
 use crate::query::partition_part::PartitionPart;
 
@@ -74,7 +74,7 @@ impl Sources {
     }
 
     fn has_news_in_log(&self, source: usize) -> bool {
-        let mut partitions = self.parts.iter().filter(|part| part.source == source).filter_map(Part::partition);
+        let mut partitions = self.parts.iter().filter(|part| part.source == source).filter_map(SourcePart::partition);
         // This asks every partition, and does not stop at the first with records: the question also makes a leader on
         // another node report its end to this one.
         let unnoted_offsets: u64 = partitions.clone().map(PartitionPart::unnoted_offsets).sum();
@@ -122,7 +122,7 @@ impl Sources {
             self.follow_subscriptions();
         }
         let mut ends = Vec::with_capacity(self.parts.len());
-        for Part { source, kind } in &mut self.parts {
+        for SourcePart { source, kind } in &mut self.parts {
             let source = &self.sources[*source];
             let PartKind::Partition(part) = kind else {
                 ends.push(SourceEnd { offset: Offset(0), is_delayed: false });
@@ -141,7 +141,7 @@ impl Sources {
             ends.push(SourceEnd { offset: part.noted_end, is_delayed });
         }
         self.clock.note_ends(&ends, Instant::now());
-        for (index, Part { kind, .. }) in self.parts.iter_mut().enumerate() {
+        for (index, SourcePart { kind, .. }) in self.parts.iter_mut().enumerate() {
             if let PartKind::Partition(part) = kind {
                 part.extend_round(self.clock.bounds(index).end);
             }

@@ -7,7 +7,7 @@ use levada_engine::{FetchError, PartitionHandle, StartPosition, refresh_marks};
 use levada_model::Timestamp;
 use levada_sql::RoutingTerm;
 
-use super::{Begin, Part, PartKind, QueryKind, Source, Sources};
+use super::{Begin, PartKind, QueryKind, Source, SourcePart, Sources};
 use crate::error::QueryCause;
 use crate::key_index::{KeyForm, RecordSelection};
 use crate::query::cursor::{self, Cursor, StreamPosition};
@@ -47,11 +47,11 @@ impl Sources {
             }
             Begin::CurrentRows if !is_open => {
                 let (kind, readers) = self.open_scan(index).await?;
-                self.parts.push(Part { source: index, kind });
+                self.parts.push(SourcePart { source: index, kind });
                 readers
             }
             Begin::LookedUpRows if !is_open => {
-                self.parts.push(Part { source: index, kind: PartKind::AwaitedScan });
+                self.parts.push(SourcePart { source: index, kind: PartKind::AwaitedScan });
                 Vec::new()
             }
             // The scan is all that a bounded query reads of a table.
@@ -59,7 +59,7 @@ impl Sources {
             Begin::Given(sections) => {
                 if !is_open {
                     let kind = PartKind::Given(sections.iter().cloned().collect());
-                    self.parts.push(Part { source: index, kind });
+                    self.parts.push(SourcePart { source: index, kind });
                 }
                 Vec::new()
             }
@@ -85,7 +85,7 @@ impl Sources {
 
     /// Lets an open stream give only the records with these keys, or without them all.
     pub(super) async fn look_up_stream(&mut self, index: usize, keys: Option<RoutingTerm>) -> Result<(), QueryCause> {
-        let parts = self.parts.iter().filter(|part| part.source == index).filter_map(Part::partition);
+        let parts = self.parts.iter().filter(|part| part.source == index).filter_map(SourcePart::partition);
         let readers: Vec<_> = parts.map(|part| part.reader.clone()).collect();
         self.sources[index].selection = keys.map_or(RowSelection::All, RowSelection::Term);
         self.select_records(index, &readers).await
@@ -204,7 +204,7 @@ impl Sources {
     fn add_readers(&mut self, source: usize, readers: Vec<Reader>) {
         self.sources[source].is_open = true;
         let parts = readers.into_iter().map(PartitionPart::new);
-        self.parts.extend(parts.map(|part| Part { source, kind: PartKind::Partition(part) }));
+        self.parts.extend(parts.map(|part| SourcePart { source, kind: PartKind::Partition(part) }));
         self.parts.shrink_to_fit();
     }
 
@@ -212,7 +212,7 @@ impl Sources {
     pub(super) fn new_partitions(&self, source: usize) -> Vec<Arc<PartitionHandle>> {
         let state = self.sources[source].topic.state_full();
         let mut has_part = vec![false; state.partitions().last().map_or(0, |last| last.index().0 as usize + 1)];
-        for part in self.parts.iter().filter(|part| part.source == source).filter_map(Part::partition) {
+        for part in self.parts.iter().filter(|part| part.source == source).filter_map(SourcePart::partition) {
             if part.reader.is_in(&state) {
                 has_part[part.reader.partition.index().0 as usize] = true;
             }

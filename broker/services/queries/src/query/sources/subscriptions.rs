@@ -5,7 +5,7 @@ use levada_api::{ProcessorDocument, RowKindWord};
 use levada_model::{Offset, PartitionIndex};
 use levada_sql::RoutingTerm;
 
-use super::{Part, PartKind, Sources};
+use super::{PartKind, SourcePart, Sources};
 use crate::feed::FeedSubscription;
 
 /// Whether a push query may skip the records that a term of one of its stages excludes.
@@ -64,7 +64,9 @@ impl Sources {
         let state = self.sources[source].topic.state();
         let mut readers: Vec<(PartitionIndex, Offset, usize)> = Vec::new();
         for (index, part) in self.parts.iter().enumerate().filter(|(_, part)| part.source == source) {
-            if let Some(reader) = Part::partition(part).map(|part| &part.reader).filter(|reader| reader.is_in(&state)) {
+            if let Some(reader) =
+                SourcePart::partition(part).map(|part| &part.reader).filter(|reader| reader.is_in(&state))
+            {
                 readers.push((reader.partition.index(), reader.next, index));
             }
         }

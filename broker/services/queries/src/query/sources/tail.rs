@@ -14,7 +14,7 @@ use levada_threads::boxed;
 use super::{Source, Sources};
 use crate::reader::Reader;
 
-/// The search goes back from the end by so many offsets at a time.
+/// The number of offsets by which the search goes back from the end at a time.
 const STEP_OFFSETS: u64 = 4_096;
 const READ_SIZE: ReadSize = ReadSize { records: STEP_OFFSETS as usize, bytes: READ_BYTES_DEFAULT };
 

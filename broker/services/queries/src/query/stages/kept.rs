@@ -7,7 +7,7 @@ use levada_processors::{KeptGroups, MemoryRun};
 use levada_sql::plan::{ClockUse, GroupEffect};
 
 use super::{Run, Stages};
-use crate::key_index::Place;
+use crate::key_index::KeyLocation;
 use crate::query::sources::SECOND_MS;
 use crate::reader::Reader;
 
@@ -23,12 +23,12 @@ pub(crate) struct KeptAggregate {
 
 /// The records that the groups of a computation cover.
 pub(in crate::query) struct Coverage {
-    /// One for each partition, to notice an unclean election. In a stream, it is after the records of the groups.
+    /// One reader for each partition, to notice an unclean election. In a stream, it is after the groups' records.
     readers: Vec<Reader>,
     /// The log starts, if the source is a stream.
     log_starts: Vec<Offset>,
     /// The rows, ordered by partition and offset, if the source is a table.
-    rows: Vec<Place>,
+    rows: Vec<KeyLocation>,
 }
 
 impl Stages {

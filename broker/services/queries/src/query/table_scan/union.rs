@@ -12,7 +12,7 @@ use levada_sql::RoutingTerm;
 
 use super::{Ranges, RowSelection, TableScan};
 use crate::error::QueryCause;
-use crate::key_index::{IndexedPartition, KeyForm, KeyHash, Place, WantedRows};
+use crate::key_index::{IndexedPartition, KeyForm, KeyHash, KeyLocation, WantedRows};
 use crate::reader::Reader;
 use crate::service::QueryService;
 
@@ -42,7 +42,7 @@ impl TableScan {
         let Some((_, starts)) = scans.first() else { return Ok((union, ends)) };
         let changed =
             if ranges.cut.is_some() { Vec::new() } else { union.keys_between(service, starts, &ends).await? };
-        let mut places: BTreeMap<KeyHash, Place> = union.places.iter().map(|place| (place.key, *place)).collect();
+        let mut places: BTreeMap<KeyHash, KeyLocation> = union.places.iter().map(|place| (place.key, *place)).collect();
         for (scan, _) in scans {
             places.extend(scan.places.iter().map(|place| (place.key, *place)));
             union.hidden = union.hidden.or(scan.hidden);
@@ -58,7 +58,7 @@ impl TableScan {
             places.extend(found.places.rows.into_iter().map(|place| (place.key, place)));
         }
         union.places = places.into_values().collect();
-        union.places.make_contiguous().sort_unstable_by_key(Place::at);
+        union.places.make_contiguous().sort_unstable_by_key(KeyLocation::at);
         Ok((union, ends))
     }
 

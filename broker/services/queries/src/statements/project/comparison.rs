@@ -99,7 +99,7 @@ impl<'a> Comparison<'a> {
             definitions.extend(self.affected(&steps, &image).await?);
             if known == (self.rebuilt.len(), definitions.len()) {
                 self.check_pruned(&steps)?;
-                self.check_twins(&steps)?;
+                self.check_equivalents(&steps)?;
                 self.stored_streams = self.inherit_retentions(&mut steps);
                 return Ok((steps, image));
             }
@@ -382,11 +382,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// The statement of such an `INSERT` would start no query, so the difference would stay.
-    fn check_twins(&self, steps: &[Step]) -> Result<(), ApplyError> {
+    fn check_equivalents(&self, steps: &[Step]) -> Result<(), ApplyError> {
         for step in steps.iter().filter(|step| step.outcome == Outcome::Created) {
-            if let (None, Some(twin)) = (step.definition.outline.kind, self.real.twin_of(&step.draft.change)) {
+            if let (None, Some(equivalent)) =
+                (step.definition.outline.kind, self.real.equivalent_query(&step.draft.change))
+            {
                 let detail =
-                    format!("{} makes the same rows: use its name, or prune it", self.real.describe_query(twin));
+                    format!("{} makes the same rows: use its name, or prune it", self.real.describe_query(equivalent));
                 return Err(step.definition.failure(SqlError::name_conflict(Span::default(), detail).into()));
             }
         }

@@ -24,7 +24,7 @@ pub(super) struct Definition {
     pub(super) text: Arc<str>,
     pub(super) statement: Arc<Statement>,
     pub(super) outline: Outline,
-    /// Whether it is an `INSERT` whose text has no name.
+    /// Whether the statement is an `INSERT` whose text has no name.
     pub(super) is_unnamed: bool,
 }
 

@@ -16,7 +16,7 @@ pub(super) struct Step {
     pub(super) needs: Vec<usize>,
     pub(super) draft: Draft,
     pub(super) outcome: Outcome,
-    /// Why its query changes.
+    /// Why the step's query changes.
     pub(super) cause: Option<String>,
     /// Whether a column of its result takes the place of another one, and so is NULL in the earlier rows.
     pub(super) renames_column: bool,
@@ -54,7 +54,7 @@ impl Step {
         matches!(self.outcome, Outcome::CreatedInRebuild | Outcome::Rebuilt)
     }
 
-    /// Whether it is an `INSERT`, which declares nothing.
+    /// Whether the step is an `INSERT`, which declares nothing.
     pub(super) fn is_insert(&self) -> bool {
         self.definition.outline.kind.is_none()
     }
@@ -63,7 +63,7 @@ impl Step {
         self.outcome == Outcome::Replaced && self.query().is_some() && !self.is_materialized()
     }
 
-    /// Whether it creates or replaces a materialized view.
+    /// Whether the step creates or replaces a materialized view.
     pub(super) fn changes_view(&self) -> bool {
         self.is_materialized() && self.outcome != Outcome::Kept
     }

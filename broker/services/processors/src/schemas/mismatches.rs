@@ -6,7 +6,7 @@ use levada_sql::syntax::Name;
 
 /// A column, or a field in one, that the values do not give.
 #[derive(Clone, PartialEq)]
-pub struct FieldMisfit {
+pub struct FieldMismatch {
     /// Such as `place->city`.
     pub path: String,
     /// The types of the field and of the column; none if there is no such field.
@@ -14,14 +14,14 @@ pub struct FieldMisfit {
 }
 
 /// The fields of the type `columns` that do not fit.
-pub fn misfits(columns: &Type, values: &Type) -> Vec<FieldMisfit> {
+pub fn mismatches(columns: &Type, values: &Type) -> Vec<FieldMismatch> {
     let mut found = Vec::new();
     compare_column("", columns, values, &mut found);
     found
 }
 
-/// Adds the misfits of a column, or of a field in the column `parent`, that is read from a field of `record`.
-pub fn compare_field(parent: &str, name: &Name, column: &Type, record: &Type, found: &mut Vec<FieldMisfit>) {
+/// Adds the mismatches of a column, or of a field in the column `parent`, that is read from a field of `record`.
+pub fn compare_field(parent: &str, name: &Name, column: &Type, record: &Type, found: &mut Vec<FieldMismatch>) {
     let path = if parent.is_empty() { name.text.clone() } else { format!("{parent}->{}", name.text) };
     match record {
         Type::Json => {}
@@ -29,12 +29,12 @@ pub fn compare_field(parent: &str, name: &Name, column: &Type, record: &Type, fo
         Type::Struct(fields) if let Some(field) = find_field(fields, &name.text, name.is_quoted) => {
             compare_column(&path, column, field, found);
         }
-        _ => found.push(FieldMisfit { path, types: None }),
+        _ => found.push(FieldMismatch { path, types: None }),
     }
 }
 
-/// Adds the misfits of a column that is read from values of the type `field`.
-pub fn compare_column(path: &str, column: &Type, field: &Type, found: &mut Vec<FieldMisfit>) {
+/// Adds the mismatches of a column that is read from values of the type `field`.
+pub fn compare_column(path: &str, column: &Type, field: &Type, found: &mut Vec<FieldMismatch>) {
     match (column, field) {
         (Type::Array(column), Type::Array(field)) | (Type::Map(column), Type::Map(field)) => {
             compare_column(path, column, field, found);
@@ -45,7 +45,7 @@ pub fn compare_column(path: &str, column: &Type, field: &Type, found: &mut Vec<F
             }
         }
         _ if takes(column, field) => {}
-        _ => found.push(FieldMisfit { path: path.to_owned(), types: Some([field.clone(), column.clone()]) }),
+        _ => found.push(FieldMismatch { path: path.to_owned(), types: Some([field.clone(), column.clone()]) }),
     }
 }
 

@@ -17,7 +17,7 @@ const PROCESSORS_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// The commits and warnings of the mirrors at the start of a query. It is empty for a query without mirrors.
 #[derive(Clone, Default)]
-pub(crate) struct Outset {
+pub(crate) struct MirrorStart {
     pub(super) commits: Commits,
     /// Whether another query has given values at these commits, so that this one must not take later ones.
     pub(super) is_pinned: bool,
@@ -26,18 +26,18 @@ pub(crate) struct Outset {
     waited: Duration,
 }
 
-impl Outset {
+impl MirrorStart {
     /// Waits for the earlier commits of the databases. The caller has checked the permissions.
     pub(super) async fn new(
         service: &QueryService,
         who: &Principal,
         prepared: &PreparedQuery,
     ) -> Result<Self, QueryCause> {
-        let outset = Self::reach(service, who, Some(&prepared.image), &prepared.topics, prepared.wait).await?;
-        Ok(Self { is_pinned: !prepared.memberships.is_empty(), ..outset })
+        let mirror_start = Self::reach(service, who, Some(&prepared.image), &prepared.topics, prepared.wait).await?;
+        Ok(Self { is_pinned: !prepared.memberships.is_empty(), ..mirror_start })
     }
 
-    /// The same for a reader of records, which needs no declaration.
+    /// Waits for the earlier commits on behalf of a reader of records, which needs no declaration.
     pub(crate) async fn for_topics(
         service: &QueryService,
         who: &Principal,
@@ -47,7 +47,7 @@ impl Outset {
         Self::reach(service, who, None, topics, wait).await
     }
 
-    /// The same commits for a later plan of the query.
+    /// Keeps the same commits for a later plan of the query.
     pub(super) async fn for_plan(
         self,
         service: &QueryService,
