@@ -66,7 +66,7 @@ impl PeerCall for ReadWindows {
 }
 
 impl Processors {
-    /// A page of committed values, and whether more follow. It is no snapshot: the tasks keep working between its slices.
+    /// A page of committed values, and whether more follow. It is no snapshot: the tasks run between its slices.
     pub(crate) async fn query(
         &self,
         name: &ProcessorName,
