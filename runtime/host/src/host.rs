@@ -296,7 +296,7 @@ impl Inner {
         })
     }
 
-    /// The same for an interpreter, which stays loaded.
+    /// Loads an interpreter for the engine that counts instructions. It stays loaded.
     pub(crate) fn load_metered_interpreter(&self, digest: ModuleDigest) -> Result<InstancePre<State>, ModuleLoadError> {
         if let Some(pre) = self.metered_interpreters.lock().get(&digest) {
             return Ok(pre.clone());

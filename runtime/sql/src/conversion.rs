@@ -15,7 +15,7 @@ use crate::value::{Failure, Value};
 pub(crate) enum Conversion {
     /// Converts JSON to the narrowest number.
     Number,
-    /// The same beside a `BIGINT`, which can be milliseconds. So a time in text becomes a `TIMESTAMP`.
+    /// Converts JSON beside a `BIGINT`, which can be milliseconds: a time in a string becomes a `TIMESTAMP`.
     NumberOrTime,
     /// Reads JSON that must be a string. As strings, numbers would sort in the wrong order.
     Text,

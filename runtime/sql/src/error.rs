@@ -104,7 +104,7 @@ impl SqlError {
         Self { span, ..self }
     }
 
-    /// The same, unless it has a place. An expression that the planner has written has none.
+    /// Sets the error's span unless it has one. An expression that the planner has written has none.
     pub(crate) fn or_at(self, span: Span) -> Self {
         if self.span == Span::default() { self.at(span) } else { self }
     }

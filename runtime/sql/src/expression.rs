@@ -50,7 +50,7 @@ pub(crate) enum Node {
         decisive: bool,
         operands: Vec<Bound>,
     },
-    /// The same for several tests of one value: a comparison, `BETWEEN`, `IN`.
+    /// Several tests of one value, combined as in `Logic`: a comparison, `BETWEEN`, `IN`.
     Tests {
         decisive: bool,
         value: Box<Bound>,
@@ -163,7 +163,7 @@ impl Bound {
         self.node
     }
 
-    /// The same with a type that has all its values.
+    /// Gives the expression a wider type, which has all its values.
     pub(crate) fn widened(self, ty: Type) -> Self {
         Self { ty, ..self }
     }

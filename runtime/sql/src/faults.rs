@@ -162,7 +162,7 @@ impl Faults {
         self.doubt_part("", subject, reason, value);
     }
 
-    /// The same for a value that is what the query asks for.
+    /// Counts a record like [`doubt`](Self::doubt), for a value that is what the query asks for.
     pub(crate) fn advise(&mut self, subject: &str, reason: &str, value: &Value<'_>) {
         self.count(WarningCode::Advice, subject, reason, value, &|| format!("with {subject} {reason}"));
     }

@@ -148,7 +148,7 @@ fn suggest_live(mut error: SqlError, query: &Query, catalog: &dyn Catalog, setti
     error
 }
 
-/// The same for a persistent query, if the error is that it cannot continue.
+/// Adds a view as a remedy to the error of a persistent query, if the error is that it cannot run continuously.
 fn suggest_view(
     mut error: SqlError,
     query: Option<&Query>,

@@ -158,7 +158,7 @@ pub fn have_same_body(one: &str, other: &str) -> bool {
     have_same_tokens_from(&["AS", "("], one, other)
 }
 
-/// The same for the queries after `AS`. The columns and the properties before them may differ.
+/// Compares like [`have_same_body`], but only the queries after `AS`. The columns and properties may differ.
 pub fn have_same_query(one: &str, other: &str) -> bool {
     have_same_tokens_from(&["AS"], one, other)
 }

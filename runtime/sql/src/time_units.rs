@@ -84,7 +84,7 @@ impl<'d> Doubts<'d> {
         self.settle(TimeReading::of(text, self.counting(ty)), &text, ty)
     }
 
-    /// The same for an integer.
+    /// The `TIMESTAMP` or the `DATE` of an integer.
     #[inline]
     pub(crate) fn time_of_integer(&mut self, number: i64, ty: &Type) -> Result<Value<'static>, Failure> {
         self.settle(TimeReading::of_integer(number, self.counting(ty)), &number, ty)

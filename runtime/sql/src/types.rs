@@ -94,7 +94,7 @@ impl Type {
         })
     }
 
-    /// The same, but of two structs with different fields it is the one with all fields, as in ksqlDB.
+    /// The [common](Self::common) type, except that two different structs give one with all fields, as in ksqlDB.
     pub(crate) fn merged(&self, other: &Self) -> Option<Self> {
         match (self, other) {
             (Self::Array(a), Self::Array(b)) => Some(Self::Array(a.merged(b)?.into())),
@@ -136,7 +136,7 @@ impl Type {
         }
     }
 
-    /// The same for a constant, whose strings can also be numbers or booleans, and the other way round.
+    /// Whether a constant converts without a `CAST`. Its strings can also be numbers or booleans, and vice versa.
     pub(crate) fn converts_as_literal(&self, to: &Self) -> bool {
         match (self, to) {
             (Self::String, other) | (other, Self::String) if other.is_number() || *other == Self::Boolean => true,
@@ -192,7 +192,7 @@ impl Type {
         }
     }
 
-    /// The same with `new` in the place of each innermost part that is `old`.
+    /// Returns the type with `new` in place of each innermost part that is `old`.
     pub(crate) fn replaced(&self, old: &Self, new: &Self) -> Self {
         match self {
             Self::Array(part) => Self::Array(part.replaced(old, new).into()),

@@ -273,8 +273,8 @@ impl<'a> Value<'a> {
         self.write(false, out);
     }
 
-    /// The same, but equal values give equal bytes: `1`, `1.0` and `1e0`; strings with different escapes; objects in
-    /// any order.
+    /// Writes canonical JSON, in which equal values give equal bytes: `1`, `1.0` and `1e0`; strings with different
+    /// escapes; objects in any order.
     pub fn write_key(&self, out: &mut Vec<u8>) {
         self.write(true, out);
     }

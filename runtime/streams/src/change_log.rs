@@ -29,7 +29,7 @@ const FIRST_BLOCK: u8 = 1;
 const LAST_BLOCK: u8 = 2;
 /// The size of a change without its key and its accumulator.
 const CHANGE_BYTES: usize = 53;
-/// The same for an entry, whose key counts with its set.
+/// The size of an entry's change without its key and value. The entry's key counts with its set.
 const ENTRY_CHANGE_BYTES: usize = 8;
 
 /// What a commit writes to the changelog.

@@ -44,7 +44,7 @@ pub(crate) struct Joiner<'a> {
     is_inside_offset: bool,
     /// A buffer for the key of a group.
     name: String,
-    /// The same for a group that is loaded ahead.
+    /// A buffer for the key of a group that is loaded ahead.
     next_name: String,
     /// A buffer for an accumulator.
     bytes: Vec<u8>,

@@ -14,7 +14,8 @@ pub enum OperatorOptions {
     Windows(WindowOptions),
     /// An aggregate of an SQL query over a stream. Only a window that has a row in the sink gets a tombstone.
     Query(WindowOptions),
-    /// The same over a table, without windows. It [subtracts](Role::Removed) old rows, and deletes an empty group.
+    /// An SQL aggregate over a table, without windows. It [subtracts](Role::Removed) old rows, and deletes empty
+    /// groups.
     Subtracting,
     /// Matches the rows of two sides by their keys.
     Join(JoinOptions),

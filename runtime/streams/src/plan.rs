@@ -198,7 +198,7 @@ impl Plan {
         Some(into)
     }
 
-    /// The same for an accumulator that only a row uses. If the merge fails, this row fails.
+    /// Merges accumulators into one that only a row uses. If the merge fails, this row fails.
     pub(crate) fn merge_panes(&mut self, key: &GroupKey, from: Vec<Handle>) -> Option<Handle> {
         if from.len() < 2 {
             return from.first().copied();

@@ -44,7 +44,7 @@ pub(crate) use scans::{KeyQueue, ScanPlace, Selection};
 const GROUP_BYTES: usize = 120;
 /// The memory of a part without its accumulator: in its group, and the allocator's share.
 const PART_BYTES: usize = 136;
-/// The same for an old value.
+/// The memory of a part's old value, without its accumulator.
 const OLD_PART_BYTES: usize = 168;
 
 /// The keys that are looked up together.
@@ -89,9 +89,8 @@ impl Store {
         self.find_hashed(key, self.hash(key.as_bytes()))
     }
 
-    /// The same for the next keys of a batch; it also brings their newest parts into the CPU's cache. A lookup reads
-    /// three places of memory, each after the one before. In stages, the CPU waits for those of many keys at the same
-    /// time.
+    /// Finds the groups of the next keys of a batch, and prefetches their newest parts. A lookup makes three dependent
+    /// memory reads. In stages, the CPU waits for those of many keys at the same time.
     pub(crate) fn find_ahead<'a>(&self, keys: impl Iterator<Item = &'a str> + Clone) -> [Option<Slot>; KEYS_AHEAD] {
         let mut hashes = [0; KEYS_AHEAD];
         let mut slots = [None; KEYS_AHEAD];

@@ -216,7 +216,7 @@ pub enum Role<'a> {
     Copy,
     /// A left record whose join key is NULL. It matches nothing, and its pair has the group as its key.
     LeftWithoutKey,
-    /// The same for the right side.
+    /// A right record whose join key is NULL, treated like `LeftWithoutKey`.
     RightWithoutKey,
     /// A left row with this foreign key. In such a join, the group of each left record is its own key.
     Referrer(&'a str),

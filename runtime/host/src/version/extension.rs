@@ -48,8 +48,8 @@ impl Extension {
         self.call_each(call, subject, function, |result, _| decode(result))
     }
 
-    /// The same for a function in which a script can throw on single records. `decode` gets these exceptions in order,
-    /// and should [report](Self::report) them. A record has one for each group in which it has failed.
+    /// Calls a function in which a script can throw on single records. `decode` gets these exceptions in order, and
+    /// should [report](Self::report) them. A record has one for each group in which it has failed.
     pub(super) fn call_each<A: ResultSize + Send + 'static, R>(
         &self,
         call: Call,

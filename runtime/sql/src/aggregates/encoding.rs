@@ -13,7 +13,7 @@ pub(crate) enum StateError {
     NotAdded,
     TooManyValues,
     TooManyBytes,
-    /// The same, of values that a call with entries would not keep in the accumulator.
+    /// The accumulator has too many bytes of values that a call with entries would not keep in it.
     TooManyBytesWithoutEntries,
     /// A call without entries has got an accumulator with a set.
     NeedsEntries,

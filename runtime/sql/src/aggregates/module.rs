@@ -81,8 +81,7 @@ impl CalledModules {
             .collect()
     }
 
-    /// The same for calls that return accumulators: the module's part of each new accumulator, or none without a
-    /// module.
+    /// Runs calls that return accumulators. Returns the module's part of each new one, or none without a module.
     pub(super) fn new_parts(
         &self,
         groups: &Groups,

@@ -76,7 +76,7 @@ impl KeyLayout {
         Self { format, is_record: false, ..self.clone() }
     }
 
-    /// The same with the names that a schema has for the columns.
+    /// Returns the layout with the names that a schema has for the columns.
     pub(crate) fn written_with(mut self, schema: Option<&SinkSchema>) -> Self {
         let Some(schema) = schema else { return self };
         self.as_text.clone_from(&schema.as_text);
@@ -306,7 +306,7 @@ pub(crate) fn write_text_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     out.push(b']');
 }
 
-/// The same for the key of a partition, which may be NULL.
+/// Writes the key of a partition, which may be NULL, in the format `TEXT`.
 pub(crate) fn write_partition_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     match values {
         [value] if value.is_null() => out.extend_from_slice(NULL_KEY.as_bytes()),

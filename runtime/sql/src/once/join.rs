@@ -1,7 +1,7 @@
 //! A join on any conditions in a bounded query. A query in an expression is such a join too: each left row gets one
 //! value from its partners.
 //!
-//! A join does not know the sizes of its sides. So it alternates between them until the smaller one has ended. What it has
+//! A join does not know the sizes of its sides, so it alternates until the smaller one has ended. What it has
 //! kept until then decides the next side, so the same rows always give the same results in the same order.
 
 mod index;

@@ -68,7 +68,7 @@ pub struct SchemaFacts {
     pub message: Option<String>,
     /// The type of its values.
     pub sql_type: Type,
-    /// The same with the stored form of each logical type of Kafka Connect. Columns of both types can be written.
+    /// The type with the stored form of each logical type of Kafka Connect. Columns of both types can be written.
     pub stored_type: Type,
     /// The fields that have a time of Debezium in microseconds or nanoseconds.
     pub fine_times: Vec<String>,
@@ -83,7 +83,7 @@ pub struct NamedSchemas {
     pub value: NamedSchema,
 }
 
-/// The same for one schema.
+/// What the properties of a declaration say about one of its schemas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedSchema {
     /// `…_SCHEMA_ID`.
@@ -186,7 +186,7 @@ pub struct Column {
     pub is_key: bool,
     /// The column's meaning, which is set only in the heading of a query.
     pub(super) meaning: Option<Meaning>,
-    /// The same for its type in PostgreSQL, if the query reads mirrored columns.
+    /// The column's type in PostgreSQL, set only in the heading of a query that reads mirrored columns.
     pub(super) database_type: Option<PostgresType>,
 }
 

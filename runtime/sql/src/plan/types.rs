@@ -395,7 +395,7 @@ pub struct QuerySource {
     pub records: Option<Arc<[CallSection]>>,
     /// The undeclared fields that the query names.
     pub fields: Vec<Name>,
-    /// The same for nested fields.
+    /// The undeclared nested fields that the query names.
     pub paths: Vec<FieldPath>,
     /// The source's columns and formats, if a condition compares its key.
     pub compared_key: Option<ProcessorRow>,

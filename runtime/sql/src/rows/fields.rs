@@ -117,7 +117,7 @@ impl RowDecoder {
         self.decode_with(json_row, row, faults, |_| true);
     }
 
-    /// The same, but a text that no expression uses is NULL. Such a column cannot fail, so the faults are the same.
+    /// Decodes a row, but leaves an unused string column NULL. Such a column cannot fail, so the faults are the same.
     pub(crate) fn decode_used<'a>(&self, json_row: &'a [u8], row: &mut Vec<Value<'a>>, faults: &mut Faults) {
         self.decode_with(json_row, row, faults, |index| {
             self.used[index] || !matches!(self.columns[index].1, Type::String)

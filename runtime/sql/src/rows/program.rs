@@ -159,7 +159,7 @@ pub(super) enum ObjectPart {
 pub(super) enum GroupEnd {
     None,
     Slots(Range<usize>),
-    /// The same for a rank or `OVER`, where NULL is a group too.
+    /// The slots of the partition key of a rank or `OVER`, where NULL is a group too.
     Partition(Range<usize>),
     /// The record's key columns and then these bounds of its window, each in this type if it needs another.
     Key(Vec<Option<Type>>, Vec<WindowBoundWord>),

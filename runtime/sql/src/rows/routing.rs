@@ -220,7 +220,7 @@ impl RoutingColumn {
         Some(Self::of_program(row, List(parts).to_string(), purpose, grouped_by(chain, values)))
     }
 
-    /// The same for the table that a stream looks up. A tombstone has the route of its key.
+    /// The join key of the table that a stream looks up. A tombstone has the route of its key.
     pub(crate) fn of_table_key(row: &ProcessorRow, join: &RowJoin) -> Option<Self> {
         let mut chain = RowChain::of_source(row).ok()?;
         chain.items.clear();

@@ -75,7 +75,7 @@ pub(crate) enum FrameUnit {
     Groups,
     /// The difference of the ordering values.
     Range,
-    /// The same for times, in milliseconds.
+    /// The difference of the ordering times, in milliseconds.
     Time,
 }
 

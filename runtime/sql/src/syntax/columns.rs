@@ -48,7 +48,7 @@ const OTHER_NAMES: [(&str, Type); 20] = [
     ("TIMESTAMP_LTZ", Type::Timestamp),
     ("JSONB", Type::Json),
 ];
-/// The same for the names that need [`Feature::SqlSizedTypes`].
+/// The other names of types that need [`Feature::SqlSizedTypes`].
 const SIZED_NAMES: [(&str, Type); 2] = [("INT64", Type::BigInt), ("FLOAT64", Type::Double)];
 /// What other databases have after the type of a column.
 const CONSTRAINTS: [(&str, (&str, &str)); 5] = [

@@ -76,7 +76,7 @@ impl Name {
         self.unknown_in(what, &names.into_iter().collect::<Vec<_>>())
     }
 
-    /// The same for a name that stands where a string could.
+    /// The error for an unknown name that stands where a string could.
     pub fn unknown_operand(&self, what: &str, names: &[&str]) -> SqlError {
         let error = self.unknown_in(what, names);
         if !self.is_quoted {

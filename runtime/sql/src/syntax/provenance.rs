@@ -97,7 +97,7 @@ impl Expr {
         Self::new(kind, self.span).with(self.provenance.inherited())
     }
 
-    /// The same for a node that has this one as a child.
+    /// A node that takes the place of this one, and has it as a child.
     pub(crate) fn wrapped_in(self, wrap: impl FnOnce(Self) -> ExprKind) -> Self {
         let Self { span, provenance, .. } = self;
         Self::new(wrap(self), span).with(provenance.inherited())

@@ -107,7 +107,7 @@ impl Query {
             .collect()
     }
 
-    /// The same, to change them.
+    /// Returns the [expressions](Self::expressions) as mutable references.
     pub(crate) fn expressions_mut(&mut self) -> Vec<&mut Expr> {
         self.parts_mut().1
     }

@@ -110,7 +110,7 @@ impl Parser<'_> {
         self.name_and_alias().map(|(name, _)| name)
     }
 
-    /// The same, with the last part of a name that has points. The names of topics often have characters that need
+    /// Parses a name, and also returns its last part if it has dots. Topic names often have characters that need
     /// quotes.
     fn name_and_alias(&mut self) -> Result<(Name, Option<Name>), SqlError> {
         let token = self.peek();

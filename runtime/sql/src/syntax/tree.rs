@@ -217,7 +217,7 @@ impl Expr {
         children!(&self.kind, iter, values)
     }
 
-    /// The same, to change them.
+    /// Returns the [children](Self::children) as mutable references.
     pub(crate) fn children_mut(&mut self) -> Vec<&mut Self> {
         children!(&mut self.kind, iter_mut, values_mut, mut)
     }

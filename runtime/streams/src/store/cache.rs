@@ -36,7 +36,7 @@ pub(super) struct Cache {
     same_bytes: usize,
     /// The size of all groups in the file, including their expired parts.
     pub(super) saved_groups: Size,
-    /// The same without the groups that are in memory.
+    /// The size of the groups in the file that are not in memory.
     pub(super) evicted: Size,
     /// Each entry in the file counts as a part.
     pub(super) saved_entries: Size,

@@ -28,7 +28,7 @@ pub(super) struct EntryLayers {
     pub(super) committed: Layer,
     /// The sets that have lost their part since the last commit.
     dropped: Vec<EntrySet>,
-    /// The same before the last commit, if the file may have entries of them.
+    /// The sets that lost their part before the last commit, if the file may have entries of them.
     pub(super) garbage: Vec<EntrySet>,
     /// The file has no entries of later sets.
     pub(super) last_saved: Option<EntrySet>,

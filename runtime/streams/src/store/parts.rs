@@ -62,7 +62,7 @@ impl Parts {
         }
     }
 
-    /// The same without a search, if the part follows a position. That position may be of another group.
+    /// Finds a part without a search if it follows `position`, which may be of another group.
     #[inline]
     pub(super) fn find_after(&self, position: PartPosition, bounds: Bounds) -> Result<PartPosition, PartPosition> {
         let next = PartPosition { chunk: position.chunk.min(self.earlier().len()), index: position.index + 1 };

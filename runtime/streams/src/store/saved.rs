@@ -23,7 +23,7 @@ const ENTRIES: u8 = 3;
 
 /// The key of what the operator stores with a checkpoint.
 pub(super) const OPERATOR_HEAD: &[u8] = &[HEADS, 0];
-/// The same for the store.
+/// The key of what the store saves with a checkpoint.
 pub(super) const STORE_HEAD: &[u8] = &[HEADS, 1];
 /// The bytes of an entry's key that name its table and its set.
 pub(super) const SET_PREFIX_BYTES: usize = 9;

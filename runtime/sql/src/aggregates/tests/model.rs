@@ -81,7 +81,7 @@ fn model(rows: &[Row]) -> Vec<(&'static str, Json)> {
     ]
 }
 
-/// The same for the calls that follow the order of the rows. The first three can subtract.
+/// The calls that follow the order of the rows, each with its result. The first three can subtract.
 fn ordered_model(rows: &[Row]) -> Vec<(&'static str, Json)> {
     let values: Vec<_> = rows.iter().map(|row| row.1).collect();
     vec![

@@ -126,7 +126,7 @@ impl Outputs {
         self.carry_as(value.as_column().map_or_else(|| short_text(value), |name| name.text.clone()), value)
     }
 
-    /// The same, where a new column gets about this name.
+    /// Carries a value like [`carry`](Self::carry), but derives the name of a new column from `name`.
     pub(in crate::plan) fn carry_as(&mut self, name: String, value: &Expr) -> Result<Expr, SqlError> {
         if let Some(index) = self.position(value) {
             return Ok(column_for(&self.named[index].name, value));
@@ -145,7 +145,7 @@ impl Outputs {
         Ok(is_column)
     }
 
-    /// The same for an expression that has one of these texts.
+    /// Carries and replaces an expression if it has one of these texts. Returns whether it has.
     pub(in crate::plan) fn carry_listed(&mut self, expr: &mut Expr, texts: &[String]) -> Result<bool, SqlError> {
         let is_listed = texts.contains(&expr.to_string());
         if is_listed {

@@ -370,7 +370,7 @@ impl Relation {
         self.call_after(carried, values, conditions, names)
     }
 
-    /// The same for values and conditions that name the columns of this select list.
+    /// Replaces the module calls in values and conditions that name the columns of this select list.
     fn call_after(
         self,
         carried: Outputs,

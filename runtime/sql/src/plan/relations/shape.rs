@@ -85,8 +85,7 @@ impl Shape {
         Ok(Self { key: key.collect::<Result<_, SqlError>>()?, ..Self::of_kind(kind) })
     }
 
-    /// Returns the shape of a stream or table, with its declared names. A table without key columns is keyed by
-    /// `ROWKEY`.
+    /// Returns the shape of a stream or table, with its declared names. Without key columns, a table's key is `ROWKEY`.
     pub(in crate::plan) fn of_declaration(declaration: &Declaration, span: Span) -> Result<Self, SqlError> {
         let row = &declaration.row;
         let columns = declaration.columns()?;

@@ -378,8 +378,8 @@ pub(in crate::plan) fn stage_row(columns: &[Column], is_table: bool) -> Processo
     ProcessorRow { kind: row_kind(is_table), columns: Some(columns_text(columns, is_table)), ..ProcessorRow::default() }
 }
 
-/// The same for a table whose key is needed. A tombstone has only its key, so that has columns of its own. `suffix`
-/// tells those of two sides apart. The other columns of a join have `_` in their names.
+/// How a stage reads an earlier table whose key is needed. A tombstone has only its key, so the key has columns of its
+/// own. `suffix` tells those of two sides apart. The other columns of a join have `_` in their names.
 fn keyed_row(Relation { columns, shape, .. }: &Relation, suffix: &str) -> ProcessorRow {
     let mut all = columns.clone();
     for (index, part) in shape.key.iter().enumerate() {

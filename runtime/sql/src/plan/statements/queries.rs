@@ -29,7 +29,7 @@ pub(in crate::plan) fn transient(
     of_tree(tree, query, settings)
 }
 
-/// The same for its tree, or for that of one of its memberships.
+/// Plans the tree of a bounded or push query, or of one of its memberships.
 pub(in crate::plan) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_>) -> Result<QueryPlan, SqlError> {
     let is_push = query.emit.is_some();
     let starts = [if is_push && !tree.is_table { "latest" } else { "earliest" }, "earliest"];

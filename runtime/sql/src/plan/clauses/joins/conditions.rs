@@ -39,7 +39,7 @@ impl SourceSet {
         Self::of(value, names).is_some_and(|used| self.includes(used))
     }
 
-    /// The same for a value that may call modules.
+    /// Tests like [`can_compute`](Self::can_compute), but the value may call modules.
     pub(in crate::plan) fn has_columns_of(self, value: &Expr, names: &Names<'_>) -> bool {
         Self::of_columns(value, names).is_some_and(|used| self.includes(used))
     }
@@ -49,8 +49,8 @@ impl SourceSet {
         Self::of(condition, names).is_some_and(|used| self.includes(used) && used.0.count_ones() > 1)
     }
 
-    /// The same for a condition that gets the names of the source's own columns, which no variable of a lambda may
-    /// hide.
+    /// Whether a condition can filter a source. It gets the names of the source's own columns, which no variable of a
+    /// lambda may hide.
     pub(super) fn can_filter(self, condition: &Expr, names: &Names<'_>) -> bool {
         let parts = condition.parts();
         let mut variables = parts.iter().flat_map(|part| match &part.kind {

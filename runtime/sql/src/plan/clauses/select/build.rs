@@ -103,8 +103,8 @@ impl Select<'_> {
         Ok(rows)
     }
 
-    /// The same before the join with the next query in an expression. A join calls no module, so this computes its
-    /// operands that do.
+    /// Narrows the rows before the join with the next subquery. A join calls no module, so this computes the operands
+    /// that do.
     pub(super) fn narrow_for_subquery(&mut self, rows: Relation) -> Result<Relation, SqlError> {
         let with_calls = self.find_subquery(false).filter(|query| self.names.find_module_call(query).is_some());
         let Some(text) = with_calls.map(Expr::to_string) else { return self.narrow(rows, &mut |_, _| Ok(false)) };
@@ -120,7 +120,7 @@ impl Select<'_> {
         })
     }
 
-    /// The same, where the selected values are computed already.
+    /// Narrows the rows, and computes the selected values in the same step.
     pub(super) fn compute_outputs(&mut self, rows: Relation) -> Result<Relation, SqlError> {
         self.name_whole_value()?;
         let selected: Vec<_> = self.outputs.values_mut().into_iter().map(|value| value.to_string()).collect();
