@@ -261,6 +261,7 @@ fn placed_schema(description: &str) -> ObjectBuilder {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use utoipa::PartialSchema;
 
     use super::*;
 
