@@ -12,7 +12,7 @@ use levada_model::json;
 use levada_model::limits::MODULE_ANSWER_BYTES_MAX;
 
 use crate::{
-    CallBatch, EmittedRecord, Events, ModuleResultError, Part, Reaction, Seed, Update, Verdict, check_reactions,
+    CallBatch, EmittedPart, EmittedRecord, Events, ModuleResultError, Reaction, Seed, Update, Verdict, check_reactions,
 };
 
 /// The number of digits that a double always preserves.
@@ -228,7 +228,7 @@ impl Level {
 }
 
 fn given_value(record: &mut EmittedRecord) -> Option<&mut Bytes> {
-    if let Part::Given(value) = &mut record.value { value.as_mut() } else { None }
+    if let EmittedPart::Given(value) = &mut record.value { value.as_mut() } else { None }
 }
 
 fn is_integer(number: &str) -> bool {

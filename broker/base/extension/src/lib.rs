@@ -48,6 +48,6 @@ pub use stateful::{
     Event, EventRecord, Events, Reaction, Stateful, StatefulAggregator, TopicAliases, Update, check_reactions,
 };
 pub use transform::{
-    EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Part, Transform, Verdict,
-    Verdicts, check_outputs, is_json_number,
+    EmittedPart, EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Transform,
+    Verdict, Verdicts, check_outputs, is_json_number,
 };

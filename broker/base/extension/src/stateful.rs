@@ -10,7 +10,7 @@ use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 
 use crate::layout::at_most_in_all;
 use crate::transform::{check_timestamp, held};
-use crate::{Aggregator, CallBatch, EmittedRecord, Groups, ModuleCallError, ModuleResultError, Moment, Part};
+use crate::{Aggregator, CallBatch, EmittedPart, EmittedRecord, Groups, ModuleCallError, ModuleResultError, Moment};
 
 /// Handles the events of keys.
 ///
@@ -146,9 +146,9 @@ impl Reaction {
             event.record.map_or((None, None, &[][..]), |record| (record.key, record.value, record.headers));
         let sizes = self.emit.iter().map(|(_, emitted)| {
             held(
-                if let Part::Given(given) = &emitted.key { given.as_deref() } else { key },
-                if let Part::Given(given) = &emitted.value { given.as_deref() } else { value },
-                if let Part::Given(given) = &emitted.headers { given } else { headers },
+                if let EmittedPart::Given(given) = &emitted.key { given.as_deref() } else { key },
+                if let EmittedPart::Given(given) = &emitted.value { given.as_deref() } else { value },
+                if let EmittedPart::Given(given) = &emitted.headers { given } else { headers },
             )
         });
         sizes.sum()
@@ -208,7 +208,7 @@ pub fn check_reactions(events: &Events<'_>, reactions: &[Reaction]) -> Result<()
         }
         for (_, emitted) in &reaction.emit {
             check_timestamp(item, emitted)?;
-            if event.record.is_none() && emitted.value == Part::Input {
+            if event.record.is_none() && emitted.value == EmittedPart::Input {
                 return Err(ModuleResultError::TimerWithoutValue);
             }
         }

@@ -81,17 +81,17 @@ pub enum Verdict {
 pub struct EmittedRecord {
     /// The output that a transform names. The use of the transform checks it.
     pub to: Option<String>,
-    pub key: Part<Option<Bytes>>,
+    pub key: EmittedPart<Option<Bytes>>,
     /// The value; none is a tombstone.
-    pub value: Part<Option<Bytes>>,
+    pub value: EmittedPart<Option<Bytes>>,
     /// Headers in order.
-    pub headers: Part<Vec<Header>>,
-    pub timestamp: Part<Timestamp>,
+    pub headers: EmittedPart<Vec<Header>>,
+    pub timestamp: EmittedPart<Timestamp>,
 }
 
 /// The source of a part of an emitted record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Part<T> {
+pub enum EmittedPart<T> {
     /// The part is copied from the replaced record.
     #[default]
     Input,
@@ -113,23 +113,23 @@ impl EmittedRecord {
 
     /// The size of the new parts, counted as in [`Record::size_bytes`].
     pub fn given_bytes(&self) -> usize {
-        let key = if let Part::Given(Some(key)) = &self.key { key.len() } else { 0 };
-        let value = if let Part::Given(Some(value)) = &self.value { value.len() } else { 0 };
+        let key = if let EmittedPart::Given(Some(key)) = &self.key { key.len() } else { 0 };
+        let value = if let EmittedPart::Given(Some(value)) = &self.value { value.len() } else { 0 };
         let headers = match &self.headers {
-            Part::Given(headers) => {
+            EmittedPart::Given(headers) => {
                 headers.iter().map(|header| header.name.len() + header.value.as_ref().map_or(0, Bytes::len)).sum()
             }
-            Part::Input => 0,
+            EmittedPart::Input => 0,
         };
         key + value + headers
     }
 }
 
-impl<T> Part<T> {
-    fn as_ref(&self) -> Part<&T> {
+impl<T> EmittedPart<T> {
+    fn as_ref(&self) -> EmittedPart<&T> {
         match self {
-            Self::Input => Part::Input,
-            Self::Given(part) => Part::Given(part),
+            Self::Input => EmittedPart::Input,
+            Self::Given(part) => EmittedPart::Given(part),
         }
     }
 

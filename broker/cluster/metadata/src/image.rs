@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    InletImage, MirrorImage, Misfit, ProcessorSpec, Rebalance, Rebuild, RegistryImage, ResetImage, ResultImage,
-    StateImage, StoreImage, StoredTopic, Topics, TrialImage, VersionNumbers, WebhookImage,
+    InletImage, MirrorImage, ProcessorSpec, Rebalance, Rebuild, RegistryImage, ResetImage, RestoreMismatch,
+    ResultImage, StateImage, StoreImage, StoredTopic, Topics, TrialImage, VersionNumbers, WebhookImage,
 };
 
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
@@ -41,9 +41,9 @@ pub struct Image {
     /// The last reset or deletion, by the name of the processor.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub resets: SharedMap<ProcessorName, Arc<ResetImage>>,
-    /// What a restore has left wrong, by the name of the processor. See [`misfits_of`](Self::misfits_of).
-    #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
-    pub misfits: SharedMap<ProcessorName, Arc<BTreeSet<Misfit>>>,
+    /// What a restore has left wrong, by the name of the processor. See [`mismatches_of`](Self::mismatches_of).
+    #[serde(rename = "misfits", default, skip_serializing_if = "SharedMap::is_empty")]
+    pub mismatches: SharedMap<ProcessorName, Arc<BTreeSet<RestoreMismatch>>>,
     /// What changes of persistent queries have left in their results, by the name of the topic.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub results: SharedMap<TopicName, Arc<ResultImage>>,
@@ -186,7 +186,7 @@ impl Image {
             processors: SharedMap::default(),
             states: SharedMap::default(),
             resets: SharedMap::default(),
-            misfits: SharedMap::default(),
+            mismatches: SharedMap::default(),
             results: SharedMap::default(),
             rebuilds: SharedMap::default(),
             declarations: SharedMap::default(),

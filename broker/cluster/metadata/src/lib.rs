@@ -17,7 +17,6 @@ mod image;
 mod inlet;
 mod migration;
 mod mirror;
-mod misfit;
 mod nodes;
 mod operator;
 mod pinned;
@@ -30,6 +29,7 @@ mod refusal;
 mod registry;
 mod registry_change;
 mod replicas;
+mod restore_mismatch;
 mod restored_topic;
 mod results;
 mod serialized;
@@ -56,7 +56,6 @@ pub use migration::{Migration, MigrationStep, Migrations};
 pub use mirror::{
     MirrorChange, MirrorDoubt, MirrorHistory, MirrorImage, MirrorPassword, MirrorSpec, MirrorTableState, MirroredTable,
 };
-pub use misfit::Misfit;
 pub use nodes::{NodeRefusal, Registration};
 pub use operator::{
     Clock, EmitSpec, KeyPointers, OperatorKind, OperatorSpec, SinkKey, StatefulSpec, WindowShape, WindowSpec,
@@ -72,6 +71,7 @@ pub use rebuild::{NewShadow, PublishedRows, Rebuild, RebuildChange, RebuildPhase
 pub use refusal::Refusal;
 pub use registry::{RegistryImage, RegistrySettings, SchemaImage, SubjectImage, VersionImage};
 pub use registry_change::{RegistryChange, RegistryRefusal};
+pub use restore_mismatch::RestoreMismatch;
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};
 pub use results::{Flaw, ResultImage, ResultUpdate, RowChanges, SourceStart};
 pub use serialized::{SerializedError, decode_result, encode_result};

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::results::offset_in;
 use crate::{
-    Applied, Command, Image, Misfit, ProcessorImage, Refusal, ResetImage, ResultImage, ResultUpdate, RowChanges,
-    SourcePosition, StateLayout,
+    Applied, Command, Image, ProcessorImage, Refusal, ResetImage, RestoreMismatch, ResultImage, ResultUpdate,
+    RowChanges, SourcePosition, StateLayout,
 };
 
 /// A rebuild that runs, or that has failed.
@@ -291,7 +291,7 @@ impl Image {
             if rebuild.phase == RebuildPhase::Copying {
                 for name in rebuild.processors() {
                     if self.processors.contains_key(name) {
-                        self.add_misfit(name, Misfit::HalfRebuilt);
+                        self.add_mismatch(name, RestoreMismatch::HalfRebuilt);
                     }
                 }
             }
@@ -389,7 +389,7 @@ impl Image {
         for name in rebuild.processors() {
             self.remove_state(name);
             self.processors.remove(name);
-            self.misfits.remove(name);
+            self.mismatches.remove(name);
             let reset = ResetImage { epoch: self.reset_epoch(name) + 1, positions: Vec::new() };
             self.resets.insert(name.clone(), Arc::new(reset));
         }
@@ -444,7 +444,7 @@ impl Image {
             self.remove_state(shadow);
             self.processors.remove(shadow);
             self.resets.remove(shadow);
-            self.misfits.remove(shadow);
+            self.mismatches.remove(shadow);
         }
         rebuild.results.iter().for_each(|result| self.remove_internal(result.hidden.clone()));
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::replicas::NewReplicas;
-use crate::{Applied, Image, Misfit, PartitionImage, Refusal, Stage, TierRow, TopicImage};
+use crate::{Applied, Image, PartitionImage, Refusal, RestoreMismatch, Stage, TierRow, TopicImage};
 
 /// A new topic whose records are already in the store, or on the disk of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,8 +33,8 @@ pub struct RestoredTopicSpec {
     /// logs aside.
     pub holder: Option<(NodeId, Incarnation)>,
     /// What the topic leaves wrong in the processors that read or write its name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub misfits: Vec<(ProcessorName, Misfit)>,
+    #[serde(rename = "misfits", default, skip_serializing_if = "Vec::is_empty")]
+    pub mismatches: Vec<(ProcessorName, RestoreMismatch)>,
 }
 
 /// A partition of a [`RestoredTopicSpec`].
@@ -92,11 +92,11 @@ impl Image {
         if let Some(store) = &mut self.store {
             Arc::make_mut(store).deletions.retain(|(id, _)| *id != spec.id);
         }
-        let unfit: Vec<_> = spec.misfits.iter().filter(|(name, _)| self.processors.contains_key(name)).collect();
-        for (name, misfit) in &unfit {
-            self.add_misfit(name, misfit.clone());
+        let unfit: Vec<_> = spec.mismatches.iter().filter(|(name, _)| self.processors.contains_key(name)).collect();
+        for (name, mismatch) in &unfit {
+            self.add_mismatch(name, mismatch.clone());
         }
-        self.spread_misfits(unfit.iter().map(|(name, _)| name));
+        self.spread_mismatches(unfit.iter().map(|(name, _)| name));
         Ok(Applied::Done)
     }
 }

@@ -226,7 +226,7 @@ impl Image {
         }
         let applied = with.map_or(Ok(Applied::Done), |command| self.apply(command))?;
         self.resets.insert(name.clone(), reset.clone());
-        self.misfits.remove(name);
+        self.mismatches.remove(name);
         Ok(applied)
     }
 

@@ -125,7 +125,7 @@ pub use levada_node_context::{ANSWER_WAIT_MAX, ExpectedCommit};
 pub use levada_reads::Sections;
 pub use levada_running_coordinators::{Queues, Transactions, highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_topic_catalog::{
-    AcceptedAppend, PartitionHandle, Topic, TopicState, Turn, leader_deadline, refresh_marks,
+    AcceptedAppend, KeyLock, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks,
 };
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle, PreparedSchemas};

@@ -231,7 +231,7 @@ mod tests {
     use std::cell::Cell;
 
     use bytes::Bytes;
-    use levada_extension::{CallSection, Moment, Part, Verdicts};
+    use levada_extension::{CallSection, EmittedPart, Moment, Verdicts};
     use levada_model::{PartitionIndex, Record, Timestamp, TopicName};
 
     use super::*;
@@ -251,7 +251,7 @@ mod tests {
             if batch.record_count() > 1 {
                 return Err(ModuleCallError::Unsupported);
             }
-            let value = Part::Given(Some(self.0.clone()));
+            let value = EmittedPart::Given(Some(self.0.clone()));
             let emitted = EmittedRecord { value, ..EmittedRecord::default() };
             Ok(Verdicts::Each(vec![Verdict::Emit(vec![emitted])]))
         }

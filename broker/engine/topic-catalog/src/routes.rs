@@ -20,8 +20,8 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use crate::key_locks::KeyLocks;
 use crate::messages::{PartitionCalls, QueueKind, Reply, Request};
-use crate::turns::Turns;
 
 /// The maximum number of calls of one queue that wait for their responses.
 const QUEUE_CALLS_MAX: usize = 8;
@@ -37,8 +37,8 @@ pub struct Routes {
     pub(crate) directory: Opaque<LogDirectory>,
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) peers: Arc<PeerClient>,
-    /// The turns of the statements that change rows.
-    pub turns: Arc<Turns>,
+    /// The key locks of the statements that change rows.
+    pub key_locks: Arc<KeyLocks>,
     pub(crate) store: Option<StoreRoot>,
     pub(crate) store_warning: RareWarning,
     /// The bytes in the outboxes of all partitions.
@@ -74,7 +74,7 @@ impl Routes {
         Self {
             directory: directory.into(),
             metadata,
-            turns: Turns::new(peers.clone()),
+            key_locks: KeyLocks::new(peers.clone()),
             peers,
             store,
             store_warning: RareWarning::new(1, STORE_WARNING_PERIOD),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use levada_engine::split_reset_epoch;
-use levada_metadata::{BadObject, Misfit, ObjectKind, SourcePosition, StateLayout, TopicImage};
+use levada_metadata::{BadObject, ObjectKind, RestoreMismatch, SourcePosition, StateLayout, TopicImage};
 use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId};
 
 use crate::format::Backup;
@@ -67,9 +67,9 @@ impl Fit<'_> {
     }
 
     /// What is wrong if a processor continues at its positions, apart from what it reads of other processors.
-    pub(crate) fn misfits(self, name: &ProcessorName) -> BTreeSet<Misfit> {
+    pub(crate) fn mismatches(self, name: &ProcessorName) -> BTreeSet<RestoreMismatch> {
         let image = &self.backup.image;
-        let mut misfits = BTreeSet::new();
+        let mut mismatches = BTreeSet::new();
         let spec = &image.processors[name].spec;
         let mut may_write = spec.has_state();
         for source in spec.sources.iter().map(|source| &source.topic) {
@@ -80,9 +80,9 @@ impl Fit<'_> {
                 let position = self.position(name, topic.id, partition).map_or(first, |next| next.max(first));
                 may_write |= position < offsets.end;
                 if position < offsets.start {
-                    misfits.insert(Misfit::MissesRecords(source.clone()));
+                    mismatches.insert(RestoreMismatch::MissesRecords(source.clone()));
                 } else if position > offsets.end {
-                    misfits.insert(Misfit::AheadOfSource(source.clone()));
+                    mismatches.insert(RestoreMismatch::AheadOfSource(source.clone()));
                 }
             }
         }
@@ -91,7 +91,7 @@ impl Fit<'_> {
                 && !image.has_tier(topic.id)
                 && topic.rows().any(|(partition, _)| !self.saved_offsets(topic, partition).is_empty())
             {
-                misfits.insert(Misfit::EmptyRules(rules.clone()));
+                mismatches.insert(RestoreMismatch::EmptyRules(rules.clone()));
             }
         }
         for output in spec.outputs().into_iter().filter(|output| !output.is_internal()) {
@@ -99,16 +99,16 @@ impl Fit<'_> {
             for (partition, _) in topic.rows() {
                 if !image.has_tier(topic.id) {
                     if spec.has_sink(&output) && !self.saved_offsets(topic, partition).is_empty() {
-                        misfits.insert(Misfit::EmptySink(output.clone()));
+                        mismatches.insert(RestoreMismatch::EmptySink(output.clone()));
                     }
                 } else if self.backup.positions.behind.contains(&(topic.id, partition)) {
-                    misfits.insert(Misfit::LacksRows(output.clone()));
+                    mismatches.insert(RestoreMismatch::LacksRows(output.clone()));
                 } else if may_write && !(self.is_held(name) && self.is_cut(topic.id, partition)) {
-                    misfits.insert(Misfit::RepeatsRows(output.clone()));
+                    mismatches.insert(RestoreMismatch::RepeatsRows(output.clone()));
                 }
             }
         }
-        misfits
+        mismatches
     }
 
     /// The processors that a better backup would restore better. A topic without a tier is in no backup, and does not
@@ -116,8 +116,13 @@ impl Fit<'_> {
     pub(crate) fn behind_processors(self) -> Vec<ProcessorName> {
         let is_behind = |name: &&ProcessorName| {
             self.loses_state(name)
-                || self.misfits(name).iter().any(|misfit| {
-                    !matches!(misfit, Misfit::EmptySink(_) | Misfit::EmptyRules(_) | Misfit::MissesRecords(_))
+                || self.mismatches(name).iter().any(|mismatch| {
+                    !matches!(
+                        mismatch,
+                        RestoreMismatch::EmptySink(_)
+                            | RestoreMismatch::EmptyRules(_)
+                            | RestoreMismatch::MissesRecords(_)
+                    )
                 })
         };
         self.backup.image.processors.keys().filter(is_behind).cloned().collect()

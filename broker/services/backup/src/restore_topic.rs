@@ -6,7 +6,7 @@
 
 mod copy;
 mod error;
-mod misfits;
+mod mismatches;
 mod report;
 mod source;
 
@@ -80,10 +80,10 @@ impl BackupService {
         let Prepared { spec, logs, mut report } = prepared?;
         let id = spec.id;
         let has_logs = logs.is_some();
-        let unfit = spec.misfits.clone();
+        let unfit = spec.mismatches.clone();
         engine.add_restored_topic(who, spec, logs).await?;
         drop(guard);
-        report.warnings.extend(misfits::warnings(&engine.image(), &unfit));
+        report.warnings.extend(mismatches::warnings(&engine.image(), &unfit));
         tracing::info!(topic = %report.topic, source = %report.source, backup = %report.backup, "a topic was restored");
         if has_logs && timeout(REPLICAS_WAIT, engine.wait_for_image(|image| is_replicated(image, id))).await.is_err() {
             let node = engine.node();
@@ -138,8 +138,8 @@ async fn prepare(
     store.check().await?;
 
     let report = report::describe(engine, request, &source, &topic, &copied, warnings);
-    let misfits =
-        misfits::find(engine, request, &source, copied.iter().any(|partition| !partition.lost.is_empty())).await;
+    let mismatches =
+        mismatches::find(engine, request, &source, copied.iter().any(|partition| !partition.lost.is_empty())).await;
     let spec = RestoredTopicSpec {
         name: request.name.clone(),
         id,
@@ -149,7 +149,7 @@ async fn prepare(
         follows_confluent: topic.follows_confluent,
         partitions: copied.into_iter().map(|partition| partition.row).collect(),
         holder: None,
-        misfits,
+        mismatches,
     };
     Ok(Prepared { spec, logs, report })
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_api::echo;
 use levada_engine::{Emits, EngineHandle, Extension, ModuleError, ModuleUse, ProduceRecord, judge};
 use levada_extension::{
-    CallBatch, CallSection, EmittedRecord, ModuleCallError, ModuleDigest, ModuleWork, Part, Transform, Verdict,
+    CallBatch, CallSection, EmittedPart, EmittedRecord, ModuleCallError, ModuleDigest, ModuleWork, Transform, Verdict,
 };
 use levada_metadata::InletImage;
 use levada_model::limits::MODULE_EMITTED_RECORDS_SETTING_MAX;
@@ -100,7 +100,7 @@ impl Decoder {
         let mut decoded = Decoded::default();
         for emitted in all {
             let is_response = emitted.to.is_some();
-            let has_time = emitted.timestamp != Part::Input;
+            let has_time = emitted.timestamp != EmittedPart::Input;
             let (time, mut record) = emitted.in_place_of(now, &input);
             if !is_response {
                 record.headers.extend_from_slice(&common.record.headers);

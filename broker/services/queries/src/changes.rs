@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use levada_access::Quota;
 use levada_api::SqlDone;
-use levada_engine::{Idempotence, Topic, Turn};
+use levada_engine::{Idempotence, KeyLock, Topic};
 use levada_extension::murmur2;
 use levada_metadata::Image;
 use levada_model::{Backoff, Feature, Offset, Operation, PartitionIndex, Principal, Resource, TopicName, Warning};
@@ -51,8 +51,8 @@ const READ_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::f
 /// The maximum number of rows, and the approximate bytes, of one append.
 const APPEND_ROWS_MAX: usize = 1_000;
 const APPEND_BYTES: usize = 1 << 20;
-/// Marks the turn of an `Idempotency-Key`, so that it is never that of a row.
-const TURN_OF_REQUEST: u64 = 1 << 32;
+/// Marks the lock of an `Idempotency-Key`, so that it is never that of a row.
+const LOCK_OF_REQUEST: u64 = 1 << 32;
 
 /// One statement while it runs.
 struct Change<'a> {
@@ -201,10 +201,10 @@ impl Change<'_> {
     async fn run(&mut self, action: &Action, prepared: &Arc<PreparedQuery>) -> Result<ChangedBy, QueryCause> {
         let engine = &self.service.engine;
         // Two attempts of one request could select different rows.
-        let mut _turn_of_request = None;
+        let mut _lock_of_request = None;
         if let Idempotence::Key { key, body_digest } = self.once {
-            let hash = TURN_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
-            _turn_of_request = Some(engine.take_turn(&self.topic, vec![hash]).await);
+            let hash = LOCK_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
+            _lock_of_request = Some(engine.lock_keys(&self.topic, vec![hash]).await);
             if let Some(place) = engine.find_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
                 if let Some(returning) = &mut self.returning {
                     returning.add_stored([place]);
@@ -216,15 +216,15 @@ impl Change<'_> {
         if let Action::Upsert { rows, updates } = action {
             return self.upsert(rows, *updates).await.map(|()| ChangedBy::This);
         }
-        // With the turn before its query, a statement on a busy key reads the row only once.
-        let early_turn = match &self.plan.keys {
+        // With the lock before its query, a statement on a busy key reads the row only once.
+        let early_lock = match &self.plan.keys {
             Some(keys) if keys.len() <= APPEND_ROWS_MAX => {
-                Some(self.take_turn(keys.iter().map(|key| &key[..]).collect()).await)
+                Some(self.lock_keys(keys.iter().map(|key| &key[..]).collect()).await)
             }
             Some(_) | None => None,
         };
         for _ in 0..READS_MAX {
-            let selected = self.change_selected(prepared, early_turn.is_some()).await?;
+            let selected = self.change_selected(prepared, early_lock.is_some()).await?;
             // When others have taken all selected rows, an inner query such as "the first free job" gives other ones.
             if selected == 0 || self.changed_rows > 0 || !self.reads_table_twice() {
                 return Ok(ChangedBy::This);
@@ -234,7 +234,7 @@ impl Change<'_> {
     }
 
     /// Returns the number of rows that the query has selected.
-    async fn change_selected(&mut self, prepared: &Arc<PreparedQuery>, has_turn: bool) -> Result<usize, QueryCause> {
+    async fn change_selected(&mut self, prepared: &Arc<PreparedQuery>, has_lock: bool) -> Result<usize, QueryCause> {
         let (rows, _memory) = self.select(prepared).await?;
         let selected = rows.len();
         self.pending_rows = selected;
@@ -249,7 +249,7 @@ impl Change<'_> {
         suspicions::check(self.context, self.statement, selected, &self.warnings)?;
         self.reserve_returned(&rows)?;
         for rows in self.divide(rows) {
-            match self.change_rows(rows, has_turn).await {
+            match self.change_rows(rows, has_lock).await {
                 Ok(()) => (),
                 Err(cause) if selected == 1 && self.changed_rows == 0 => return Err(cause),
                 Err(cause) => return Err(self.ended_early(cause)),
@@ -277,10 +277,10 @@ impl Change<'_> {
         row.record_bytes + row.values.len() + self.plan.edit.as_ref().map_or(0, RowEdit::constant_bytes)
     }
 
-    async fn change_rows(&mut self, mut rows: Vec<Row>, has_turn: bool) -> Result<(), QueryCause> {
+    async fn change_rows(&mut self, mut rows: Vec<Row>, has_lock: bool) -> Result<(), QueryCause> {
         self.wait_for_quota().await;
-        let _turn =
-            if has_turn { None } else { Some(self.take_turn(rows.iter().map(|row| &row.key[..]).collect()).await) };
+        let _lock =
+            if has_lock { None } else { Some(self.lock_keys(rows.iter().map(|row| &row.key[..]).collect()).await) };
         for read in 0..READS_MAX {
             let mut outdated = BTreeSet::new();
             for rows in self.divide(rows) {
@@ -306,9 +306,9 @@ impl Change<'_> {
         into_appends(rows, |row| (row.partition, self.new_bytes(row)))
     }
 
-    async fn take_turn(&self, keys: Vec<&[u8]>) -> Turn {
+    async fn lock_keys(&self, keys: Vec<&[u8]>) -> KeyLock {
         let hashes = keys.into_iter().map(|key| u64::from(murmur2(key))).collect();
-        self.service.engine.take_turn(&self.topic, hashes).await
+        self.service.engine.lock_keys(&self.topic, hashes).await
     }
 
     /// A short text can write a whole table, so its records count as incoming bytes. The first append does not wait.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
-    EmittedRecord, Fields, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion, ModuleWorld, Moment,
-    Murmur2, Part, Partitioner, Verdict, Verdicts, conformance,
+    EmittedPart, EmittedRecord, Fields, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
+    ModuleWorld, Moment, Murmur2, Partitioner, Verdict, Verdicts, conformance,
 };
 use levada_fixtures::{BARE, EVERYTHING, KEYS, REWRITE};
 use levada_model::{Timestamp, TopicName};
@@ -71,7 +71,7 @@ fn verdicts_of_the_module_are_decoded() {
     let rewrite = bench.module(REWRITE).transform("{}").expect("a transform");
     let answer = rewrite.transform(&batch(&[r#"{"n":1}"#, r#"{"n":-1}"#, r#"{"n":5,"s":"x"}"#, "words"]));
     let Ok(Verdicts::Each(each)) = answer else { panic!("{answer:?}") };
-    let [key, value] = [&b"k"[..], b"1.0"].map(|bytes| Part::Given(Some(Bytes::from_static(bytes))));
+    let [key, value] = [&b"k"[..], b"1.0"].map(|bytes| EmittedPart::Given(Some(Bytes::from_static(bytes))));
     let changed = EmittedRecord { key, value, ..EmittedRecord::default() };
     assert_eq!(each[0], Verdict::Emit(vec![changed]));
     assert_eq!(each[1], Verdict::Drop);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
-    Event, EventRecord, Events, ModuleCallError, ModuleConfigError, ModuleResultError, ModuleVersion, ModuleWorld,
-    Moment, Part, Reaction, Stateful, TopicAliases, Update,
+    EmittedPart, Event, EventRecord, Events, ModuleCallError, ModuleConfigError, ModuleResultError, ModuleVersion,
+    ModuleWorld, Moment, Reaction, Stateful, TopicAliases, Update,
 };
 use levada_fixtures::{Guest, SCRIPTED, embed};
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
@@ -46,7 +46,7 @@ fn stateful(version: &Arc<dyn ModuleVersion>) -> Arc<dyn Stateful> {
 }
 
 fn emitted_value(reaction: &Reaction) -> Value {
-    let Part::Given(Some(value)) = &reaction.emit[0].1.value else { panic!("no value in {reaction:?}") };
+    let EmittedPart::Given(Some(value)) = &reaction.emit[0].1.value else { panic!("no value in {reaction:?}") };
     serde_json::from_slice(value).expect("JSON")
 }
 
@@ -101,7 +101,7 @@ fn a_module_of_the_sdk_gets_every_part_of_its_events_and_its_reactions_arrive() 
     assert_eq!(emitted_value(&reactions[2]), json!(["fired", 10, { "does": "echo" }, null, null, 99, seed]));
     assert_eq!((&reactions[3].state, reactions[3].timer), (&Update::Set("[1]".into()), Update::Set(Timestamp(15))));
     let emitted: Vec<_> = reactions[3].emit.iter().map(|(output, record)| (*output, &record.value)).collect();
-    assert_eq!(emitted, [(Some(1), &Part::Input); 2]);
+    assert_eq!(emitted, [(Some(1), &EmittedPart::Input); 2]);
     assert_eq!(reactions[4], Reaction { state: Update::Remove, timer: Update::Remove, emit: vec![] });
     assert_eq!(reactions[5], Reaction::default());
     assert_eq!(handle(&*module, &[]), Ok(vec![]));

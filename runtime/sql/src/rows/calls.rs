@@ -1,7 +1,7 @@
 //! The step `call`: a module gets the arguments as the values of records, and its results become a column.
 
 use levada_api::{CallStep, ProcessorStep};
-use levada_extension::{CallBatch, CallRecord, MalformedRecord, Part, SectionWriter, Verdict};
+use levada_extension::{CallBatch, CallRecord, EmittedPart, MalformedRecord, SectionWriter, Verdict};
 use levada_model::{Feature, Needs, json};
 
 use super::chain::{Columns, RowChain};
@@ -165,8 +165,8 @@ impl RowCall {
                 return Err(format!("the module emitted {} records, but a function has one result", records.len()));
             }
             Verdict::Emit(records) => records.first().and_then(|record| match &record.value {
-                Part::Input => Some(argument),
-                Part::Given(value) => value.as_deref(),
+                EmittedPart::Input => Some(argument),
+                EmittedPart::Given(value) => value.as_deref(),
             }),
         };
         let value =

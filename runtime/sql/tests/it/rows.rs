@@ -1,7 +1,7 @@
 //! The parts of a document on batches: sources, steps, groups, sinks, calls of modules, and joins.
 
 use levada_api::{ProcessorJoin, ProcessorRow, SinkRow};
-use levada_extension::{EmittedRecord, MalformedRecord, Part, Verdict};
+use levada_extension::{EmittedPart, EmittedRecord, MalformedRecord, Verdict};
 use levada_model::{Offset, Timestamp};
 use levada_sql::{AggregatePlan, Columns, GroupRows, RowCall, RowChain, RowJoin, RowOutcome, RowProgram, Type, Value};
 use serde_json::json;
@@ -225,7 +225,7 @@ fn the_verdicts_of_a_module_become_a_column() {
 }
 
 fn emit(value: &'static str) -> Verdict {
-    let value = Part::Given(Some(value.into()));
+    let value = EmittedPart::Given(Some(value.into()));
     Verdict::Emit(vec![EmittedRecord { value, ..EmittedRecord::default() }])
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hashbrown::HashTable;
 use levada_extension::{
-    EmittedRecord, Event, EventRecord, Events, ModuleCallError, Part as Source, Reaction, StatefulAggregator, Update,
+    EmittedPart, EmittedRecord, Event, EventRecord, Events, ModuleCallError, Reaction, StatefulAggregator, Update,
 };
 use levada_model::limits::{
     MODULE_CALL_RECORDS_MS_MAX, MODULE_OUTPUT_BYTES_MAX, STATEFUL_CALL_EVENTS_MAX, TIMERS_BEHIND_FREE,
@@ -478,14 +478,14 @@ impl Key {
 
 /// A timer has no record from which the missing parts could be copied.
 fn with_timer_defaults(mut record: EmittedRecord, key: &GroupKey, timer: i64) -> EmittedRecord {
-    if record.key == Source::Input {
-        record.key = Source::Given(Some(Bytes::copy_from_slice(key.as_bytes())));
+    if record.key == EmittedPart::Input {
+        record.key = EmittedPart::Given(Some(Bytes::copy_from_slice(key.as_bytes())));
     }
-    if record.headers == Source::Input {
-        record.headers = Source::Given(Vec::new());
+    if record.headers == EmittedPart::Input {
+        record.headers = EmittedPart::Given(Vec::new());
     }
-    if record.timestamp == Source::Input {
-        record.timestamp = Source::Given(Timestamp(timer));
+    if record.timestamp == EmittedPart::Input {
+        record.timestamp = EmittedPart::Given(Timestamp(timer));
     }
     record
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
-    EmittedRecord, Event, Events, ModuleCallError, Moment, Part, Reaction, Stateful, StatefulAggregator, TopicAliases,
-    Update, check_reactions,
+    EmittedPart, EmittedRecord, Event, Events, ModuleCallError, Moment, Reaction, Stateful, StatefulAggregator,
+    TopicAliases, Update, check_reactions,
 };
 use levada_model::{Offset, Timestamp};
 use levada_soak::quick_or_full;
@@ -427,7 +427,7 @@ impl Stateful for Obedient {
             assert!(call.events[..index].iter().all(|other| other.key != *key), "a call has one event of each key");
             let obeyed = obey(time.0, *state, timer.map(|timer| timer.0), record.map(|record| text(record.value)));
             let (line, state, timer) = obeyed.ok_or(ModuleCallError::Failed { reason: "planted".to_owned() })?;
-            let value = Part::Given(Some(line.into()));
+            let value = EmittedPart::Given(Some(line.into()));
             let emitted = EmittedRecord { value, ..EmittedRecord::default() };
             reactions.push(Reaction { state, timer, emit: vec![(None, emitted)] });
         }

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use levada_extension::{
-    AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, CallBatch, CallSection, Event, EventRecord,
-    Events, Fields, ModuleResultLimits, Moment, Part, TopicAliases, Update, Verdict, Verdicts, check_assignment,
+    AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, CallBatch, CallSection, EmittedPart, Event,
+    EventRecord, Events, Fields, ModuleResultLimits, Moment, TopicAliases, Update, Verdict, Verdicts, check_assignment,
     check_partitions, check_verdicts, decode_accumulators, decode_json_verdicts, decode_reactions, decode_states,
     decode_values, decode_verdicts, encode_states, read_assignment,
 };
@@ -85,7 +85,7 @@ fn reactions(text: &str, expected: usize) -> bool {
         }
         if event.record.is_none() {
             assert!(!matches!(reaction.timer, Update::Set(next) if next <= time));
-            assert!(reaction.emit.iter().all(|(_, record)| record.value != Part::Input));
+            assert!(reaction.emit.iter().all(|(_, record)| record.value != EmittedPart::Input));
         }
     }
     true

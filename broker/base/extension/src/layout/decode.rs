@@ -4,7 +4,7 @@ use bytes::Bytes;
 use levada_model::{Header, Timestamp, limits::RECORD_HEADERS_MAX};
 
 use super::{LAYOUT_VERSION, ModuleResultError, ModuleResultLimits};
-use crate::{EmittedRecord, Part, Verdict, Verdicts};
+use crate::{EmittedPart, EmittedRecord, Verdict, Verdicts};
 
 const DROP: u8 = 0;
 const PASS: u8 = 1;
@@ -88,7 +88,7 @@ fn check_verdict(item: usize, verdict: &Verdict, limits: &ModuleResultLimits) ->
         Verdict::Emit(records) => {
             at_most(item, "records", records.len(), limits.emitted_records_max)?;
             records.iter().try_for_each(|record| {
-                if let Part::Given(headers) = &record.headers {
+                if let EmittedPart::Given(headers) = &record.headers {
                     at_most(item, "headers", headers.len(), RECORD_HEADERS_MAX)?;
                 }
                 at_most(item, "bytes of a record", record.given_bytes(), limits.record_bytes_max)
@@ -133,15 +133,15 @@ fn emitted_record(reader: &mut Reader, kind: u8) -> Result<EmittedRecord, Module
         return Err(ModuleResultError::Unknown { item: reader.item, part: "source of parts", code: sources });
     }
     let timestamp = match timestamp {
-        1 => Part::Given(Timestamp(reader.i64("timestamp")?)),
-        _ => Part::Input,
+        1 => EmittedPart::Given(Timestamp(reader.i64("timestamp")?)),
+        _ => EmittedPart::Input,
     };
     let key = nullable_part(reader, key, "key")?;
     let value = nullable_part(reader, value, "value")?;
     let headers = match headers {
-        0 => Part::Given(Vec::new()),
-        1 => Part::Given(given_headers(reader)?),
-        _ => Part::Input,
+        0 => EmittedPart::Given(Vec::new()),
+        1 => EmittedPart::Given(given_headers(reader)?),
+        _ => EmittedPart::Input,
     };
     Ok(EmittedRecord { to, key, value, headers, timestamp })
 }
@@ -150,11 +150,11 @@ fn nullable_part(
     reader: &mut Reader,
     source: u8,
     part: &'static str,
-) -> Result<Part<Option<Bytes>>, ModuleResultError> {
+) -> Result<EmittedPart<Option<Bytes>>, ModuleResultError> {
     Ok(match source {
-        0 => Part::Given(None),
-        1 => Part::Given(Some(reader.bytes(part)?)),
-        _ => Part::Input,
+        0 => EmittedPart::Given(None),
+        1 => EmittedPart::Given(Some(reader.bytes(part)?)),
+        _ => EmittedPart::Input,
     })
 }
 

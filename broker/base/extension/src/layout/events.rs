@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use super::json::{Few, JsonFormError, RecordParts, Written, emitted, json_error, present, show};
 use super::{ModuleResultError, at_most};
-use crate::{Events, Fields, Part, Reaction, Update, check_reactions};
+use crate::{EmittedPart, Events, Fields, Reaction, Update, check_reactions};
 
 /// A reaction as the module writes it.
 #[derive(Deserialize)]
@@ -103,7 +103,7 @@ pub fn decode_reactions(answer: String, events: &Events<'_>) -> Result<Vec<React
         for Object(mut written) in written {
             let output = written.to.take().map(|name| output_index(events, &name)).transpose()?;
             let record = emitted(written).map_err(|detail| ModuleResultError::json(detail.to_owned()))?;
-            if let Part::Given(headers) = &record.headers {
+            if let EmittedPart::Given(headers) = &record.headers {
                 at_most(item, "headers", headers.len(), RECORD_HEADERS_MAX)?;
             }
             emit.push((output, record));

@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::decode::at_most_in_all;
 use super::{ModuleResultError, ModuleResultLimits, check_verdicts};
-use crate::{CallBatch, CallHeader, EmittedRecord, Fields, MalformedRecord, Part, Verdict, Verdicts};
+use crate::{CallBatch, CallHeader, EmittedPart, EmittedRecord, Fields, MalformedRecord, Verdict, Verdicts};
 
 /// Why a batch has no JSON form.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -273,18 +273,18 @@ fn verdict(judged: Judged<'_>) -> Result<Verdict, &'static str> {
 
 pub(super) fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static str> {
     let value = match (written.value, written.text, written.value_base64) {
-        (None, None, None) if written.tombstone => Part::Given(None),
-        (None, None, None) => Part::Input,
+        (None, None, None) if written.tombstone => EmittedPart::Given(None),
+        (None, None, None) => EmittedPart::Input,
         _ if written.tombstone => return Err("a tombstone has a value"),
-        (Some(json), None, None) => Part::Given(Some(Bytes::copy_from_slice(json.get().as_bytes()))),
-        (None, Some(text), None) => Part::Given(Some(text.into())),
-        (None, None, Some(base64)) => Part::Given(Some(from_base64(&base64)?)),
+        (Some(json), None, None) => EmittedPart::Given(Some(Bytes::copy_from_slice(json.get().as_bytes()))),
+        (None, Some(text), None) => EmittedPart::Given(Some(text.into())),
+        (None, None, Some(base64)) => EmittedPart::Given(Some(from_base64(&base64)?)),
         _ => return Err("a record has its value in several forms; give it only JSON, a string or bytes"),
     };
     let key = match (written.key, written.key_base64) {
-        (None, None) => Part::Input,
-        (Some(text), None) => Part::Given(text.map(Bytes::from)),
-        (None, Some(base64)) => Part::Given(Some(from_base64(&base64)?)),
+        (None, None) => EmittedPart::Input,
+        (Some(text), None) => EmittedPart::Given(text.map(Bytes::from)),
+        (None, Some(base64)) => EmittedPart::Given(Some(from_base64(&base64)?)),
         (Some(_), Some(_)) => return Err("a record has its key as a string and as bytes; give it only one"),
     };
     let headers = match written.headers {
@@ -298,16 +298,16 @@ pub(super) fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static st
                 };
                 headers.push(Header { name, value });
             }
-            Part::Given(headers)
+            EmittedPart::Given(headers)
         }
-        None => Part::Input,
+        None => EmittedPart::Input,
     };
     Ok(EmittedRecord {
         to: written.to,
         key,
         value,
         headers,
-        timestamp: written.timestamp.map_or(Part::Input, |timestamp| Part::Given(Timestamp(timestamp))),
+        timestamp: written.timestamp.map_or(EmittedPart::Input, |timestamp| EmittedPart::Given(Timestamp(timestamp))),
     })
 }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use levada_model::{Header, Record, Timestamp, limits};
 
-use super::{EmittedRecord, Part, Verdict};
+use super::{EmittedPart, EmittedRecord, Verdict};
 use crate::layout::at_most_in_all;
 use crate::{CallBatch, ModuleCallError, ModuleResultError};
 
@@ -58,7 +58,9 @@ pub fn check_outputs(batch: &CallBatch, verdicts: &[Verdict]) -> Result<(), Modu
 
 pub(crate) fn check_timestamp(item: usize, emitted: &EmittedRecord) -> Result<(), ModuleResultError> {
     match emitted.timestamp {
-        Part::Given(timestamp) if !u64::try_from(timestamp.0).is_ok_and(|time| time <= limits::JSON_INTEGER_MAX) => {
+        EmittedPart::Given(timestamp)
+            if !u64::try_from(timestamp.0).is_ok_and(|time| time <= limits::JSON_INTEGER_MAX) =>
+        {
             Err(ModuleResultError::Timestamp { item, timestamp })
         }
         _ => Ok(()),

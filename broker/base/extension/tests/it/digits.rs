@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use levada_extension::NumberTypes::{self, Doubles, IntegersAndDoubles};
 use levada_extension::Restoration::{self, Clear, Guessed};
-use levada_extension::{EmittedRecord, ModuleResultError, Part, Verdict, has_large_number};
+use levada_extension::{EmittedPart, EmittedRecord, ModuleResultError, Verdict, has_large_number};
 use levada_model::{Record, Timestamp};
 
 use crate::layout::batch_of;
 
 /// Each line is the value of a record.
 fn emitting(lines: &str) -> [Verdict; 1] {
-    let values = lines.lines().map(|line| Part::Given(Some(Bytes::from(line.to_owned()))));
+    let values = lines.lines().map(|line| EmittedPart::Given(Some(Bytes::from(line.to_owned()))));
     [Verdict::Emit(values.map(|value| EmittedRecord { value, ..EmittedRecord::default() }).collect())]
 }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use levada_extension::{
-    CallBatch, CallSection, EmittedRecord, JsonFilter, JsonPointer, JsonTest, ModuleCallError, ModuleResultError,
-    Moment, OutputRoom, Part, Verdict, check_outputs, conformance,
+    CallBatch, CallSection, EmittedPart, EmittedRecord, JsonFilter, JsonPointer, JsonTest, ModuleCallError,
+    ModuleResultError, Moment, OutputRoom, Verdict, check_outputs, conformance,
 };
 use levada_model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 use serde_json::{Value, json};
@@ -198,14 +198,14 @@ fn copied_input_counts_towards_the_size_of_a_result() {
     assert_eq!(room, OutputRoom::default());
     assert_eq!(room.take(0, &record, &Verdict::Pass), Ok(()));
     assert_ne!(room, OutputRoom::default());
-    let given = EmittedRecord { value: Part::Given(Some(Bytes::from(vec![0; 33 << 20]))), ..input() };
+    let given = EmittedRecord { value: EmittedPart::Given(Some(Bytes::from(vec![0; 33 << 20]))), ..input() };
     let before = room;
     assert!(room.take(3, &record, &Verdict::Emit(vec![given])).is_err());
     assert_eq!(room, before, "a failed call reserves nothing");
 }
 
 fn at(time: i64) -> Verdict {
-    Verdict::Emit(vec![input(), EmittedRecord { timestamp: Part::Given(Timestamp(time)), ..input() }])
+    Verdict::Emit(vec![input(), EmittedRecord { timestamp: EmittedPart::Given(Timestamp(time)), ..input() }])
 }
 
 #[test]

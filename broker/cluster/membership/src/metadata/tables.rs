@@ -21,7 +21,7 @@ const MODULE_VERSIONS: Table = TableDefinition::new("module_versions");
 const PROCESSORS: Table = TableDefinition::new("processors");
 const STATES: Table = TableDefinition::new("processor_states");
 const RESETS: Table = TableDefinition::new("processor_resets");
-const MISFITS: Table = TableDefinition::new("processor_misfits");
+const MISMATCHES: Table = TableDefinition::new("processor_misfits");
 const RESULTS: Table = TableDefinition::new("sql_results");
 const REBUILDS: Table = TableDefinition::new("sql_rebuilds");
 const DECLARATIONS: Table = TableDefinition::new("sql_declarations");
@@ -47,7 +47,7 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         processors: load_by_name(read, PROCESSORS, "processor", rows::decode_processor)?,
         states: load_by_name(read, STATES, "processor", rows::decode_plain)?,
         resets: load_by_name(read, RESETS, "processor", rows::decode_plain)?,
-        misfits: load_by_name(read, MISFITS, "processor", rows::decode_plain)?,
+        mismatches: load_by_name(read, MISMATCHES, "processor", rows::decode_plain)?,
         results: load_by_name(read, RESULTS, "result", rows::decode_plain)?,
         rebuilds: load_by_name(read, REBUILDS, "rebuild", rows::decode_plain)?,
         declarations: load_by_name(read, DECLARATIONS, "declaration", rows::decode_plain)?,
@@ -175,7 +175,7 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
     persist_by_name(write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
     persist_by_name(write, STATES, [&old.states, &new.states], rows::encode_plain)?;
     persist_by_name(write, RESETS, [&old.resets, &new.resets], rows::encode_plain)?;
-    persist_by_name(write, MISFITS, [&old.misfits, &new.misfits], rows::encode_plain)?;
+    persist_by_name(write, MISMATCHES, [&old.mismatches, &new.mismatches], rows::encode_plain)?;
     persist_by_name(write, RESULTS, [&old.results, &new.results], rows::encode_plain)?;
     persist_by_name(write, REBUILDS, [&old.rebuilds, &new.rebuilds], rows::encode_plain)?;
     persist_by_name(write, DECLARATIONS, [&old.declarations, &new.declarations], rows::encode_plain)?;

@@ -54,7 +54,7 @@ impl Draw<'_> {
             follows_confluent: self.one_in(2),
             partitions: stages.into_iter().map(|stage| self.restored_partition(stage)).collect(),
             holder: self.maybe(|draw| (node, Incarnation(draw.near(incarnation)))),
-            misfits: Vec::new(),
+            mismatches: Vec::new(),
         }
     }
 

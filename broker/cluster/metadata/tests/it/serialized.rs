@@ -250,12 +250,12 @@ fn the_bytes_of_the_restore_of_a_topic_stay_as_they_are() {
     let id = "00000000-0000-0000-0000-000000000001";
     let tier = r#"{"version":0,"start":2,"end":5,"last_epoch":1,"bytes":70,"manifest":"m","has_dead_entries":false}"#;
     let partitions = format!(r#"[{{"stage":"active","leader_epoch":2,"start_at":0,"tier":{tier}}}]"#);
-    let misfits = r#""misfits":[["p",{"restored_sink":"b"}],["q",{"restored_source":"b"}]]"#;
+    let mismatches = r#""misfits":[["p",{"restored_sink":"b"}],["q",{"restored_source":"b"}]]"#;
     let origin = r#""source":"a","backup":"0000000001-0000000002-0000000000000003""#;
     for command in [
         format!(r#"{{"change_store":{{"reserve_topic":{{"store":"{id}","topic":"{id}"}}}}}}"#),
         format!(
-            r#"{{"restore_topic":{{"name":"b","id":"{id}",{origin},"config":{{}},"partitions":{partitions},"holder":[2,3],{misfits}}}}}"#
+            r#"{{"restore_topic":{{"name":"b","id":"{id}",{origin},"config":{{}},"partitions":{partitions},"holder":[2,3],{mismatches}}}}}"#
         ),
     ] {
         let bytes = format!(r#"{{"format":11,"command":{command}}}"#);

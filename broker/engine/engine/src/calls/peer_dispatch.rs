@@ -9,7 +9,7 @@ use levada_running_coordinators::{
     GroupKind, GroupSelection, LeaderEpochs, ReadGroupActivity, ReadOutlooks, ShardCall, TransactionKind,
 };
 use levada_threads::boxed;
-use levada_topic_catalog::{PartitionCalls, TurnCall, WatchMarks};
+use levada_topic_catalog::{KeyLockCall, PartitionCalls, WatchMarks};
 
 use super::access::IsLoginOff;
 use super::login::TakeLoginCode;
@@ -60,7 +60,9 @@ impl Engine {
                 peers.serve(message, |call: HasCompacted| async move { call.answer(&parts.context) }).await
             }
             WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
-            TurnCall::NAME => peers.serve(message, |call| parts.context.catalog.routes().turns.serve(call)).await,
+            KeyLockCall::NAME => {
+                peers.serve(message, |call| parts.context.catalog.routes().key_locks.serve(call)).await
+            }
             CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
             FetchCall::NAME => {
                 peers

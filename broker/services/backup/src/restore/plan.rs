@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_engine::TopicPartition;
 use levada_metadata::{
-    BadObject, Command, FinishedBackup, Image, Misfit, ProcessorImage, ProcessorSpec, Refusal, ResetImage,
+    BadObject, Command, FinishedBackup, Image, ProcessorImage, ProcessorSpec, Refusal, ResetImage, RestoreMismatch,
     SourcePosition, StateLayout, TierRow, TopicImage,
 };
 use levada_model::{
@@ -59,7 +59,7 @@ impl Plan {
         let modules = keep_modules_as_files(&mut image);
         image.recover(FIRST_NODE, ClusterId(random_id()));
         image.note_restored_states(&backup.image);
-        note_misfits(&mut image, fit);
+        note_mismatches(&mut image, fit);
         report.unfit_processors = list_unfit(&image, fit);
         image.nodes = Arc::default();
         image.deletions.clear();
@@ -185,12 +185,12 @@ fn stop_processors(
 }
 
 /// Notes what is wrong with each processor, and then with those that read its result.
-fn note_misfits(image: &mut Image, fit: Fit<'_>) {
+fn note_mismatches(image: &mut Image, fit: Fit<'_>) {
     let processors = &fit.backup.image.processors;
     for name in processors.keys().filter(|name| !fit.loses_state(name)) {
-        fit.misfits(name).into_iter().for_each(|misfit| _ = image.add_misfit(name, misfit));
+        fit.mismatches(name).into_iter().for_each(|mismatch| _ = image.add_mismatch(name, mismatch));
     }
-    image.spread_misfits(processors.keys());
+    image.spread_mismatches(processors.keys());
 }
 
 /// A query is listed once, with the name of its last stage.
@@ -200,7 +200,7 @@ fn list_unfit(image: &Image, fit: Fit<'_>) -> Vec<UnfitProcessor> {
         .filter_map(|name| {
             let is_since_earlier_restore = !fit.loses_state(name)
                 && fit.backup.image.restore_warning(name).is_some()
-                && !image.misfits_of(name).contains(&Misfit::HalfRebuilt);
+                && !image.mismatches_of(name).contains(&RestoreMismatch::HalfRebuilt);
             Some(UnfitProcessor { name: name.clone(), warning: image.restore_warning(name)?, is_since_earlier_restore })
         })
         .collect()

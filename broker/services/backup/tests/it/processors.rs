@@ -3,7 +3,7 @@
 
 mod chains;
 mod complete;
-mod misfits;
+mod mismatches;
 mod rebuilds;
 mod stateful;
 mod views;

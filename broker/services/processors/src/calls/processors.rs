@@ -372,7 +372,7 @@ impl ProcessorService {
         info.last_rebuild = self.rebuilt_table(who, &info.name);
         info.result_warnings = self.processor_warnings(who, &info.name, freshness).await;
         let is_restore_accepted = info.result_warnings.iter().all(|warning| warning.code != WarningCode::Restored)
-            && !self.engine.image().misfits_of(&info.name).is_empty();
+            && !self.engine.image().mismatches_of(&info.name).is_empty();
         if is_restore_accepted {
             info.warnings.retain(|warning| warning.code != WarningCode::Restored);
         }

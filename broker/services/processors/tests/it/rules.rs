@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
-use levada_extension::{EmittedRecord, Part, Reaction};
+use levada_extension::{EmittedPart, EmittedRecord, Reaction};
 use levada_fake_host::{HostHandle, module, stateful_fn};
 use levada_harness::modules::{self, of};
 use levada_harness::processors::parsed;
@@ -31,7 +31,7 @@ fn showing_rules() -> Bytes {
     stateful_fn(json!({}), |config, _| {
         let rules = config["rules"].to_string();
         let shown = if rules.len() > 1_000 { rules.len().to_string() } else { rules };
-        let value = Part::Given(Some(shown.into()));
+        let value = EmittedPart::Given(Some(shown.into()));
         let emitted = EmittedRecord { value, ..EmittedRecord::default() };
         Ok(Reaction { emit: vec![(None, emitted)], ..Reaction::default() })
     })

@@ -1,7 +1,7 @@
 //! Processors during the trial of a version.
 
 use bytes::Bytes;
-use levada_extension::{EmittedRecord, ModuleCallError, Part, Reaction, Update};
+use levada_extension::{EmittedPart, EmittedRecord, ModuleCallError, Reaction, Update};
 use levada_fake_host::{module, stateful_fn};
 use levada_harness::modules::{named, of};
 use levada_harness::processors::parsed;
@@ -93,7 +93,7 @@ fn counter(fails_on: &'static str) -> Bytes {
         }
         let count = 1 + event.state.map_or(0, |state| serde_json::from_slice::<u64>(state).expect("a number"));
         let count = Bytes::from(count.to_string());
-        let value = Part::Given(Some(count.clone()));
+        let value = EmittedPart::Given(Some(count.clone()));
         let emitted = EmittedRecord { value, ..EmittedRecord::default() };
         Ok(Reaction { state: Update::Set(count), timer: Update::Keep, emit: vec![(None, emitted)] })
     })

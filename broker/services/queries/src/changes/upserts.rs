@@ -119,8 +119,8 @@ impl Change<'_> {
                 rows.len()
             )));
         }
-        let _turn = self.take_turn(rows.iter().map(|row| &row.key[..]).collect()).await;
-        // The statement with the previous turn may have known more partitions.
+        let _lock = self.lock_keys(rows.iter().map(|row| &row.key[..]).collect()).await;
+        // The statement with the previous lock may have known more partitions.
         self.service.engine.catch_up().await?;
         let mut pending: Vec<_> = rows.iter().collect();
         for read in 0..READS_MAX {

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use levada_extension::{
-    Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedRecord, Groups, Keys, LogLevel,
-    LogLine, ModuleCallError, Part, Partitioner, RangeAssignor, StopCause, TopicPartition, Transform, Verdict,
-    Verdicts,
+    Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedPart, EmittedRecord, Groups,
+    Keys, LogLevel, LogLine, ModuleCallError, Partitioner, RangeAssignor, StopCause, TopicPartition, Transform,
+    Verdict, Verdicts,
 };
 use levada_model::{PartitionIndex, Timestamp, cancellation_point_now, pause_point};
 use serde_json::{Value, json};
@@ -102,7 +102,7 @@ impl Configured {
 }
 
 fn emitted(value: String) -> EmittedRecord {
-    let value = Part::Given(Some(Bytes::from(value)));
+    let value = EmittedPart::Given(Some(Bytes::from(value)));
     EmittedRecord { value, ..EmittedRecord::default() }
 }
 

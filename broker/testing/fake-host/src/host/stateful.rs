@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{
-    EmittedRecord, Event, Events, Fields, ModuleCallError, Moment, Part, Reaction, Stateful, StopCause, Update,
+    EmittedPart, EmittedRecord, Event, Events, Fields, ModuleCallError, Moment, Reaction, Stateful, StopCause, Update,
     check_reactions, decode_states, encode_events, encode_states,
 };
 use levada_model::Timestamp;
@@ -67,7 +67,7 @@ pub fn stateful_counter(more: Value) -> Bytes {
             reaction.timer = Update::Set(Timestamp(event.time.0 + 10));
             output = None;
         }
-        let value = Part::Given(Some(format!("{}={count}", event.key).into()));
+        let value = EmittedPart::Given(Some(format!("{}={count}", event.key).into()));
         let emitted = EmittedRecord { value, ..EmittedRecord::default() };
         reaction.emit.push((output, emitted));
         Ok(reaction)

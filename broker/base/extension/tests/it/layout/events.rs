@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use levada_extension::{
-    EmittedRecord, Event, EventRecord, Events, Fields, JsonFormError, ModuleResultError, Moment, Part, Reaction,
+    EmittedPart, EmittedRecord, Event, EventRecord, Events, Fields, JsonFormError, ModuleResultError, Moment, Reaction,
     TopicAliases, Update, decode_reactions, decode_states, encode_events, encode_states,
 };
 use levada_model::limits::{JSON_INTEGER_MAX, MODULE_ACCUMULATOR_BYTES_MAX, TIMER_STEPS_BEHIND_MAX};
@@ -61,7 +61,7 @@ fn the_examples_of_the_contract_are_written_and_read() {
     let examples: Vec<_> = page.split("```json\n").skip(1).filter_map(|rest| rest.split("\n```").next()).collect();
     let events = [of_record(RECORD), TIMER];
     assert_eq!(encode(&events, Fields::VALUE).as_deref(), Ok(examples[0]));
-    let value = Part::Given(Some(Bytes::from(r#"{"status":"unpaid"}"#)));
+    let value = EmittedPart::Given(Some(Bytes::from(r#"{"status":"unpaid"}"#)));
     let unpaid = EmittedRecord { value, ..EmittedRecord::default() };
     let expected = vec![
         Reaction { state: Update::Set("\"orders\"".into()), timer: Update::Set(Timestamp(1_801_000)), emit: vec![] },

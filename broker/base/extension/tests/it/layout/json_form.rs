@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use levada_extension::{
-    EmittedRecord, Fields, JsonFormError, ModuleResultError, ModuleResultLimits, Part, Verdict, decode_json_verdicts,
-    encode_json,
+    EmittedPart, EmittedRecord, Fields, JsonFormError, ModuleResultError, ModuleResultLimits, Verdict,
+    decode_json_verdicts, encode_json,
 };
 use levada_model::{Header, Record, Timestamp};
 
@@ -87,14 +87,18 @@ fn verdicts_follow_the_specification() {
                  {"tombstone":true,"key":null,"headers":[]}, {"value":null}]}]"#;
     let full = EmittedRecord {
         to: None,
-        key: Part::Given(bytes("k")),
-        value: Part::Given(bytes("{\"n\": 1.50}")),
-        headers: Part::Given(vec![header(bytes("v")), header(None)]),
-        timestamp: Part::Given(Timestamp(-1)),
+        key: EmittedPart::Given(bytes("k")),
+        value: EmittedPart::Given(bytes("{\"n\": 1.50}")),
+        headers: EmittedPart::Given(vec![header(bytes("v")), header(None)]),
+        timestamp: EmittedPart::Given(Timestamp(-1)),
     };
-    let tombstone =
-        EmittedRecord { key: Part::Given(None), value: Part::Given(None), headers: Part::Given(vec![]), ..input() };
-    let null = EmittedRecord { value: Part::Given(bytes("null")), ..input() };
+    let tombstone = EmittedRecord {
+        key: EmittedPart::Given(None),
+        value: EmittedPart::Given(None),
+        headers: EmittedPart::Given(vec![]),
+        ..input()
+    };
+    let null = EmittedRecord { value: EmittedPart::Given(bytes("null")), ..input() };
     let expected = vec![
         Verdict::Pass,
         Verdict::Drop,

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use levada_extension::{
-    CallBatch, CallSection, EmittedRecord, Fields, Group, GroupWindow, Groups, KeyRecord, Keys, ModuleResultError,
-    ModuleResultLimits, Moment, Part, Verdict, Verdicts, check_verdicts, decode_accumulators, decode_values,
-    decode_verdicts,
+    CallBatch, CallSection, EmittedPart, EmittedRecord, Fields, Group, GroupWindow, Groups, KeyRecord, Keys,
+    ModuleResultError, ModuleResultLimits, Moment, Verdict, Verdicts, check_verdicts, decode_accumulators,
+    decode_values, decode_verdicts,
 };
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TimestampType, TopicName};
 use serde_json::Value;
@@ -234,8 +234,8 @@ fn groups_are_encoded_as_specified() {
     });
 }
 
-fn source<T>(value: &Value, given: impl Fn(&Value) -> T) -> Part<T> {
-    if value == "input" { Part::Input } else { Part::Given(given(value)) }
+fn source<T>(value: &Value, given: impl Fn(&Value) -> T) -> EmittedPart<T> {
+    if value == "input" { EmittedPart::Input } else { EmittedPart::Given(given(value)) }
 }
 
 fn verdict(value: &Value) -> Verdict {
@@ -314,10 +314,10 @@ fn results_of_aggregators_are_decoded_as_specified() {
 fn emitted(value: usize) -> EmittedRecord {
     EmittedRecord {
         to: None,
-        key: Part::Given(Some(Bytes::from_static(b"key"))),
-        value: Part::Given(Some(vec![b'v'; value].into())),
-        headers: Part::Given(vec![Header { name: "h".to_owned(), value: Some(Bytes::from_static(b"12")) }]),
-        timestamp: Part::Input,
+        key: EmittedPart::Given(Some(Bytes::from_static(b"key"))),
+        value: EmittedPart::Given(Some(vec![b'v'; value].into())),
+        headers: EmittedPart::Given(vec![Header { name: "h".to_owned(), value: Some(Bytes::from_static(b"12")) }]),
+        timestamp: EmittedPart::Input,
     }
 }
 

@@ -84,7 +84,7 @@ const ORDERS: &[Order] = &[
             "messages",
             "node_producers",
             "queued",
-            "turns",
+            "key_locks",
             "routes",
             "handle",
             "passes",

@@ -16,7 +16,7 @@ use levada_reads::{FetchRequest, Fetched, PartitionReader, fetch};
 use levada_running_coordinators::Transactions;
 use levada_schema_registry::Schemas;
 use levada_threads::boxed;
-use levada_topic_catalog::{PartitionHandle, Topic, Turn};
+use levada_topic_catalog::{KeyLock, PartitionHandle, Topic};
 
 use super::EngineHandle;
 use crate::background::compaction::may_be_compacted;
@@ -197,13 +197,13 @@ impl EngineHandle {
         }
     }
 
-    /// Waits until the earlier statements of all nodes that change one of these keys have ended their turns. Each key
-    /// is a hash that all nodes compute alike. It needs `Feature::Updates`.
+    /// Waits until the earlier statements of all nodes that change one of these keys have released their locks. Each
+    /// key is a hash that all nodes compute alike. It needs `Feature::Updates`.
     #[boxed]
-    pub async fn take_turn(&self, topic: &Topic, keys: Vec<u64>) -> Turn {
+    pub async fn lock_keys(&self, topic: &Topic, keys: Vec<u64>) -> KeyLock {
         let leader = topic.state().partitions().find_map(|partition| partition.leader());
         let keeper = leader.filter(|leader| *leader != self.node());
-        self.context.catalog.routes().turns.take(topic.id(), keys, keeper).await
+        self.context.catalog.routes().key_locks.take(topic.id(), keys, keeper).await
     }
 
     /// Where the committed records of this principal with this `Idempotency-Key` and digest begin, in one partition

@@ -5,7 +5,7 @@ use levada_fake_host::stateful_counter;
 use levada_harness::processors::parsed;
 use levada_model::Timestamp;
 
-use super::misfits::{remove_cut, replace_topic, unfit};
+use super::mismatches::{remove_cut, replace_topic, unfit};
 use super::*;
 
 /// Starts the processor `out`, which counts the records of `in`. Its timers write to `alerts`.

@@ -1,6 +1,6 @@
 //! A materialized view after a restore.
 
-use super::misfits::remove_cut;
+use super::mismatches::remove_cut;
 use super::*;
 
 #[test]

@@ -42,7 +42,7 @@ impl Processors {
         }
         for definition in &all {
             let written = WrittenResult { name: topic, topic }.through(image, &definition.image.spec, &all);
-            if !image.misfits_of(&definition.name).is_empty() {
+            if !image.mismatches_of(&definition.name).is_empty() {
                 accepted.of_topics.insert((written.topic.clone(), WarningCode::Restored));
             }
             let of_processor = self.occurrences_in(image, definition, written).await?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use levada_engine::EngineHandle;
-use levada_metadata::{Flaw, Image, Misfit};
+use levada_metadata::{Flaw, Image, RestoreMismatch};
 use levada_model::{Consequence, Operation, Principal, Resource, TopicName, Warning, WarningCode};
 
 use super::acceptance::Acceptances;
@@ -169,13 +169,13 @@ impl<'a> Report<'a> {
     /// Adds one warning for all processors that do not fit since a restore.
     fn add_restore(&mut self) {
         let Self { image, all, result, .. } = *self;
-        let unfit: Vec<_> = all.iter().filter(|writer| !image.misfits_of(&writer.name).is_empty()).collect();
+        let unfit: Vec<_> = all.iter().filter(|writer| !image.mismatches_of(&writer.name).is_empty()).collect();
         let is_accepted = |writer: &&Definition| {
             let written = result.through(image, &writer.image.spec, all);
             self.accepted.covers_topic(written.topic, WarningCode::Restored, &[writer])
         };
-        // The others have only inherited their misfits, so an acceptance of the causes covers them too.
-        let causes: Vec<_> = unfit.iter().copied().filter(|writer| has_own_misfit(image, writer)).collect();
+        // The others have only inherited their mismatches, so an acceptance of the causes covers them too.
+        let causes: Vec<_> = unfit.iter().copied().filter(|writer| has_own_mismatch(image, writer)).collect();
         if !causes.is_empty() && causes.iter().all(is_accepted) {
             return;
         }
@@ -203,6 +203,6 @@ fn effect_of(code: WarningCode) -> &'static str {
     if code.consequence() == Consequence::Missing { "lacks records" } else { "may be wrong" }
 }
 
-fn has_own_misfit(image: &Image, writer: &Definition) -> bool {
-    image.misfits_of(&writer.name).iter().any(|misfit| !matches!(misfit, Misfit::WrongSource(_)))
+fn has_own_mismatch(image: &Image, writer: &Definition) -> bool {
+    image.mismatches_of(&writer.name).iter().any(|mismatch| !matches!(mismatch, RestoreMismatch::WrongSource(_)))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_engine::{ProduceRecord, Topic};
-use levada_extension::{Part, TopicPartition};
+use levada_extension::{EmittedPart, TopicPartition};
 use levada_metadata::{Guarantee, ProcessorSpec, SinkFormat};
 use levada_model::{PartitionIndex, Timestamp};
 use levada_streams::Emission;
@@ -120,7 +120,7 @@ impl<'a> TopicRecords<'a> {
 fn partitioning_key<'a>(emission: &'a Emission, inputs: &'a [Output], format: Option<SinkFormat>) -> &'a [u8] {
     let input = emission.input.map(|index| &inputs[index]);
     let key = match &emission.record.key {
-        Part::Given(key) if input.is_none_or(|input| input.record.key != *key) => key.as_deref(),
+        EmittedPart::Given(key) if input.is_none_or(|input| input.record.key != *key) => key.as_deref(),
         _ => input.and_then(|input| stored_for_sink(input, format).unwrap_or(&input.record).key.as_deref()),
     };
     key.unwrap_or(emission.key.as_bytes())

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine::ProduceRecord;
-use levada_extension::{EmittedRecord, Event, Events, ModuleCallError, Moment, Part, Reaction, Stateful, Update};
+use levada_extension::{
+    EmittedPart, EmittedRecord, Event, Events, ModuleCallError, Moment, Reaction, Stateful, Update,
+};
 use levada_fake_host::stateful_module;
 use levada_harness::processors::parsed;
 use levada_harness::{START, fetch, p, record};
@@ -37,7 +39,7 @@ impl Reminder {
                 Ok(Reaction { state, timer: later("after"), emit: vec![(None, same)] })
             }
             None if event.key != "bad" => {
-                let value = Part::Given(event.state.map(Bytes::copy_from_slice));
+                let value = EmittedPart::Given(event.state.map(Bytes::copy_from_slice));
                 Ok(Reaction {
                     state: Update::Keep,
                     timer: later("every"),

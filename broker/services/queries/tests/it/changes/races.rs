@@ -43,11 +43,11 @@ fn an_update_outlasts_a_burst_of_writes_to_its_key_and_says_what_to_do_about_end
 }
 
 #[test]
-fn no_vote_and_no_edit_is_lost_at_three_nodes_beside_a_producer_also_if_no_turn_arrives() {
-    for has_turns in [true, false] {
+fn no_vote_and_no_edit_is_lost_at_three_nodes_beside_a_producer_also_if_no_lock_is_granted() {
+    for has_locks in [true, false] {
         simulate(1, async {
             let cluster = start("('a', 0, 0)").await;
-            if !has_turns {
+            if !has_locks {
                 cluster.block(Calls::all().named("key-turn"), Effect::Unknown);
             }
             let statements = [VOTE, VOTE, "UPDATE t SET m = m + 1 WHERE m >= 0 AND LEN(id) = 1"];
@@ -96,13 +96,13 @@ fn the_leader_rejects_an_append_only_if_its_own_key_has_changed_on_the_way() {
             let leader = cluster.leader("t", 0).await;
             let other = cluster.other_than(&[leader]);
             let node = cluster.node(other);
-            // The turn comes after the query, and before the index is asked again.
+            // The lock comes after the query, and before the index is asked again.
             let update = changed(&node, "UPDATE t SET n = n + 1 WHERE n IS NOT NULL");
-            let turn = cluster.block(Calls::all().named("key-turn"), Effect::Hold);
+            let lock_calls = cluster.block(Calls::all().named("key-turn"), Effect::Hold);
             let producer = async {
                 pass(Duration::from_millis(200)).await;
                 let held_responses = cluster.block(Calls::all().from(other).named(APPENDS), Effect::HoldResponse);
-                cluster.lift(turn);
+                cluster.lift(lock_calls);
                 pass(Duration::from_millis(200)).await;
                 let appends = cluster.block(Calls::all().from(other).named(APPENDS), Effect::Hold);
                 cluster.lift(held_responses);

@@ -166,11 +166,11 @@ fn each_format_of_keys_and_values_has_conflicts_and_returns_its_rows() {
 }
 
 #[test]
-fn twenty_requests_at_three_nodes_get_twenty_numbers_also_if_no_turn_arrives() {
-    for has_turns in [true, false] {
+fn twenty_requests_at_three_nodes_get_twenty_numbers_also_if_no_lock_is_granted() {
+    for has_locks in [true, false] {
         simulate(1, async {
             let cluster = start(3).await;
-            if !has_turns {
+            if !has_locks {
                 cluster.block(Calls::all().named("key-turn"), Effect::Unknown);
             }
             for (sql, first) in [(VOTE, 1), ("UPDATE t SET n = n + 1 WHERE id = 'a' RETURNING n", 21)] {

@@ -13,7 +13,7 @@ use crate::{Image, OperatorSpec, ProcessorSpec, Restored};
 /// One way in which a processor does not fit the restored topics. It stays until the processor is reset or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Misfit {
+pub enum RestoreMismatch {
     /// The processor's state is lost, and so are the first records of its sources.
     ForgetsRecords,
     /// The processor's state is lost, and it adds all its rows to this sink again.
@@ -24,7 +24,7 @@ pub enum Misfit {
     LacksRows(TopicName),
     /// This sink had no tier.
     EmptySink(TopicName),
-    /// This rules topic had no tier. Unlike the others, this misfit ends when the processor is resumed.
+    /// This rules topic had no tier. Unlike the others, this mismatch ends when the processor is resumed.
     EmptyRules(TopicName),
     /// This source begins after its position.
     MissesRecords(TopicName),
@@ -40,7 +40,7 @@ pub enum Misfit {
     HalfRebuilt,
 }
 
-impl Display for Misfit {
+impl Display for RestoreMismatch {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::ForgetsRecords => {
@@ -82,15 +82,16 @@ impl Display for Misfit {
 }
 
 impl Image {
-    /// Notes a misfit of a processor. Returns whether it is new. A materialized view that runs follows any change of
+    /// Notes a mismatch of a processor. Returns whether it is new. A materialized view that runs follows any change of
     /// its sources.
-    pub fn add_misfit(&mut self, name: &ProcessorName, misfit: Misfit) -> bool {
-        if self.is_view(name) && !self.processors[name].paused && !matches!(misfit, Misfit::RestoredSink(_)) {
+    pub fn add_mismatch(&mut self, name: &ProcessorName, mismatch: RestoreMismatch) -> bool {
+        if self.is_view(name) && !self.processors[name].paused && !matches!(mismatch, RestoreMismatch::RestoredSink(_))
+        {
             return false;
         }
-        let mut all = self.misfits.get(name).cloned().unwrap_or_default();
-        let is_new = Arc::make_mut(&mut all).insert(misfit);
-        self.misfits.insert(name.clone(), all);
+        let mut all = self.mismatches.get(name).cloned().unwrap_or_default();
+        let is_new = Arc::make_mut(&mut all).insert(mismatch);
+        self.mismatches.insert(name.clone(), all);
         self.note_restore(name);
         is_new
     }
@@ -102,32 +103,32 @@ impl Image {
     }
 
     /// Forgets that a processor has lost its rules. The operator who resumes it has written them again, or wants none.
-    /// A materialized view forgets all misfits, because it computes its rows again.
+    /// A materialized view forgets all mismatches, because it computes its rows again.
     pub(crate) fn forget_empty_rules(&mut self, name: &ProcessorName) {
         if self.is_view(name) {
-            self.misfits.remove(name);
-        } else if let Some(misfits) = self.misfits.get_mut(name) {
-            Arc::make_mut(misfits).retain(|misfit| !matches!(misfit, Misfit::EmptyRules(_)));
+            self.mismatches.remove(name);
+        } else if let Some(mismatches) = self.mismatches.get_mut(name) {
+            Arc::make_mut(mismatches).retain(|mismatch| !matches!(mismatch, RestoreMismatch::EmptyRules(_)));
         }
     }
 
-    /// Notes a misfit of all processors that the wrong results of these ones reach.
-    pub fn spread_misfits<'a>(&mut self, names: impl Iterator<Item = &'a ProcessorName>) {
+    /// Notes a mismatch of all processors that the wrong results of these ones reach.
+    pub fn spread_mismatches<'a>(&mut self, names: impl Iterator<Item = &'a ProcessorName>) {
         let processors = self.processors.clone();
         // A reader that has the rows of an empty sink in its state is right.
         let is_wrong = |name: &&ProcessorName| {
             !self.is_view(name)
                 && self
-                    .misfits_of(name)
+                    .mismatches_of(name)
                     .iter()
-                    .any(|misfit| !matches!(misfit, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
+                    .any(|mismatch| !matches!(mismatch, RestoreMismatch::EmptySink(_) | RestoreMismatch::EmptyRules(_)))
         };
         let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {
             for (name, reader) in
                 processors.iter().filter(|(_, reader)| reader.spec.sources.iter().any(|source| source.topic == *sink))
             {
-                if sink.is_internal() || self.add_misfit(name, Misfit::WrongSource(sink.clone())) {
+                if sink.is_internal() || self.add_mismatch(name, RestoreMismatch::WrongSource(sink.clone())) {
                     wrong.extend(reader.spec.sinks());
                 }
             }
@@ -135,13 +136,13 @@ impl Image {
     }
 
     /// What is wrong with the result of a processor, or of its whole query.
-    pub fn misfits_of(&self, name: &ProcessorName) -> BTreeSet<Misfit> {
+    pub fn mismatches_of(&self, name: &ProcessorName) -> BTreeSet<RestoreMismatch> {
         let stages = self.stages(name);
-        let noted = stages.iter().filter_map(|stage| self.misfits.get(stage));
-        let mut misfits: BTreeSet<_> = noted.flat_map(|noted| noted.iter().cloned()).collect_tree();
+        let noted = stages.iter().filter_map(|stage| self.mismatches.get(stage));
+        let mut mismatches: BTreeSet<_> = noted.flat_map(|noted| noted.iter().cloned()).collect_tree();
         let states: Vec<_> = stages.iter().filter_map(|stage| self.states.get(stage)).collect();
         if states.iter().any(|state| state.restored == Some(Restored::WithoutFirstRecords)) {
-            misfits.insert(Misfit::ForgetsRecords);
+            mismatches.insert(RestoreMismatch::ForgetsRecords);
         }
         if let Some(state) = states.last().filter(|state| state.restored.is_some())
             && state.spec.operator.as_ref().is_some_and(|operator| appends_rows(&state.spec, operator))
@@ -149,41 +150,41 @@ impl Image {
         {
             let kept =
                 last.spec.sinks().filter(|sink| self.topics.get(sink).is_some_and(|topic| self.has_tier(topic.id)));
-            misfits.extend(kept.cloned().map(Misfit::RepeatsAllRows));
+            mismatches.extend(kept.cloned().map(RestoreMismatch::RepeatsAllRows));
         }
-        misfits
+        mismatches
     }
 
     /// What a restore means for the result of a processor, with the remedy; none if it fits.
     pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
-        let misfits = self.misfits_of(name);
+        let mismatches = self.mismatches_of(name);
         let stages = self.stages(name);
         let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|state| state.restored.is_some());
         let cause = match discarded {
             Some(_) => "a restore has discarded its state",
-            None if misfits
-                .iter()
-                .any(|misfit| matches!(misfit, Misfit::RestoredSink(_) | Misfit::RestoredSource(_))) =>
+            None if mismatches.iter().any(|mismatch| {
+                matches!(mismatch, RestoreMismatch::RestoredSink(_) | RestoreMismatch::RestoredSource(_))
+            }) =>
             {
                 "a restore has replaced one of its topics"
             }
             None => "a restore has not brought back all that it needs",
         };
-        if misfits.is_empty() {
+        if mismatches.is_empty() {
             let effect = "when it is resumed, it computes its rows again, and these replace the earlier ones";
             return discarded?.is_empty.then(|| format!("{cause}: {effect}"));
         }
         if self.is_view(name) {
             return Some(format!("{cause}: its rows may differ from those of its query, until you RESUME {name}"));
         }
-        let effects = misfits.iter().map(Misfit::to_string).collect::<Vec<_>>().join("; also, ");
-        if misfits.iter().all(|misfit| matches!(misfit, Misfit::EmptyRules(_))) {
+        let effects = mismatches.iter().map(RestoreMismatch::to_string).collect::<Vec<_>>().join("; also, ");
+        if mismatches.iter().all(|mismatch| matches!(mismatch, RestoreMismatch::EmptyRules(_))) {
             return Some(format!("{cause}: {effects}"));
         }
-        Some(format!("{cause}: {effects}. {}", self.remedy(stages.last()?, &misfits)?))
+        Some(format!("{cause}: {effects}. {}", self.remedy(stages.last()?, &mismatches)?))
     }
 
-    fn remedy(&self, name: &ProcessorName, misfits: &BTreeSet<Misfit>) -> Option<String> {
+    fn remedy(&self, name: &ProcessorName, mismatches: &BTreeSet<RestoreMismatch>) -> Option<String> {
         let spec = &self.processors.get(name)?.spec;
         let sinks: Vec<_> = spec.sinks().map(TopicName::as_str).collect();
         let truncate =
@@ -198,7 +199,7 @@ impl Image {
                  it is paused; then do the same with the processors that read {sink}"
             ),
         };
-        let keep = match misfits.contains(&Misfit::ForgetsRecords) {
+        let keep = match mismatches.contains(&RestoreMismatch::ForgetsRecords) {
             true => format!("Only {sink} {has} the complete results: copy {pronoun} before you resume. "),
             false => String::new(),
         };

@@ -1,11 +1,11 @@
 //! Which processors do not fit a restored topic, because they have read or written an earlier topic with its name.
 //!
-//! In doubt, a processor does not fit. Not here: the words for that (`levada_metadata::Misfit`).
+//! In doubt, a processor does not fit. Not here: the words for that (`levada_metadata::RestoreMismatch`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::EngineHandle;
-use levada_metadata::{Image, Misfit, ProcessorSpec, StateLayout};
+use levada_metadata::{Image, ProcessorSpec, RestoreMismatch, StateLayout};
 use levada_model::{CollectTree, GroupName, ProcessorName, TopicName};
 
 use super::RestoreTopic;
@@ -18,26 +18,26 @@ pub(super) async fn find(
     request: &RestoreTopic,
     source: &Source,
     has_gaps: bool,
-) -> Vec<(ProcessorName, Misfit)> {
+) -> Vec<(ProcessorName, RestoreMismatch)> {
     let image = engine.image();
     let topic = &request.name;
-    let mut misfits = Vec::new();
+    let mut mismatches = Vec::new();
     let is_whole = !has_gaps && source.backup.positions.behind.iter().all(|(id, _)| *id != source.topic.id);
     for (name, processor) in &image.processors {
         let spec = &processor.spec;
         if spec.sources.iter().any(|source| source.topic == *topic) && has_results(engine, &image, name, spec).await {
-            misfits.push((name.clone(), Misfit::RestoredSource(topic.clone())));
+            mismatches.push((name.clone(), RestoreMismatch::RestoredSource(topic.clone())));
         }
         if spec.has_sink(topic) && !(is_whole && is_as_in_backup(engine, name, source, &request.source).await) {
-            misfits.push((name.clone(), Misfit::RestoredSink(topic.clone())));
+            mismatches.push((name.clone(), RestoreMismatch::RestoredSink(topic.clone())));
         }
     }
-    misfits
+    mismatches
 }
 
 /// The warnings of these processors, with one for each query.
-pub(super) fn warnings(image: &Image, misfits: &[(ProcessorName, Misfit)]) -> impl Iterator<Item = String> {
-    let names: BTreeSet<_> = misfits.iter().filter_map(|(name, _)| image.stages(name).pop()).collect_tree();
+pub(super) fn warnings(image: &Image, mismatches: &[(ProcessorName, RestoreMismatch)]) -> impl Iterator<Item = String> {
+    let names: BTreeSet<_> = mismatches.iter().filter_map(|(name, _)| image.stages(name).pop()).collect_tree();
     names.into_iter().filter_map(|name| Some(format!("{name} does not fit: {}", image.restore_warning(&name)?)))
 }
 

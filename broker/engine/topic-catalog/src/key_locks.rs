@@ -1,7 +1,7 @@
-//! Turns, in which the statements of all nodes change the same key one after another. One node keeps the queue of a
-//! topic.
+//! Key locks, with which the statements of all nodes change the same key one after another. One node keeps the queue
+//! of a topic.
 //!
-//! A turn only saves retries: the condition of each append is what prevents a lost change. So a turn may end early, and
+//! A lock only saves retries: the condition of each append is what prevents a lost change. So a lock may end early, and
 //! a statement continues without one if that node does not answer.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +17,13 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-/// The time after which the turn of another node ends, because that node may have died.
-const LENT_TURN: Duration = Duration::from_secs(3);
-/// How long a statement waits for its turn at another node.
+/// The time after which the lock of another node ends, because that node may have died.
+const LOCK_LEASE: Duration = Duration::from_secs(3);
+/// How long a statement waits for its lock at another node.
 const CALL_WAIT: Duration = Duration::from_secs(10);
 
-/// The turns of a node.
-pub struct Turns {
+/// The key locks of a node.
+pub struct KeyLocks {
     peers: Arc<PeerClient>,
     runtime: Handle,
     /// The statements of this node queue here first. So a node that dies leaves at most one entry for a key at another
@@ -35,24 +35,24 @@ pub struct Turns {
     lent: Mutex<BTreeMap<Uuid, QueueEntry>>,
 }
 
-/// A turn, which ends when it is dropped.
-pub struct Turn {
-    turns: Arc<Turns>,
+/// A lock on some keys, which ends when it is dropped.
+pub struct KeyLock {
+    locks: Arc<KeyLocks>,
     entries: Vec<QueueEntry>,
     borrowed: Option<(NodeId, Uuid)>,
 }
 
-/// Takes or ends a turn at the node that keeps its queue. It needs `Feature::Updates`.
+/// Takes or ends a lock at the node that keeps its queue. It needs `Feature::Updates`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum TurnCall {
-    /// Answered when the turn begins.
+pub enum KeyLockCall {
+    /// Answered when the lock is granted.
     Take(Uuid, TopicId, Vec<u64>),
-    /// Ends the turn, or leaves the queue if the turn has not begun.
+    /// Ends the lock, or leaves the queue if the lock has not been granted.
     End(Uuid),
 }
 
-impl PeerCall for TurnCall {
+impl PeerCall for KeyLockCall {
     const NAME: &'static str = "key-turn";
     type Response = ();
 }
@@ -72,64 +72,64 @@ struct QueueEntry {
     number: u64,
 }
 
-impl Turns {
+impl KeyLocks {
     pub(crate) fn new(peers: Arc<PeerClient>) -> Arc<Self> {
         let runtime = Handle::current();
         Arc::new(Self { peers, runtime, own: Arc::default(), common: Arc::default(), lent: Mutex::default() })
     }
 
-    /// Waits for the turn of all these hashes of keys. `keeper` is the node with the topic's queue, unless that is this
+    /// Waits for a lock on all these hashes of keys. `keeper` is the node with the topic's queue, unless that is this
     /// node.
     #[boxed]
-    pub async fn take(self: &Arc<Self>, topic: TopicId, keys: Vec<u64>, keeper: Option<NodeId>) -> Turn {
+    pub async fn take(self: &Arc<Self>, topic: TopicId, keys: Vec<u64>, keeper: Option<NodeId>) -> KeyLock {
         let own = QueueEntry::new(&self.own, topic, &keys);
         own.until_first().await;
-        let mut turn = Turn { turns: self.clone(), entries: vec![own], borrowed: None };
+        let mut lock = KeyLock { locks: self.clone(), entries: vec![own], borrowed: None };
         let Some(keeper) = keeper else {
             let common = QueueEntry::new(&self.common, topic, &keys);
             common.until_first().await;
-            turn.entries.push(common);
-            return turn;
+            lock.entries.push(common);
+            return lock;
         };
         let id = random_id();
-        turn.borrowed = Some((keeper, id));
-        self.call(keeper, TurnCall::Take(id, topic, keys)).await;
-        turn
+        lock.borrowed = Some((keeper, id));
+        self.call(keeper, KeyLockCall::Take(id, topic, keys)).await;
+        lock
     }
 
     /// Answers another node.
     #[boxed]
-    pub async fn serve(self: &Arc<Self>, call: TurnCall) {
+    pub async fn serve(self: &Arc<Self>, call: KeyLockCall) {
         match call {
-            TurnCall::Take(id, topic, keys) => {
+            KeyLockCall::Take(id, topic, keys) => {
                 let entry = QueueEntry::new(&self.common, topic, &keys);
                 let begun = entry.until_first();
                 let begun_for_task = entry.until_first();
                 self.lent.lock().insert(id, entry);
-                let turns = self.clone();
+                let locks = self.clone();
                 spawn_task(&self.runtime, async move {
                     begun_for_task.await;
-                    sleep_until(Instant::now() + LENT_TURN).await;
-                    turns.lent.lock().remove(&id);
+                    sleep_until(Instant::now() + LOCK_LEASE).await;
+                    locks.lent.lock().remove(&id);
                 });
                 begun.await;
             }
-            TurnCall::End(id) => drop(self.lent.lock().remove(&id)),
+            KeyLockCall::End(id) => drop(self.lent.lock().remove(&id)),
         }
     }
 
-    async fn call(&self, node: NodeId, call: TurnCall) {
+    async fn call(&self, node: NodeId, call: KeyLockCall) {
         if let Err(error) = self.peers.call(node, &call, Instant::now() + CALL_WAIT).await {
-            tracing::debug!(%node, %error, "a call about the turn of a key got no response");
+            tracing::debug!(%node, %error, "a call about the lock of a key got no response");
         }
     }
 }
 
-impl Drop for Turn {
+impl Drop for KeyLock {
     fn drop(&mut self) {
         if let Some((keeper, id)) = self.borrowed {
-            let turns = self.turns.clone();
-            spawn_task(&self.turns.runtime, async move { turns.call(keeper, TurnCall::End(id)).await });
+            let locks = self.locks.clone();
+            spawn_task(&self.locks.runtime, async move { locks.call(keeper, KeyLockCall::End(id)).await });
         }
     }
 }
