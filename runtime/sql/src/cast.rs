@@ -40,7 +40,7 @@ impl<'a> Value<'a> {
         Self::read_json(text, ty, &mut Doubts::Rejected)
     }
 
-    /// The same for JSON that can have times.
+    /// Reads JSON that can have times as a value of this type.
     #[inline]
     pub(crate) fn read_json(text: &'a str, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
         match (text.as_bytes().first(), ty) {
@@ -82,7 +82,7 @@ impl<'a> Value<'a> {
             (Some(b'-' | b'0'..=b'9' | b't' | b'f'), _) if !ty.is_nested() && *ty != Type::Bytes => {
                 Self::read_text(text.into(), ty, doubts)
             }
-            _ => Err(misfit(text, ty)),
+            _ => Err(mismatch(text, ty)),
         }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Value<'a> {
             }
             _ => None,
         };
-        value.ok_or_else(|| misfit(text, ty))
+        value.ok_or_else(|| mismatch(text, ty))
     }
 
     /// A number, also one in JSON or in a JSON string. NULL stays NULL.
@@ -132,7 +132,7 @@ impl<'a> Value<'a> {
             Self::Json(text) if let Ok(number) = text.parse() => Ok(Self::Int(number)),
             Self::Json(text) => match parse_number(json::string(&text).as_deref().map_or(&*text, str::trim)) {
                 Some(Value::Double(number)) if number.abs() == f64::MAX => Err(Failure::OVERFLOW),
-                number => number.ok_or_else(|| misfit(text.trim_matches('"'), &Type::Double)),
+                number => number.ok_or_else(|| mismatch(text.trim_matches('"'), &Type::Double)),
             },
             Self::Null | Self::Int(_) | Self::Decimal(_) | Self::Double(_) => Ok(self),
             _ => Err(NO_NUMBER),
@@ -169,7 +169,7 @@ impl<'a> Value<'a> {
             }
             (value @ Self::Json(_), Type::Int | Type::BigInt) if is_cast => value.number()?.cast(to)?,
             (Self::String(text), Type::Int | Type::BigInt) => {
-                parse_number(text.trim()).ok_or_else(|| misfit(&text, &Type::Double))?.cast(to)?
+                parse_number(text.trim()).ok_or_else(|| mismatch(&text, &Type::Double))?.cast(to)?
             }
             (Self::Json(Cow::Borrowed(text)), _) => Self::read_json(text, to, doubts)?,
             (Self::Json(Cow::Owned(text)), _) => Value::read_json(&text, to, doubts)?.into_owned(),
@@ -272,7 +272,7 @@ pub(crate) fn expected(ty: &Type) -> Failure {
 
 /// The failure for a text that is not of this type.
 #[cold]
-fn misfit(text: &str, ty: &Type) -> Failure {
+fn mismatch(text: &str, ty: &Type) -> Failure {
     match ty.is_number() {
         true if looks_like_decimal(text) => UNREAD_DECIMAL,
         true if text.contains([':', '-']) && levada_model::parse_date(text).is_ok() => TIME_AS_NUMBER,

@@ -87,7 +87,7 @@ fn order_of_json(left: Side<'_, '_>, right: Side<'_, '_>, faults: &mut Faults) -
     is_one_kind.then(|| a.compare(b))
 }
 
-/// Of a number, and a time in text.
+/// Compares a number with a time that is given as a string.
 fn order_of_times(number: Side<'_, '_>, text: Side<'_, '_>, faults: &mut Faults) -> Option<Ordering> {
     let is_day = !text.value.to_json().contains(':');
     let ty = if is_day { type_beside_day(&number.value.to_json()) } else { Type::Timestamp };

@@ -134,13 +134,13 @@ const ALTERNATIVES: [(&[&str], &str); 9] = [
 const MANY: usize = usize::MAX;
 
 pub struct FunctionInfo {
-    /// In capitals.
+    /// The name in upper case.
     pub name: &'static str,
-    /// Such as `LEN(STRING) -> INT`. `T` is any type, and brackets mark optional arguments.
+    /// The signatures, such as `LEN(STRING) -> INT`. `T` is any type, and brackets mark optional arguments.
     pub signatures: &'static [&'static str],
     /// What it returns.
     pub summary: &'static str,
-    /// A call.
+    /// An example call.
     pub example: &'static str,
     /// The value of the example, as JSON.
     pub result: &'static str,
@@ -199,7 +199,7 @@ impl FunctionInfo {
 }
 
 impl FunctionKind {
-    /// Its name in `SHOW FUNCTIONS`.
+    /// Returns the kind's name in `SHOW FUNCTIONS`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Scalar => "SCALAR",
@@ -242,7 +242,7 @@ pub(crate) fn is_aggregate(name: &Name) -> bool {
     find(&name.text).is_some_and(|function| function.kind() == FunctionKind::Aggregate)
 }
 
-/// The aggregate with this name, if a call with so many arguments fits it.
+/// Returns the aggregate with this name, if a call with `count` arguments fits it.
 pub(crate) fn aggregate(name: &Name, count: usize, span: Span) -> Result<Option<Aggregate>, SqlError> {
     let Some(function @ FunctionInfo { code: Code::Aggregate(aggregate), .. }) = find(&name.text) else {
         return Ok(None);
@@ -251,7 +251,7 @@ pub(crate) fn aggregate(name: &Name, count: usize, span: Span) -> Result<Option<
     Ok(Some(*aggregate))
 }
 
-/// Whether a call with so many arguments returns the current time.
+/// Whether a call with `count` arguments returns the current time.
 pub(crate) fn reads_clock(name: &Name, count: usize) -> bool {
     count == 0 && find(&name.text).is_some_and(|function| function.traits.reads == Reads::Clock)
 }
@@ -336,7 +336,7 @@ fn expect_types(call: &mut Call<'_>, first: usize, types: &[Type]) -> Result<(),
     (first..call.len()).zip(types).try_for_each(|(index, ty)| call.expect(index, ty))
 }
 
-/// Adds a search through so many bytes to the work for the record. It is much faster than operations on each byte.
+/// Charges the record for a search through `bytes` bytes, which is much faster than operations on each byte.
 fn spend_search(args: &mut Arguments<'_, '_>, bytes: usize) -> Result<(), Failure> {
     args.spend(bytes / 256)
 }

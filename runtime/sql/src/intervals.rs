@@ -24,17 +24,17 @@ pub(crate) static INTERVAL: LazyLock<Type> =
 /// What an operator does with a time or an interval.
 #[derive(Clone, Copy)]
 pub(crate) enum TimeOperation {
-    /// Of two intervals.
+    /// Adds or subtracts two intervals.
     Sum,
-    /// Of an interval, by a number.
+    /// Multiplies or divides an interval by a number.
     Scale,
-    /// Of a time, by an interval.
+    /// Shifts a time by an interval.
     Shift,
-    /// Of a date, by a number of days.
+    /// Shifts a date by a number of days.
     ShiftDays,
-    /// Of two times, as a number.
+    /// Subtracts two times, giving a number.
     Difference,
-    /// Of two times, as an interval.
+    /// Subtracts two times, giving an interval.
     Distance,
 }
 
@@ -92,8 +92,8 @@ impl Operand {
 }
 
 impl TimeOperation {
-    /// None for the operators on numbers and texts. With `wants_interval`, JSON and integers count as times in a
-    /// difference.
+    /// Chooses the operation, or returns `None` for numbers and strings. With `wants_interval`, JSON and integers count
+    /// as times in a difference.
     pub(crate) fn of(operator: Operator, left: &Type, right: &Type, wants_interval: bool) -> Option<Self> {
         use Operator::{Add, Divide, Multiply, Subtract};
         use Type::{BigInt, Date, Int, Json, Null};
@@ -171,7 +171,7 @@ pub(crate) fn is_comparison(expr: &Expr) -> bool {
     }
 }
 
-/// A `TIMESTAMP`, a `DATE` or a `TIME` so much later, with the same type. A `TIME` goes round the clock.
+/// Adds an interval to a `TIMESTAMP`, a `DATE` or a `TIME`, keeping its type. A `TIME` wraps around at midnight.
 pub(crate) fn shifted(time: Value<'_>, interval: Interval) -> Result<Value<'static>, Failure> {
     match time {
         Value::Timestamp(ms, unit) => interval.after(ms).map(|ms| Value::Timestamp(ms, unit)),
@@ -184,7 +184,7 @@ pub(crate) fn shifted(time: Value<'_>, interval: Interval) -> Result<Value<'stat
     }
 }
 
-/// The function of a time and an interval that adds the interval so many times.
+/// Returns the function of a time and an interval that adds the interval, multiplied by `sign`.
 pub(crate) fn shift(time: &mut Operand, sign: i64) -> Result<Function, SqlError> {
     Ok(Function::new(time.expect_time()?, move |args| shifted(args.some(0)?, args.interval(1)?.repeated(sign)?)))
 }
@@ -206,7 +206,7 @@ pub(crate) fn counts_days(types: &[Type; 2]) -> bool {
     types.contains(&Type::Date) && !types.contains(&Type::Timestamp) && !types.contains(&Type::BigInt)
 }
 
-/// As a number, that of two dates counts days, and each other one milliseconds.
+/// Binds the difference of two times. As a number, it counts days for two dates, and milliseconds otherwise.
 fn difference(left: &mut Operand, right: &mut Operand, is_interval: bool) -> Result<Function, SqlError> {
     let types = [left.ty().clone(), right.ty().clone()];
     let has_days = counts_days(&types);

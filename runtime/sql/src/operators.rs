@@ -140,7 +140,7 @@ fn partner_of(mut operands: Operands) -> Typed {
     Ok((Type::Boolean, in_keys(value, keys[0].ty(), constants)?))
 }
 
-/// The same for a [packed list](Expr::into_packed_list).
+/// Binds `IN` with a [packed list](Expr::into_packed_list) of join keys.
 fn in_packed_list(value: Operand, list: &[Expr]) -> Result<Node, SqlError> {
     let packed = if let [only] = list { only.as_packed_list() } else { None };
     let Some((array, key_type)) = packed else { return Err(misplaced_packed_list(&list[0])) };

@@ -20,7 +20,7 @@ pub(crate) struct Scaled {
 /// The direction in which digits are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rounding {
-    /// To the nearest number, and from the middle to the larger one.
+    /// Rounds to the nearest number, and a tie to the larger one.
     Nearest,
     Floor,
     Ceiling,
@@ -59,7 +59,7 @@ impl Scaled {
         Self { mantissa: if double < 0.0 { -mantissa } else { mantissa }, exponent }
     }
 
-    /// None if the mantissa overflows.
+    /// Returns the sum, or `None` if the mantissa overflows.
     #[inline]
     pub(crate) fn checked_add(self, other: Self) -> Option<Self> {
         let exponent = self.exponent.min(other.exponent);
@@ -103,12 +103,12 @@ impl Scaled {
         Self { mantissa, exponent }
     }
 
-    /// None if it has a fraction, or is too large.
+    /// Returns `None` if the number has a fraction or is too large.
     pub(crate) fn to_int(self) -> Option<i64> {
         self.trimmed().mantissa_at(0)?.try_into().ok()
     }
 
-    /// None if it has too many digits.
+    /// Returns `None` if the number has too many digits.
     pub(crate) fn to_decimal(self, scale: u32) -> Option<Decimal> {
         Decimal::try_from_i128_with_scale(self.trimmed().mantissa_at(-scale.cast_signed())?, scale).ok()
     }

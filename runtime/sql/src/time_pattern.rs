@@ -163,7 +163,7 @@ impl TimePattern {
         self.read(text, zone, false)
     }
 
-    /// The same for a date in UTC. As in ksqlDB, a number may lack its first zeros, and a time of day may follow.
+    /// Parses a date in UTC. As in ksqlDB, a number may lack its leading zeros, and a time of day may follow.
     pub(crate) fn parse_day(&self, text: &str) -> Result<i64, Failure> {
         self.read(text, &TimeZone::UTC, true)
     }
@@ -325,7 +325,7 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// It leaves `reserved` digits for the numbers that follow without a separator, as in `Hmm`.
+    /// Reads a number, leaving `reserved` digits for the numbers that follow without a separator, as in `Hmm`.
     fn number(&mut self, digits: RangeInclusive<usize>, reserved: usize) -> Option<i32> {
         let available = self.rest.bytes().take(digits.end() + reserved).take_while(u8::is_ascii_digit).count();
         let length = available.checked_sub(reserved).filter(|length| digits.contains(length))?;
@@ -480,7 +480,7 @@ fn name(full: &str, count: usize) -> &str {
     if count == 4 { full } else { &full[..3] }
 }
 
-/// Its index in [`WEEKDAYS`].
+/// Returns the index of the date's weekday in [`WEEKDAYS`].
 fn weekday(date: Date) -> usize {
     date.weekday().to_monday_zero_offset() as usize
 }

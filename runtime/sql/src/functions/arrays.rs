@@ -341,8 +341,7 @@ fn map_values(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
-/// Adds to the work for the record, because each of so many comparisons may read all of the largest JSON among these
-/// values.
+/// Charges the record for comparisons, each of which may read all of the largest JSON among these values.
 pub(super) fn spend_comparisons(
     args: &mut Arguments<'_, '_>,
     count: usize,

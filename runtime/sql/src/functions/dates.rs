@@ -21,11 +21,11 @@ use crate::types::Type;
 use crate::value::{Failure, Value};
 
 /// The names of a part, how a time has it, and how an interval has it.
-type Part = (&'static [&'static str], fn(DateTime) -> i32, Option<fn(Interval) -> i64>);
+type DateField = (&'static [&'static str], fn(DateTime) -> i32, Option<fn(Interval) -> i64>);
 
-/// A time of day has so many of the first parts.
+/// The number of leading entries of [`PARTS`] that a time of day has.
 const PARTS_OF_DAY: usize = 4;
-const PARTS: [Part; 14] = [
+const PARTS: [DateField; 14] = [
     (
         &["MILLISECOND"],
         |time| i32::from(time.second()) * 1_000 + i32::from(time.millisecond()),
@@ -376,7 +376,7 @@ fn part(call: &mut Call<'_>, name: &str) -> Result<Function, SqlError> {
     Ok(Function::new(Type::BigInt, move |args| Ok(Value::Int(of_time(civil(args.int(index)?)?).into()))))
 }
 
-/// Of the last argument. A number can be a difference of times, so its size says nothing about its unit.
+/// Reads the last argument in seconds. A number can be a difference of times, so its size does not reveal its unit.
 fn seconds(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let index = call.len() - 1;
     let operand = &mut call.operands[index];

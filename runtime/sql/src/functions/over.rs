@@ -145,7 +145,7 @@ pub(crate) enum OverFunction {
     NthValue,
 }
 
-/// The function with this name, if it needs `OVER`, and a call with so many arguments fits it.
+/// Returns the function with this name, if it needs `OVER` and a call with `count` arguments fits it.
 pub(crate) fn over_function(name: &Name, count: usize, span: Span) -> Result<Option<OverFunction>, SqlError> {
     let Some(info @ FunctionInfo { code: Code::Over(function), .. }) = find(&name.text) else { return Ok(None) };
     info.check_count(count).map_err(|detail| SqlError::invalid(span, detail))?;

@@ -14,7 +14,7 @@ use crate::value::{Failure, Value};
 /// What parsing adds to the work for a record, at least.
 const PARSE_OPERATIONS: usize = 16_000;
 
-/// Its error says what is wrong, and the remedy.
+/// A parser for an argument. Its error says what is wrong, and the remedy.
 type Parser<T> = fn(&str) -> Result<T, String>;
 
 pub(super) enum Prepared<T> {
@@ -45,7 +45,7 @@ impl<T> Prepared<T> {
         parse(text).map(|parsed| Self::Constant(parsed.into())).map_err(|detail| call.error(Some(index), detail))
     }
 
-    /// The same for an argument that the call need not have.
+    /// Prepares an optional argument.
     pub(super) fn optional(
         call: &mut Call<'_>,
         index: usize,
@@ -56,7 +56,7 @@ impl<T> Prepared<T> {
         if index < call.len() { Self::new(call, index, cause, parse) } else { Ok(Self::Constant(default.into())) }
     }
 
-    /// For a parser that can do much work for a short text.
+    /// Sets the cost function, for a parser that can do much work for a short string.
     pub(super) fn with_cost(mut self, work_bytes: fn(&str, Option<&T>) -> usize) -> Self {
         if let Self::Computed { cost, .. } = &mut self {
             *cost = work_bytes;

@@ -99,7 +99,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     },
 ];
 
-/// Of the different elements of one or two arrays, it keeps some by whether the first and the second array have them.
+/// Combines the distinct elements of one or two arrays. `is_kept` gets whether the first and the second contain one.
 fn combine(call: &mut Call<'_>, is_kept: fn(bool, bool) -> bool) -> Result<Function, SqlError> {
     for index in 0..call.len() {
         call.expect_array(index)?;

@@ -14,7 +14,7 @@ pub(crate) struct Traits {
 /// What the result depends on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reads {
-    /// Only the arguments, of one row or of all rows in any order.
+    /// The function reads only its arguments, of one row or of all rows in any order.
     Arguments,
     /// A call without arguments reads the clock. Its query is not shared, and a live query runs again as time passes.
     Clock,
@@ -24,7 +24,7 @@ pub(crate) enum Reads {
     RowOrder,
 }
 
-/// Which arguments a scalar function evaluates. A module in an argument is called only for the rows that need it.
+/// The arguments that a scalar function evaluates. A module in an argument is called only for the rows that need it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Evaluates {
     All,
@@ -52,15 +52,15 @@ pub(crate) enum Takes {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compares {
     Nothing,
-    /// It orders the values of each argument.
+    /// The function orders the values of each argument.
     Order,
-    /// It orders the values of its second argument.
+    /// The function orders the values of its second argument.
     OrderOfSecond,
-    /// It tests its arguments for equality.
+    /// The function tests its arguments for equality.
     Equality,
-    /// Its second argument names the comparison between the two others.
+    /// The second argument names the comparison between the other two.
     ByOperator,
-    /// It matches its first argument with a regular expression.
+    /// The function matches its first argument against a regular expression.
     ByPattern,
 }
 
@@ -89,7 +89,7 @@ pub(crate) enum Means {
     ParsedTime,
     /// A time that is local if the argument with this index is.
     TimeOf(usize),
-    /// The same for the second argument, unless a third one names a zone.
+    /// A time that is local if the second argument is, unless a third one names a zone.
     TruncatedTime,
     /// Times that are local if the first argument is, if a third one gives their step.
     Series,

@@ -276,7 +276,7 @@ fn characters(text: Cow<'_, str>, indexes: Range<i64>) -> Value<'_> {
     part(text, start..end)
 }
 
-/// It borrows from the record if the whole text does.
+/// Returns a substring, which borrows from the record if the whole string does.
 fn part(text: Cow<'_, str>, bytes: Range<usize>) -> Value<'_> {
     Value::String(match text {
         Cow::Borrowed(text) => text[bytes].into(),

@@ -169,7 +169,7 @@ impl Parser<'_> {
 impl Expr {
     /// Makes `AT TIME ZONE` of what looks like a moment convert a local time instead. Returns whether it was such a
     /// call.
-    pub(crate) fn turn_to_moment(&mut self) -> bool {
+    pub(crate) fn convert_from_local(&mut self) -> bool {
         let ExprKind::Call { arguments, .. } = &mut self.kind else { return false };
         let is_turned = matches!(&arguments[..], [_, from, _] if from.provenance == Provenance::ImpliedZone);
         if is_turned {

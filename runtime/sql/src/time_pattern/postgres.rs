@@ -74,7 +74,7 @@ const FIELDS: &[(&str, FieldKind, Field)] = {
         ("Y", Year, Number(1, |time| i64::from(time.year()) % 10)),
     ]
 };
-/// These can also have only their first letter in capitals, and then write a name in that way.
+/// The patterns that can also have only their first letter in upper case, and then write a name in that way.
 const CAPITALIZED: [&str; 4] = ["Day", "Dy", "Month", "Mon"];
 
 /// A pattern such as `YYYY-MM-DD HH24:MI`.
@@ -164,7 +164,7 @@ impl PostgresPattern {
         })
     }
 
-    /// In UTC.
+    /// Formats a time in UTC.
     pub(crate) fn format(&self, ms: i64) -> Result<String, Failure> {
         let time = civil(ms)?;
         let mut out = String::with_capacity(32);

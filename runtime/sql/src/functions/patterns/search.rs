@@ -30,7 +30,7 @@ const READ_WORK_BYTES: usize = 2;
 const STATE_WORK_BYTES: usize = 3;
 /// The work for a visit of one state of the NFA.
 const VISIT_WORK_BYTES: usize = 2;
-/// A DFA reports its work after so many bytes. Each of them may build a large state.
+/// The number of bytes after which a DFA reports its work. Each of them may build a large state.
 const CHUNK_BYTES: usize = 64;
 
 pub(super) struct Regex {
@@ -49,7 +49,7 @@ pub(super) struct Matches<'a> {
     has_groups: bool,
     /// Where the last match has ended.
     last_end: Option<usize>,
-    /// None only while this is dropped.
+    /// The scratch space, which is `None` only during `drop`.
     scratch: Option<Box<Scratch>>,
 }
 
@@ -106,7 +106,7 @@ impl Regex {
         STATE_WORK_BYTES * automata.map(NFA::memory_usage).iter().sum::<usize>()
     }
 
-    /// With group 0, which is the whole match.
+    /// Returns the number of groups, including group 0, which is the whole match.
     pub(super) fn group_count(&self) -> usize {
         self.nfa.group_info().group_len(PatternID::ZERO)
     }
@@ -115,7 +115,7 @@ impl Regex {
         self.nfa.group_info().to_index(PatternID::ZERO, name)
     }
 
-    /// Without `has_groups`, a match may know only group 0, which is much faster.
+    /// Iterates over the matches. Without `has_groups`, a match may know only group 0, which is much faster.
     pub(super) fn matches<'a>(&'a self, text: &'a str, has_groups: bool) -> Matches<'a> {
         let unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let scratch = unused.unwrap_or_else(|| {
@@ -243,7 +243,7 @@ impl Drop for Matches<'_> {
 }
 
 impl<'a> Match<'a> {
-    /// None if the group has no part in the match.
+    /// Returns the text of a group, or `None` if the group did not take part in the match.
     pub(super) fn group(&self, index: usize) -> Option<&'a str> {
         let Some(slots) = &self.slots else { return Some(&self.text[self.range.clone()]) };
         Some(&self.text[slots[2 * index]?..slots[2 * index + 1]?])

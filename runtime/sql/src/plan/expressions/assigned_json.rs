@@ -208,7 +208,7 @@ fn with_json_elements(array: &Expr) -> Expr {
     trees::cast(array.clone(), &Type::Array(Type::Json.into()))
 }
 
-/// Otherwise JSON would take the type of the other choices, so `COALESCE(data, '{}')` would be the text of `data`.
+/// Keeps JSON from taking the type of the other choices, which would make `COALESCE(data, '{}')` the text of `data`.
 fn unify_as_json(choices: Vec<&mut Expr>, names: &Names<'_>) {
     let types: Vec<_> = choices.iter().map(|choice| type_of(choice, names)).collect();
     if !types.iter().flatten().any(has_json) {
@@ -287,7 +287,7 @@ fn alternatives(expr: &mut Expr) -> Vec<&mut Expr> {
     }
 }
 
-/// None if the value has an error, which the check of the whole expression reports.
+/// Returns a value's type, or `None` if it has an error, which the check of the whole expression reports.
 fn type_of(value: &Expr, names: &Names<'_>) -> Option<Type> {
     let mut settled = value.clone();
     meanings::settle(&mut settled, names);

@@ -14,7 +14,7 @@ use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
 use crate::types::Type;
 use crate::value::spells_container;
 
-/// For one node of a resolved expression.
+/// Rewrites one node of a resolved expression, if it is such a comparison.
 pub(super) fn write_out(expr: &mut Expr, names: &Names<'_>) {
     let (literals, others): (Vec<_>, Vec<_>) =
         compared_operands(expr).into_iter().partition(|operand| spelled_json(operand).is_some());

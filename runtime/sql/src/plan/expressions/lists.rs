@@ -23,7 +23,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>) -> Result<(
         *expr = membership((**value).clone(), elements.into_iter().cloned().collect(), only, *is_negated, expr.span);
     }
     match whole_value(expr, names) {
-        // The holder of a ticket gets no warning about the text.
+        // The bearer of a ticket gets no warning about the text.
         Some((value, other))
             if other != Type::Json
                 && names.planner.ticket.as_ref().is_some_and(|ticket| ticket.has_page_value(value)) =>
@@ -77,7 +77,7 @@ pub(in crate::plan) fn simplify_filter(condition: &mut Expr) {
     }
 }
 
-/// For `DELETE`, which would report a row and delete none.
+/// Rejects a list or an object that is compared with a plain value. `DELETE` would report a row and delete none.
 pub(in crate::plan) fn reject_whole_values(conditions: &[Expr], names: &Names<'_>) -> Result<(), SqlError> {
     let mut found = conditions.iter().flat_map(Expr::parts).filter_map(|part| whole_value(part, names));
     found.find(|(_, other)| *other != Type::Json).map_or(Ok(()), |(value, _)| Err(rejection(value.span)))
@@ -87,8 +87,8 @@ fn rejection(span: Span) -> SqlError {
     SqlError::invalid(span, format!("the value of this ? {AS_ONE_VALUE}"))
 }
 
-/// If a comparison has a list or an object beside what is probably a plain value: that `?`, and the type of the other
-/// value.
+/// Finds a `?` with a list or an object that is compared with what is probably a plain value. Returns that `?` and the
+/// type of the other value.
 fn whole_value<'e>(expr: &'e Expr, names: &Names<'_>) -> Option<(&'e Expr, Type)> {
     let is_test = matches!(
         expr.kind,
@@ -126,7 +126,7 @@ fn nested_value(operand: &Expr) -> Option<&Expr> {
     trees::nested_parameter(operand).and(Some(operand))
 }
 
-/// If it is a `?` with a list: each element, as if it had a `?` of its own.
+/// Returns the elements of a `?` that holds a list, each as if it had a `?` of its own.
 pub(in crate::plan) fn elements(value: &Expr) -> Option<Vec<&Expr>> {
     let ExprKind::Array(casts) = trees::nested_parameter(value)? else { return None };
     Some(casts.iter().flat_map(Expr::children).collect())

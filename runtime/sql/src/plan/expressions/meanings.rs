@@ -44,7 +44,7 @@ use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, Provenance, Subqu
 use crate::time_pattern::TimePattern;
 use crate::types::Type;
 
-/// Most subtractions that one [`Meaning::Difference`] remembers.
+/// The maximum number of subtractions that one [`Meaning::Difference`] remembers.
 const SUBTRACTIONS_MAX: usize = 16;
 
 /// A declaration stores it as JSON.
@@ -104,7 +104,7 @@ pub(in crate::plan) fn settle(expr: &mut Expr, names: &Names<'_>) {
     }
 }
 
-/// The same for the expressions after an aggregation, in which the keys of the groups will become columns.
+/// Settles the expressions after an aggregation, in which the keys of the groups will become columns.
 pub(in crate::plan) fn settle_results<'e>(
     results: impl Iterator<Item = &'e mut Expr>,
     keys: &[Expr],
@@ -129,8 +129,8 @@ pub(in crate::plan) fn of(expr: &Expr, names: &Names<'_>) -> Option<Meaning> {
 }
 
 impl Meaning {
-    /// Of a value that is one of several. Each comes with whether it is NULL, or another constant that takes the
-    /// meaning of the others.
+    /// Returns the meaning of a value that is one of several choices. Each comes with whether it is NULL, or another
+    /// constant that takes the meaning of the others.
     pub(in crate::plan) fn of_choices(choices: impl IntoIterator<Item = (Option<Self>, bool)>) -> Option<Self> {
         let choices = choices.into_iter().filter(|(meaning, is_neutral)| meaning.is_some() || !is_neutral);
         choices.map(|choice| choice.0).reduce(Self::merge)?
@@ -195,7 +195,7 @@ impl Operand<'_> {
         matches!(self.expr.kind, ExprKind::Number(_))
     }
 
-    /// Its meaning after an operation that gives a time.
+    /// Returns the operand's meaning after an operation that gives a time.
     fn local_time(&self) -> Option<Meaning> {
         let meaning = self.meaning.as_ref()?;
         meaning.can_be_local().then(|| if meaning.is_local() { Meaning::LocalTime } else { Meaning::MixedTime })
@@ -203,7 +203,7 @@ impl Operand<'_> {
 }
 
 impl Walk<'_> {
-    /// With `wants_interval`, the binder reads a subtraction in this place as the interval between two times.
+    /// Finds an expression's meaning. With `wants_interval`, the binder reads a subtraction here as an interval.
     fn visit(&mut self, expr: &mut Expr, wants_interval: bool) -> Option<Meaning> {
         self.check_text(expr);
         // A key must keep its text.
@@ -246,7 +246,7 @@ impl Walk<'_> {
         meaning
     }
 
-    /// For an expression whose children have these meanings.
+    /// Returns the meaning of an expression whose children have these meanings.
     fn finish(&self, expr: &mut Expr, meanings: Vec<Option<Meaning>>, wants_interval: bool) -> Option<Meaning> {
         match &expr.kind {
             _ if is_comparison(expr) => {
@@ -361,7 +361,7 @@ impl Walk<'_> {
         }
     }
 
-    /// If the call of `FROM_UNIXTIME` gives a bound of a window: what the time means that the window is formed by.
+    /// Returns the meaning of a window's time, if this call of `FROM_UNIXTIME` gives a bound of that window.
     fn window_time(&self, call: &Expr) -> Option<Meaning> {
         call.parts().into_iter().find_map(|part| match &part.kind {
             ExprKind::Column { name, .. } if self.names.is_window_bound(name) => self.names.window_time.clone(),
@@ -401,7 +401,7 @@ impl Walk<'_> {
         matches!(name.find(self.variables.iter().map(|variable| variable.text.as_str())), Ok(Some(_)) | Err(_))
     }
 
-    /// None if it has a variable or an error. The checks of its clause report the error.
+    /// Returns the type, or `None` if the expression has a variable or an error, which the checks of its clause report.
     fn type_of(&self, expr: &Expr) -> Option<Type> {
         if !self.variables.is_empty() && trees::columns(expr).into_iter().any(|name| self.is_variable(name)) {
             return None;

@@ -15,8 +15,8 @@ use crate::plan::clauses::outputs::{Outputs, short_text};
 use crate::plan::planner::Mode;
 use crate::syntax::{Expr, ExprKind, Name};
 
-/// Most parts in the guards of one call. Each branch of a `CASE` repeats the tests before it, so the text could grow
-/// with their square.
+/// The limit on the parts in the guards of one call. Each branch of a `CASE` repeats the tests before it, so the text
+/// could grow quadratically.
 const GUARD_PARTS_MAX: usize = 2_000;
 
 /// Replaces each call by a new column beside the `carried` ones, and returns the steps. The values are for rows that
@@ -54,7 +54,7 @@ pub(in crate::plan) fn calls_for_each_element(values: &[&Expr], names: &Names<'_
     false
 }
 
-/// For a value that the planner computes itself, without a step. `place` names its clause.
+/// Rejects module calls in a value that the planner computes itself, without a step. `place` names its clause.
 pub(in crate::plan) fn reject_calls(value: &Expr, place: &str, catalog: &dyn Catalog) -> Result<(), SqlError> {
     for part in value.parts() {
         if let ExprKind::Call { name, .. } = &part.kind
@@ -91,7 +91,7 @@ fn modules_beside_explode<'e>(expr: &'e Expr, names: &Names<'_>) -> Vec<&'e Name
 struct CallLifter<'a, 'n> {
     names: &'a Names<'n>,
     carried: Outputs,
-    /// Those of the present expression. They are never NULL.
+    /// The guards of the current expression. They are never NULL.
     guards: Vec<Expr>,
     calls: Vec<LiftedCall>,
 }
@@ -99,7 +99,7 @@ struct CallLifter<'a, 'n> {
 struct LiftedCall {
     text: String,
     step: CallStep,
-    /// For each place with this call, the condition for its rows. None if a place needs all rows.
+    /// The row condition of each occurrence of this call, or `None` if one of them needs all rows.
     conditions: Option<Vec<Expr>>,
 }
 
@@ -129,16 +129,16 @@ impl CallLifter<'_, '_> {
                 // The conversion to the common type can give NULL too.
                 let nulls: Vec<_> =
                     arguments.iter().map(|argument| self.null_like(argument)).collect::<Result<_, _>>()?;
-                self.lift_in_turn(arguments, |argument| {
+                self.lift_in_order(arguments, |argument| {
                     let all = [argument].into_iter().chain(&nulls).cloned().collect();
                     let value = Expr::call("COALESCE", all, argument.span).into();
                     Expr::new(ExprKind::IsNull { value, is_negated: false }, argument.span)
                 })?;
             }
-            (ExprKind::And(operands), _) => self.lift_in_turn(operands, |operand| {
+            (ExprKind::And(operands), _) => self.lift_in_order(operands, |operand| {
                 test(None, &Expr::new(ExprKind::Not(operand.clone().into()), operand.span), false)
             })?,
-            (ExprKind::Or(operands), _) => self.lift_in_turn(operands, |operand| test(None, operand, false))?,
+            (ExprKind::Or(operands), _) => self.lift_in_order(operands, |operand| test(None, operand, false))?,
             _ => expr.children_mut().into_iter().try_for_each(|child| self.lift(child))?,
         }
         self.guards.truncate(outer_guards);
@@ -156,7 +156,7 @@ impl CallLifter<'_, '_> {
     }
 
     /// Each operand gives a guard for the later ones.
-    fn lift_in_turn(&mut self, operands: &mut [Expr], guard: impl Fn(&Expr) -> Expr) -> Result<(), SqlError> {
+    fn lift_in_order(&mut self, operands: &mut [Expr], guard: impl Fn(&Expr) -> Expr) -> Result<(), SqlError> {
         let mut parts = 0;
         for operand in operands {
             self.lift(operand)?;

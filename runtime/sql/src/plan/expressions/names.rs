@@ -60,10 +60,10 @@ pub(in crate::plan) struct Names<'a> {
 
 /// Where a resolved column comes from.
 pub(in crate::plan) struct Origin {
-    /// None for the columns of a window, for the time and key of a joined row, and for those that the planner has
+    /// The source's index. It is `None` for window columns, a joined row's time and key, and what the planner has
     /// added.
     pub(in crate::plan) source: Option<usize>,
-    /// Its name there.
+    /// The column's name in that source.
     pub(in crate::plan) name: Name,
     pub(in crate::plan) sql_type: Type,
 }
@@ -92,7 +92,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// Without its sources. `outer` has those of the query in whose expression it stands.
+    /// Creates the names of a query, without its sources yet. For a subquery, `outer` has the outer query's sources.
     pub(in crate::plan) fn of_query(query: &Query, planner: &'a Planner<'a>, outer: &[NamedSource]) -> Self {
         Self {
             has_window: query.window.is_some(),
@@ -102,7 +102,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// For expressions that the planner writes over the columns of a relation.
+    /// Creates the names for expressions that the planner writes over the columns of a relation.
     pub(in crate::plan) fn of_columns(columns: &[Column], planner: &'a Planner<'a>) -> Self {
         let mut names = Self::new(planner);
         names.define(columns);

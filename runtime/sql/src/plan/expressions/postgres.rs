@@ -90,7 +90,7 @@ fn other_signature(function: &Name, arguments: &[Expr], span: Span, names: &Name
     }
 }
 
-/// None if the name can be a column or a field.
+/// Returns the whole row of the source with this alias, or `None` if the name can be a column or a field.
 fn whole_row(alias: &Name, names: &Names<'_>) -> Option<Expr> {
     let span = alias.span;
     let columns = &names.sources[names.source(alias).ok()?].columns;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::meanings::Meaning;
 use super::names::Names;
 use super::trees::{self, rewrite};
-use super::typing::{Place, Typing};
+use super::typing::{ExprContext, Typing};
 use crate::aggregates::result_type;
 use crate::binder::{Scope, bind};
 use crate::error::SqlError;
@@ -72,7 +72,7 @@ impl Scope for Quotients<'_> {
         };
         match sql_type {
             Some(sql_type) => Ok(Some((0, sql_type))),
-            None => Typing { names: self.names, place: Place::Result }.resolve(expr, is_in_lambda),
+            None => Typing { names: self.names, context: ExprContext::Result }.resolve(expr, is_in_lambda),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::limits::SQL_PARAMETER_DEPTH_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Operator, Provenance};
 use crate::types::Type;
 
-/// It gets an expression, and whether that is in a lambda. It returns whether it has finished with all of it.
+/// A callback that gets an expression and whether it is in a lambda, and returns whether it has handled all of it.
 pub(in crate::plan) type Visitor<'a> = dyn FnMut(&mut Expr, bool) -> Result<bool, SqlError> + 'a;
 
 /// Offers each part of an expression, from the outside, except the variables of lambdas.

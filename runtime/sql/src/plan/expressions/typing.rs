@@ -25,42 +25,42 @@ pub(in crate::plan) struct Module {
 /// Checks resolved expressions. It evaluates nothing, so it gives each value the position 0.
 pub(in crate::plan) struct Typing<'a> {
     pub(in crate::plan) names: &'a Names<'a>,
-    pub(in crate::plan) place: Place,
+    pub(in crate::plan) context: ExprContext,
 }
 
 /// Where an expression stands, from the place that allows least.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::plan) enum Place {
+pub(in crate::plan) enum ExprContext {
     Condition,
-    /// It may have `EXPLODE`.
+    /// The expression may have `EXPLODE`.
     Value,
-    /// In a call with `OVER`. It may have aggregates.
+    /// The expression is in a call with `OVER`, and may have aggregates.
     InOver,
-    /// In the select list of a query whose relations are not built yet. It may have `OVER` too.
+    /// The expression is in the select list of a query whose relations are not built yet. It may have `OVER` too.
     Result,
 }
 
 impl Names<'_> {
     /// The type of a resolved expression over one row.
     pub(in crate::plan) fn type_of(&self, expr: &Expr) -> Result<Type, SqlError> {
-        Ok(bind(expr, &mut Typing { names: self, place: Place::Value })?.ty().clone())
+        Ok(bind(expr, &mut Typing { names: self, context: ExprContext::Value })?.ty().clone())
     }
 
-    /// The same for one that may have aggregates and `OVER`.
+    /// The type of a resolved expression that may have aggregates and `OVER`.
     pub(in crate::plan) fn result_type(&self, expr: &Expr) -> Result<Type, SqlError> {
-        Ok(bind(expr, &mut Typing { names: self, place: Place::Result })?.ty().clone())
+        Ok(bind(expr, &mut Typing { names: self, context: ExprContext::Result })?.ty().clone())
     }
 
     /// Checks that such an expression converts to this type.
     pub(in crate::plan) fn check_result(&self, expr: &Expr, expected: &Type) -> Result<(), SqlError> {
-        bind_as(expr, expected, &mut Typing { names: self, place: Place::Result }).map(drop)
+        bind_as(expr, expected, &mut Typing { names: self, context: ExprContext::Result }).map(drop)
     }
 }
 
 impl FunctionDeclaration {
-    /// For the parameters that a script gets in a form that can mislead it, and for arithmetic that can round them.
+    /// Warns about parameters that a script gets in a misleading form, and about arithmetic that can round them.
     pub fn parameter_warnings(&self) -> Vec<String> {
-        /// A double keeps any number with so many digits.
+        /// The number of digits that a double always keeps.
         const EXACT_DIGITS: u8 = 15;
         let mut warnings = Vec::new();
         if let Some((name, sql_type)) = self.find_parameter(|part| *part == Type::Date) {
@@ -128,8 +128,8 @@ impl Module {
 impl Typing<'_> {
     fn call(&self, call: &Expr, name: &Name, arguments: &[Expr], is_in_lambda: bool) -> Result<Option<Type>, SqlError> {
         let names = self.names;
-        let has_groups = self.place >= Place::InOver;
-        let mut inner = Typing { names, place: Place::Condition };
+        let has_groups = self.context >= ExprContext::InOver;
+        let mut inner = Typing { names, context: ExprContext::Condition };
         if names.is_grouping(name) {
             let error = || {
                 SqlError::invalid(name.span, "GROUPING describes a group: use it in the columns of SELECT or in HAVING")
@@ -143,14 +143,14 @@ impl Typing<'_> {
         }
         if let [array] = arguments
             && name.is("EXPLODE")
-            && self.place != Place::Condition
+            && self.context != ExprContext::Condition
             && !is_in_lambda
         {
-            inner.place = if has_groups { Place::InOver } else { Place::Condition };
+            inner.context = if has_groups { ExprContext::InOver } else { ExprContext::Condition };
             return exploded_type(bind(array, &mut inner)?.ty(), array.span).map(Some);
         }
         let Some(module) = names.module(name) else {
-            inner.place = Place::Value;
+            inner.context = ExprContext::Value;
             return if has_groups { result_type(call, &mut inner) } else { Ok(None) };
         };
         if matches!(call.kind, ExprKind::Call { clauses: Some(_), .. }) {
@@ -167,7 +167,7 @@ impl Typing<'_> {
             return Err(SqlError::invalid(name.span, detail));
         }
         // The planner of the aggregation says more about the arguments of a result.
-        inner.place = if has_groups { self.place } else { Place::Condition };
+        inner.context = if has_groups { self.context } else { ExprContext::Condition };
         for (argument, parameter) in arguments.iter().zip(&module.parameters) {
             bind_as(argument, parameter, &mut inner)?;
         }
@@ -186,8 +186,8 @@ impl Scope for Typing<'_> {
                     format!("{} is a module, which cannot have OVER: use GROUP BY", call.name),
                 ));
             }
-            ExprKind::Over(call) if self.place == Place::Result => {
-                Some(over_type(call, expr.span, &mut Typing { names: self.names, place: Place::InOver })?)
+            ExprKind::Over(call) if self.context == ExprContext::Result => {
+                Some(over_type(call, expr.span, &mut Typing { names: self.names, context: ExprContext::InOver })?)
             }
             ExprKind::Query(subquery) => self.names.subquery_type(subquery),
             _ => None,

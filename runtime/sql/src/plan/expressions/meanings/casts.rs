@@ -14,7 +14,7 @@ use crate::syntax::{Expr, ExprKind, Provenance, WrittenType};
 use crate::types::Type;
 
 impl Check<'_> {
-    /// For a cast whose operand has the type `from`.
+    /// Checks a cast whose operand has the type `from`.
     pub(super) fn cast(&self, expr: &mut Expr, from: PostgresType, is_rounded: bool) -> Known {
         let ExprKind::Cast { value, to } = &expr.kind else { return None };
         let written = if let Provenance::Cast(written) = expr.provenance { Some(written) } else { None };
@@ -95,7 +95,7 @@ impl Check<'_> {
         Some(known)
     }
 
-    /// The cast keeps only so many characters.
+    /// Checks a cast that keeps only `length` characters.
     fn cast_to_varchar(&self, expr: &mut Expr, from: PostgresType, length: u32) -> Known {
         if text_of(expr.children()[0]).is_some_and(|text| text.chars().count() <= length as usize) {
             return Some(from);

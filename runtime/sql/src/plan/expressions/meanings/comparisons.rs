@@ -98,7 +98,7 @@ impl Check<'_> {
         }
     }
 
-    /// The same for the two sides of a join or of `IN` with a query. There, the JSON `1` would equal `"1"`.
+    /// Checks the comparison of the two sides of a join or of `IN` with a query, where the JSON `1` would equal `"1"`.
     pub(super) fn compare_sides(&self, usage: Usage, sides: &[Value<'_>; 2]) {
         if sides.iter().any(|side| side.is(JSON)) && common_type(sides).is_some() {
             self.warn_of_values(usage, sides);
@@ -107,7 +107,7 @@ impl Check<'_> {
         }
     }
 
-    /// For values that have no common type, or one that lacks this usage.
+    /// Warns about values that have no common type, or one that does not support this usage.
     pub(super) fn warn_of_values(&self, usage: Usage, values: &[Value<'_>]) {
         let literals = values.iter().filter(|value| is_literal(value.expr));
         let texts: Vec<_> = literals.flat_map(|literal| literal.expr.parts()).filter_map(text_of).collect();
@@ -138,7 +138,7 @@ impl Check<'_> {
         self.warn(specific.unwrap_or_else(|| unknown_comparison(&shown)));
     }
 
-    /// Only their records still have the microseconds.
+    /// Returns whether all sources are mirrored tables. Only their records still have the microseconds.
     fn reads_only_mirrors(&self) -> bool {
         let planner = self.names.planner;
         let sources = planner.sources.borrow();

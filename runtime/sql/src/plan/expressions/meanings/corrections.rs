@@ -30,7 +30,7 @@ impl Check<'_> {
         self.watch_with(value, template, &operands);
     }
 
-    /// The same with other expressions as `y` and `z`.
+    /// Watches a value like [`watch`](Self::watch), with other expressions as `y` and `z`.
     pub(super) fn watch_with(&self, value: &mut Expr, template: &str, others: &[Expr]) {
         if self.names.planner.can_advise() {
             match self.fill(template, &[&*value].into_iter().chain(others).collect::<Vec<_>>()) {

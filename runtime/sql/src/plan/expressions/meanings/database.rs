@@ -16,7 +16,7 @@ pub(super) const REAL_NAME: &str = "float4";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::plan) enum DatabaseMeaning {
-    /// With the name of its type.
+    /// An enum, with the name of its type.
     Enum(String),
     Citext,
     Uuid,
@@ -53,7 +53,7 @@ impl DatabaseMeaning {
     }
 }
 
-/// In a calculation, the text of an `interval` is that interval. Otherwise `+` would join two texts.
+/// Reads the string of an `interval` as that interval in a calculation. Otherwise `+` would concatenate two strings.
 pub(super) fn read_interval(operand: &mut Operand<'_>) {
     if matches!(&operand.meaning, Some(Meaning::Database(DatabaseMeaning::Text(name))) if name == INTERVAL) {
         *operand.expr = Expr::call("INTERVAL", vec![operand.expr.clone()], operand.expr.span);

@@ -11,11 +11,11 @@ use crate::syntax::{Expr, ExprKind, Operator, Provenance, WrittenType};
 use crate::types::{ANY_DIGITS_SCALE, Type};
 
 const WIDE_SCALE: u8 = 13;
-/// It has as many digits before the point as a cast to `NUMERIC`.
+/// A decimal type with as many digits before the point as a cast to `NUMERIC`.
 const WIDE: Type = Type::Decimal { precision: 28, scale: WIDE_SCALE };
 /// The digits that a computed `DOUBLE` has in common with PostgreSQL's number.
 const SURE_DIGITS: i32 = 14;
-/// Each quotient has so many digits after the point.
+/// The number of digits after the point in each quotient.
 const QUOTIENT_SCALE: u8 = 6;
 
 /// The only term of a product that can have more digits after the point than its factors.
@@ -105,7 +105,7 @@ impl Check<'_> {
         call
     }
 
-    /// For an expression that has rounded an operand to the type `to`, and may have been corrected since.
+    /// Finishes an expression that has rounded an operand to the type `to`, and may have been corrected since.
     pub(super) fn finish_rounding(
         &self,
         expr: &mut Expr,
@@ -188,7 +188,7 @@ impl Check<'_> {
         self.final_type(expr).filter(|ty| ty.digits().is_none_or(|(_, scale)| i32::from(scale) >= places))
     }
 
-    /// None if that is not known.
+    /// Returns whether the result has fewer digits than in PostgreSQL, or `None` if that is not known.
     fn lacks_digits(&self, expr: &Expr, is_rounded: bool) -> Option<bool> {
         let (left, right) = match &expr.kind {
             ExprKind::Binary { operator: Operator::Multiply | Operator::Divide, left, right } => (left, right),
@@ -230,7 +230,7 @@ impl Check<'_> {
     }
 }
 
-/// Whether it is a literal such as 100.0 or 8, whose quotients need only so many more digits.
+/// Whether the divisor is a literal such as 100.0 or 8, whose quotients need at most `spare` more digits.
 fn adds_few_digits(divisor: &Expr, spare: u8) -> bool {
     let ExprKind::Number(digits) = &divisor.kind else { return false };
     Decimal::from_str_exact(digits).is_ok_and(|divisor| {

@@ -26,7 +26,7 @@ const ARRAY_OR_SCALAR: &str = "JSON_CONTAINER(WARN_IF(x, JSON_CONTAINER(x, '{[')
     'no array, but jsonb takes it for its own element'), '[')";
 
 impl Check<'_> {
-    /// For `->` on JSON. The document of a stored query and the selector of a ticket must keep their form.
+    /// Checks `->` on JSON. The definition of a stored query and the selector of a ticket must keep their form.
     pub(super) fn read_json_part(&self, part: &mut Expr) -> Known {
         let template = match &part.kind {
             ExprKind::Index { index, .. } => match &index.kind {
@@ -151,13 +151,13 @@ impl Check<'_> {
         }
     }
 
-    /// For the cast of a string literal to JSON.
+    /// Replaces the cast of a string literal to JSON by the JSON that it spells.
     pub(super) fn read_json_cast(&self, cast: &mut Expr) -> Known {
         *cast = self.read_json(cast.children()[0])?;
         Some(PostgresType::new(DOCUMENT))
     }
 
-    /// None unless it is a string literal that spells JSON.
+    /// Parses a string literal as JSON. Returns `None` for any other expression, and for invalid JSON.
     fn read_json(&self, literal: &Expr) -> Option<Expr> {
         let spelled = json::check(text_of(literal)?.as_bytes()).ok()?;
         let read = match trees::literal(spelled, literal.span, literal.provenance.inherited()) {
@@ -175,7 +175,7 @@ impl Check<'_> {
         })
     }
 
-    /// None for a field that has passed through another expression, which has turned its `null` into NULL.
+    /// Returns an operand's strict form, or `None` for a field whose `null` another expression has turned into NULL.
     fn strict(&self, operand: &Value<'_>) -> Option<Expr> {
         let value = operand.expr;
         match &value.kind {
@@ -192,7 +192,7 @@ impl Check<'_> {
         }
     }
 
-    /// For an expression that has not been walked yet.
+    /// Returns whether an expression that has not been walked yet may be JSON.
     fn may_be_json(&self, value: &Expr) -> bool {
         match &value.kind {
             ExprKind::String(text) => json::check(text.as_bytes()).is_ok(),

@@ -72,7 +72,7 @@ impl Check<'_> {
         }
     }
 
-    /// Among the children with these indexes, a string literal takes the type of the others.
+    /// Gives each string literal among the children with these indexes the type of the others.
     pub(super) fn read_literals(&self, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
         self.read_json_literals(expr, types, indexes);
         let operands = values_at(expr, types, indexes);
@@ -91,7 +91,7 @@ impl Check<'_> {
         }
     }
 
-    /// It leaves the literals that the binder reads correctly.
+    /// Converts string literals to a type, except those that the binder already reads correctly.
     pub(super) fn read_literals_as(&self, to: &Literal, expr: &mut Expr, types: &mut [Known], indexes: &[usize]) {
         let mut children = expr.children_mut();
         for index in indexes {
@@ -117,7 +117,7 @@ impl Check<'_> {
         }
     }
 
-    /// For an arithmetic operator. Without its interval, `at + '1 day'` would be a concatenation.
+    /// Converts the literals of an arithmetic operator. Otherwise `at + '1 day'` would be a concatenation.
     pub(super) fn read_terms(&self, operator: Operator, expr: &mut Expr, types: &mut [Known]) {
         let operands = values(expr, types);
         let Some(typed) = operands.iter().find(|operand| operand.is(DOUBLE | MOMENT | TIME)) else { return };
@@ -130,7 +130,7 @@ impl Check<'_> {
         self.read_literals_as(&to, expr, types, &[0, 1]);
     }
 
-    /// For `||` with an array. A string beside the array would turn both into strings, so it becomes an array too.
+    /// Converts a string beside an array in `||` to an array. Otherwise it would turn both operands into strings.
     pub(super) fn read_array_operands(&self, expr: &mut Expr, types: &mut [Known]) {
         self.read_literals(expr, types, &[0, 1]);
         for (operand, known) in expr.children_mut().into_iter().zip(types) {

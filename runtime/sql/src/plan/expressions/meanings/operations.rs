@@ -40,8 +40,8 @@ pub(super) struct Value<'e> {
     pub(super) known: Known,
 }
 
-/// None for a value of Levada's own: one from another source, from a function that PostgreSQL lacks, or from an
-/// operation that has already got a warning.
+/// The PostgreSQL type of a value, or `None` for a value of Levada's own: one from another source, from a function that
+/// PostgreSQL lacks, or from an operation that already has a warning.
 pub(super) type Known = Option<PostgresType>;
 
 /// The type that a resolved expression has in PostgreSQL.
@@ -90,12 +90,12 @@ impl Value<'_> {
 }
 
 impl<'a> Check<'a> {
-    /// None if the `SELECT` reads no mirrored column.
+    /// Returns `None` if the `SELECT` reads no mirrored column.
     pub(super) fn new(names: &'a Names<'a>) -> Option<Self> {
         names.reads_database().then_some(Self { names })
     }
 
-    /// With `is_rounded`, no reader sees how many digits the value has, so a correction may add some.
+    /// Finds an expression's type. With `is_rounded`, no reader sees its digit count, so a correction may add digits.
     pub(super) fn visit(&self, expr: &mut Expr, is_rounded: bool) -> Known {
         let notes = &self.names.planner.notes;
         match &expr.kind {
@@ -136,7 +136,7 @@ impl<'a> Check<'a> {
         known
     }
 
-    /// For an expression that has been walked.
+    /// Pairs an expression that has been walked with its type.
     pub(super) fn value<'e>(&self, expr: &'e Expr) -> Value<'e> {
         let known = match expr.provenance {
             Provenance::Checked(index) => self.names.planner.notes.checked_type(index),
@@ -154,7 +154,7 @@ impl<'a> Check<'a> {
         self.warn(format!("{} is not known to give PostgreSQL's result{remedy}", self.names.shown(expr)));
     }
 
-    /// For an expression whose children have these types.
+    /// Checks an expression whose children have these types.
     fn operation(&self, expr: &mut Expr, mut types: Vec<Known>, is_rounded: bool) -> Known {
         let boolean = Some(PostgresType::new(BOOLEAN));
         let all: Vec<_> = (0..types.len()).collect();

@@ -57,7 +57,7 @@ impl Walk<'_> {
         None
     }
 
-    /// Of two values that are no lengths. `text` is that of the whole subtraction.
+    /// Returns the meaning of a difference of two values that are not durations. `text` is the whole subtraction.
     fn subtract_times(&self, [left, right]: &mut [Operand<'_>; 2], text: &Arc<str>) -> Option<Meaning> {
         if matches!(&right.expr.kind, ExprKind::Number(digits) if digits.parse::<i32>().is_ok()) {
             return left.meaning.clone();

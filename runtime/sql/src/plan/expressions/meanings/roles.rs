@@ -51,7 +51,7 @@ pub(super) const JSON: Roles = 1 << 24;
 /// Any other type that is mirrored as a string.
 pub(super) const OTHER: Roles = 1 << 25;
 pub(super) const ROW: Roles = 1 << 26;
-/// Its cast to a string gives PostgreSQL's text.
+/// The value's cast to a string gives the same text as in PostgreSQL.
 pub(super) const PRINTED: Roles = 1 << 27;
 /// `TO_JSON` gives PostgreSQL's value.
 pub(super) const SERIALIZED: Roles = 1 << 28;
@@ -105,12 +105,12 @@ pub(in crate::plan) struct PostgresType {
 }
 
 impl PostgresType {
-    /// With all roles that these imply.
+    /// Creates a type with these roles and all roles that they imply.
     pub(super) fn new(roles: Roles) -> Self {
         Self { roles: with_implied(roles), origin: None }
     }
 
-    /// Of a mirrored column, or of a cast.
+    /// Returns the type of a mirrored column or of a cast.
     pub(in crate::plan) fn of_sql(sql_type: &Type, meaning: Option<&Meaning>) -> Self {
         let origin = if let Some(Meaning::Database(origin)) = meaning { Some(origin.clone()) } else { None };
         let roles = match (sql_type, &origin) {
@@ -177,7 +177,7 @@ impl PostgresType {
         Self { roles: roles.into_iter().fold(0, |all, role| all | role), origin: None }
     }
 
-    /// Of a value that has this type in some rows, and the other type in the rest.
+    /// Returns the type of a value that has this type in some rows, and the other type in the rest.
     pub(in crate::plan) fn merged(self, other: &Self) -> Self {
         let mut roles = self.roles & other.roles;
         // PostgreSQL reads a literal as the other type, and so gives `'A0EE…'` beside a `uuid` in lower case.
@@ -218,7 +218,7 @@ impl PostgresType {
         self.roles & roles != 0 && self.roles != ANY
     }
 
-    /// Only a string literal and NULL can be both a `text` and an enum.
+    /// Returns whether this is a string literal or NULL. Only these can be both a `text` and an enum.
     fn is_literal(&self) -> bool {
         self.roles & TEXT != 0 && self.roles & ENUM != 0
     }
@@ -251,7 +251,8 @@ fn with_implied(roles: Roles) -> Roles {
     IMPLIED.iter().fold(roles, |roles, (own, implied)| roles | role_if(roles & own != 0, *implied))
 }
 
-/// Only ISO 8601 with whole milliseconds is known to be read correctly. PostgreSQL ignores the offset of a local time.
+/// Returns a time literal's roles. Only ISO 8601 with whole milliseconds is known to be read correctly. PostgreSQL
+/// ignores the offset of a local time.
 fn time_roles(text: &str) -> Roles {
     let Some((day, rest)) = text.split_at_checked(10).filter(|(day, _)| has_shape(day, "0000-00-00")) else {
         return role_if(is_clock(text), TIME);

@@ -236,7 +236,7 @@ const WATCHED: [(&str, Roles, &str); 7] = [
 ];
 
 pub(super) struct Rule {
-    /// With spaces between them.
+    /// The names that the rule applies to, separated by spaces.
     names: &'static str,
     /// Each operand needs one of the roles at its position. The last position also applies to all further operands.
     takes: &'static [Roles],
@@ -250,10 +250,10 @@ pub(super) struct Rule {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Applies {
     Always,
-    /// To a signature that only mirrored tables have, with no further operands. Older nodes refuse it.
+    /// The rule holds for a signature that only mirrored tables have, with no further operands. Older nodes refuse it.
     AsNewForm,
-    /// To a query that runs once. The template changes the type or checks the values, and a stored result needs its
-    /// type and its warning.
+    /// The rule holds for a one-time query. The template changes the type or checks the values, and a stored result
+    /// needs its type and its warning.
     Once,
 }
 

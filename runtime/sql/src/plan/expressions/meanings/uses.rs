@@ -16,10 +16,10 @@ const DAY_SECONDS: i64 = DAY_MS / 1_000;
 /// Why a number must become an interval.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// As a number it gives a wrong result.
+    /// As a number, the value gives a wrong result.
     Result,
-    /// As a number it gives the usual result in most cases. A query that continues an older one keeps the number, and
-    /// so its state.
+    /// As a number, the value gives the usual result in most cases. A query that continues an older one keeps the
+    /// number, and so its state.
     Type,
 }
 
@@ -90,18 +90,18 @@ impl Walk<'_> {
 
     /// `AT TIME ZONE` turns a local time into a moment, and a moment into a local time.
     pub(super) fn convert_zone(&self, call: &mut Expr, time: Option<&Meaning>) -> Option<Meaning> {
-        if time.is_some_and(Meaning::is_local) && call.turn_to_moment() {
+        if time.is_some_and(Meaning::is_local) && call.convert_from_local() {
             let time = self.names.shown(call.children()[0]);
             self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), Rewrite::ConversionToUtc);
         }
-        if time == Some(&Meaning::MixedTime) && call.clone().turn_to_moment() {
+        if time == Some(&Meaning::MixedTime) && call.clone().convert_from_local() {
             self.names.planner.notes.add_slip(format!(
                 "{} mixes local times and moments, and AT TIME ZONE takes all for moments: apply AT TIME ZONE to the local \
                  times before they are mixed",
                 self.names.shown(call.children()[0])
             ));
         }
-        if time.is_none() && call.clone().turn_to_moment() && self.may_be_local(call.children()[0]) {
+        if time.is_none() && call.clone().convert_from_local() && self.may_be_local(call.children()[0]) {
             self.names.planner.notes.add_slip(format!(
                 "{} has no zone, and AT TIME ZONE takes it for a time in UTC: write CONVERT_TZ(time, zone, 'UTC') if it \
                  is a local time, or else CONVERT_TZ(time, 'UTC', zone)",
@@ -180,7 +180,7 @@ impl Walk<'_> {
         }
     }
 
-    /// For a value before `IN`, `ANY` or `ALL`, which is compared with this column of the query.
+    /// Converts a value before `IN`, `ANY` or `ALL` to the unit of the query's column that it is compared with.
     pub(super) fn convert_to_unit_of(&self, tested: &mut Operand<'_>, column: &Column) {
         if column.meaning == Some(Meaning::Milliseconds) || column.sql_type == *INTERVAL {
             return self.count_milliseconds(tested);
@@ -203,7 +203,7 @@ impl Walk<'_> {
         }
     }
 
-    /// For a place that reads a number as milliseconds.
+    /// Prepares a value for a context that reads a number as milliseconds.
     pub(super) fn measure(&self, value: &mut Operand<'_>) {
         match value.meaning {
             Some(Meaning::Days | Meaning::OtherUnit) => self.use_as_interval(value, Need::Result),
@@ -233,7 +233,7 @@ impl Walk<'_> {
         length.meaning = None;
     }
 
-    /// If it is a difference of `JSON` values, these are times.
+    /// Notes that the operands are times, if the value is a difference of `JSON` values.
     pub(super) fn read_as_times(&self, value: &Operand<'_>) {
         if let Some(Meaning::Difference(subtractions)) = &value.meaning {
             self.names.planner.notes.add_subtractions_of_times(subtractions);

@@ -15,7 +15,7 @@ impl Names<'_> {
         self.modules.iter().find(|module| module.declaration.name == name.text)
     }
 
-    /// None if a declared function has the name.
+    /// Finds a built-in function. Returns `None` if a declared function has the name.
     pub(in crate::plan) fn built_in(&self, name: &Name) -> Option<&'static FunctionInfo> {
         if self.module(name).is_some() { None } else { built_in(name) }
     }

@@ -6,7 +6,7 @@ use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
 use crate::limits::{SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 use crate::plan::expressions::trees::{self, rewrite};
-use crate::plan::expressions::typing::{Place, Typing};
+use crate::plan::expressions::typing::{ExprContext, Typing};
 use crate::plan::expressions::{assigned_json, clock, lists, meanings, postgres, ratios};
 use crate::plan::tickets::memberships;
 use crate::rows::pseudo_column;
@@ -90,7 +90,7 @@ impl Names<'_> {
             return Err(SqlError::invalid(call.span, "an aggregate cannot filter rows: move the condition to HAVING"));
         }
         self.check_no_window(&condition)?;
-        bind_as(&condition, &Type::Boolean, &mut Typing { names: self, place: Place::Condition })?;
+        bind_as(&condition, &Type::Boolean, &mut Typing { names: self, context: ExprContext::Condition })?;
         Ok(trees::conjuncts(condition))
     }
 
@@ -177,8 +177,8 @@ impl Names<'_> {
         }
     }
 
-    /// For a name that is no declared column. `owners` has the sources of which it can be a field. If their last
-    /// records lack it, it can be an alias or a column of the outer query. If only one has it, the others are removed.
+    /// Resolves a name that is not a declared column. `owners` has the sources of which it can be a field. If their
+    /// last records lack it, it can be an alias or an outer column. If only one has it, the others are removed.
     fn instead_of_field(&mut self, name: &Name, owners: &mut Vec<usize>) -> Result<Option<Expr>, SqlError> {
         let has_field = |source: &NamedSource| source.has_sampled(name, self.planner);
         let possible: Vec<_> =

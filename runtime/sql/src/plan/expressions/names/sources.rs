@@ -26,16 +26,16 @@ pub(in crate::plan) struct NamedSource {
     pub(in crate::plan) columns: Vec<Column>,
     /// The undeclared fields that were resolved.
     pub(in crate::plan) fields: Vec<Name>,
-    /// None for an inner query.
+    /// The stored stream or table, or `None` for an inner query.
     pub(in crate::plan) stored: Option<Stored>,
-    /// Of an inner query: each `*` over undeclared fields.
+    /// Each `*` over undeclared fields, if the source is an inner query.
     pub(in crate::plan) spreads: Vec<OpenFields>,
 }
 
 #[derive(Clone)]
 pub(in crate::plan) struct Stored {
     pub(in crate::plan) declaration: Declaration,
-    /// Its place among the sources of the whole query.
+    /// The index among the sources of the whole query.
     pub(in crate::plan) index: usize,
 }
 
@@ -181,7 +181,7 @@ impl NamedSource {
         }
     }
 
-    /// The same for a column, or for one that each row has. Of these, an inner query passes only the time.
+    /// Finds a column, or a pseudocolumn that each row has. Of the latter, an inner query passes only the time.
     pub(super) fn find(&self, name: &Name) -> Result<Option<(Name, Type)>, SqlError> {
         if let Some(index) = name.find(self.columns.iter().map(|column| column.name.as_str()))? {
             return Ok(Some((Name::exact(&self.columns[index].name), self.columns[index].sql_type.clone())));

@@ -13,11 +13,11 @@ const OUTER: &str = "outer column ";
 
 /// A query in an expression.
 pub(super) struct Inner<'a> {
-    /// None when it is joined.
+    /// The subquery, or `None` once it has been joined.
     select: Option<Select<'a>>,
     outer_columns: Vec<Expr>,
     sql_type: Type,
-    /// Empty for `EXISTS`.
+    /// The subquery's columns. `EXISTS` has none.
     pub(super) columns: Vec<Column>,
 }
 
@@ -30,7 +30,7 @@ impl<'a> Names<'a> {
         self.subqueries.get(&subquery.query.span.start).map_or(&[], |inner| &inner.columns)
     }
 
-    /// None if it was taken before.
+    /// Takes the `SELECT` of a subquery. Returns `None` if it was taken before.
     pub(in crate::plan) fn take_subquery(&mut self, subquery: &Subquery) -> Option<Select<'a>> {
         self.subqueries.get_mut(&subquery.query.span.start)?.select.take()
     }
@@ -64,7 +64,7 @@ impl<'a> Names<'a> {
         Ok(())
     }
 
-    /// None if no source of the outer query has it.
+    /// Resolves a column of the outer query. Returns `None` if none of its sources has it.
     pub(super) fn outer_column(&mut self, source: Option<&Name>, name: &Name) -> Result<Option<Expr>, SqlError> {
         let mut found = None;
         for outer in
@@ -94,7 +94,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// If a resolved column is one of the outer query: its place among those that the query uses.
+/// Returns the index of a resolved column among the outer columns that the query uses, if it is one of them.
 pub(in crate::plan) fn outer_index(name: &Name) -> Option<usize> {
     name.text.strip_prefix(OUTER)?.split_once(':')?.0.parse().ok()
 }
