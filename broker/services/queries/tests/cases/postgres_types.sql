@@ -73,3 +73,19 @@ SELECT id AS v FROM t WHERE (n, id) > (1, 1); -- rows: [2]
 SELECT id AS v FROM t WHERE s LIKE '%\_%' AND 't'::boolean; -- rows: [3]
 SELECT ARRAY[TRIM(s), LPAD(s, 2, ''), REPLACE(s, LEFT(s, 0), 'x'), s::VARCHAR(1)] AS v FROM t WHERE id = 2;
   -- rows: [["\t2", "\t2", "\t2 ", "\t"]]
+
+-- case: A stored query rounds a real as PostgreSQL does
+-- table: t (id INT PRIMARY KEY, score DOUBLE)
+-- mirrored: id int4, score float4
+-- record: 1 {"score":2.5}
+SELECT id, ARRAY[ROUND(score)::INT, score::INT] AS v FROM t; -- rows: [[2, 2]] -- stored: [[2, 2]]
+CREATE TABLE floors AS SELECT id, FLOOR(score) AS v FROM t;
+
+-- case: A read of JSON warns if it is too deep for its correction, or if PostgreSQL can group it differently
+-- table: t (id INT PRIMARY KEY, j JSON)
+-- mirrored: id int4, j jsonb
+-- record: 1 {"j":{"zip":"1"}}
+SELECT j->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a'->'a' AS v FROM t WHERE id = 2; -- warning: is not known to give PostgreSQL's result
+SELECT '0' || j->>'zip' AS v FROM t; -- rows: ["01"] -- warning: binds tighter
+SELECT '0' || (j)->>'zip' AS v FROM t; -- rows: ["01"] -- warning: binds tighter
+SELECT '0' || (j->>'zip') AS v FROM t; -- rows: ["01"]

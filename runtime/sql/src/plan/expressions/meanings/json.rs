@@ -42,20 +42,23 @@ impl Check<'_> {
             },
             _ => "JSON_CONTAINER(x, '{')",
         };
-        let whole = part.children_mut().swap_remove(0);
-        if self.names.planner.can_advise()
-            && let Some(container) = self.fill(template, &[&*whole])
-        {
-            *whole = container;
+        if self.names.planner.can_advise() {
+            match self.fill(template, &part.children()[..1]) {
+                Some(container) => *part.children_mut()[0] = container,
+                None => self.warn_of_result(part, None),
+            }
         }
         Some(PostgresType::new(JSON))
     }
 
-    /// PostgreSQL reads `a || b -> 'c'` as `(a || b) -> 'c'`. The tree does not show whether the query has parentheses.
+    /// PostgreSQL reads `a || b -> 'c'` as `(a || b) -> 'c'`.
     pub(super) fn check_json_precedence(&self, expr: &Expr) {
         let ExprKind::Binary { operator: Operator::Concat, left, right } = &expr.kind else { return };
         let part = if let ExprKind::Cast { value, .. } = &right.kind { value } else { right };
-        if matches!(part.kind, ExprKind::Field { .. } | ExprKind::Index { .. })
+        // The span of an operand does not include its parentheses.
+        let has_parentheses = right.span.end < expr.span.end;
+        if !has_parentheses
+            && matches!(part.kind, ExprKind::Field { .. } | ExprKind::Index { .. })
             && self.may_be_json(part)
             && self.may_be_json(left)
         {
