@@ -234,8 +234,11 @@ impl RoutingColumn {
             program.reader.value = None;
             program.reader.time = None;
         }
+        // A route decides in milliseconds. The query itself warns of microseconds in the rows that it reads.
+        program.reader.watched_digits.of_times = false;
+        let row = ProcessorRow { warns_of_microseconds: false, ..row.clone() };
         let source = (text.clone(), purpose.clone(), row.clone());
-        let column = Arc::new(CompiledColumn { row: row.clone(), text, purpose, program });
+        let column = Arc::new(CompiledColumn { row, text, purpose, program });
         Self(Arc::new([COLUMNS.intern(source, column)]))
     }
 

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use levada_api::SqlRequest;
 use levada_engine::AlterTopic;
+use levada_extension::{CallBatch, Moment, SectionWriter};
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_history::Dice;
-use levada_model::Offset;
+use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_soak::{quick_or_full, soak};
+use levada_sql::{Route, RoutingTerm};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -438,4 +440,23 @@ fn viewers_on_a_node_without_a_replica_stay_routed_over_a_failover() {
         }
         assert_eq!(examined(&mut viewer).await, 2);
     });
+}
+
+#[test]
+fn a_query_that_warns_of_microseconds_has_the_routes_of_other_queries() {
+    let term = |warns: bool| {
+        let document = json!({
+            "sources": [{"topic": "t"}],
+            "row": {"columns": "fine_time TIMESTAMP", "warns_of_microseconds": warns},
+            "steps": [{"select": {"where": "fine_time = TIMESTAMP '2026-01-31 12:00:00'"}}],
+        });
+        RoutingTerm::of(&serde_json::from_str(&document.to_string()).expect("a document"), "t").expect("a term")
+    };
+    let watched = term(true);
+    let mut writer = SectionWriter::default();
+    writer.push(Offset(0), Timestamp(0), None, Some(br#"{"fine_time":"2026-01-31T12:00:00.000500Z"}"#), &[]);
+    let sections = vec![writer.finish(name("t"), PartitionIndex(0))];
+    let routes = watched.column.routes(&CallBatch { moment: Moment { time: Timestamp(0), seed: 0 }, sections });
+    assert_eq!(routes.expect("routes")[0].sure_route(), Route::Value(watched.values[0]));
+    assert_eq!(watched, term(false));
 }
