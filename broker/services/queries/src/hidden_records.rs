@@ -3,12 +3,13 @@
 //!
 //! Not here: what a statement (`changes`) or the query of a ticket (`query`) does about them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{EngineHandle, FetchError, Fetched, Isolation, PartitionHandle, Topic, TransactionState};
+use levada_log::TransactionEnd;
 use levada_model::{Offset, Principal, ProducerId, RecordPart};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -47,10 +48,12 @@ struct Collector {
     form: KeyForm,
     is_wanted: KeyTest,
     records: Vec<HiddenRecord>,
+    /// The transaction markers, by their producers and offsets.
+    markers: BTreeMap<(ProducerId, Offset), TransactionEnd>,
 }
 
 impl HiddenSearch<'_> {
-    /// The wanted records in their order.
+    /// The wanted records in their order, without those of the transactions that were aborted within the offsets.
     pub(crate) async fn find(
         &self,
         partition: &PartitionHandle,
@@ -61,9 +64,17 @@ impl HiddenSearch<'_> {
             form: self.form.clone(),
             is_wanted: self.is_wanted.clone(),
             records: Vec::new(),
+            markers: BTreeMap::new(),
         };
         let offsets = (partition.index(), offsets);
-        Ok(read_uncommitted(self.service, self.who, self.topic, offsets, collector, Collector::add).await?.records)
+        let Collector { mut records, markers, .. } =
+            read_uncommitted(self.service, self.who, self.topic, offsets, collector, Collector::add).await?;
+        records.retain(|record| {
+            let Some(producer) = record.producer else { return true };
+            let next = markers.range((producer, record.offset)..).next();
+            next.is_none_or(|((owner, _), end)| *owner != producer || *end == TransactionEnd::Commit)
+        });
+        Ok(records)
     }
 
     /// The wanted records that may have taken effect before the call. It waits briefly for them to become visible, so
@@ -90,6 +101,9 @@ impl HiddenSearch<'_> {
 
 impl Collector {
     fn add(&mut self, fetched: &Fetched) {
+        self.markers.extend(fetched.batches.iter().filter_map(|batch| {
+            Some(((batch.header().producer_id?, batch.header().last_offset()), batch.control()?.end))
+        }));
         for stored in fetched.records().flatten() {
             levada_model::cancellation_point();
             let Some(key) = &stored.record.key else { continue };

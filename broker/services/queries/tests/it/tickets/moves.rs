@@ -368,3 +368,21 @@ fn a_move_behind_an_open_transaction_shows_no_marker_and_its_warning_ends_with_t
         assert_eq!(next.expect("a new version"), (Vec::new(), false));
     });
 }
+
+#[test]
+fn a_move_behind_an_open_transaction_counts_only_if_its_own_transaction_commits() {
+    simulate(1, async {
+        let cluster = Cluster::start(5).await;
+        let (_writer, node) = Writer::start(&cluster, true).await;
+        begin_with(&node, "cards", "other", vec![record("99", r#"{"team":8}"#)]).await;
+        // The last abort does not undo the commit of the same producer.
+        for (outcome, has_moved) in
+            [(TransactionOutcome::Abort, false), (TransactionOutcome::Commit, true), (TransactionOutcome::Abort, true)]
+        {
+            let transaction = begin_with(&node, "cards", "move", vec![record("1", r#"{"team":8}"#)]).await;
+            node.end_transaction(&me(), transaction, outcome).await.expect("it ends");
+            pass(Duration::from_secs(1)).await;
+            check_first_card(&node, !has_moved, has_moved).await;
+        }
+    });
+}
