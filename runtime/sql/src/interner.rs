@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 const VALUES_MAX: usize = 256;
 
 /// The values that plans have last asked for, each with its source. It keeps none of them alive.
-pub struct Interner<S, V>(Mutex<VecDeque<(S, Weak<V>)>>);
+pub(crate) struct Interner<S, V>(Mutex<VecDeque<(S, Weak<V>)>>);
 
 impl<S: PartialEq, V> Interner<S, V> {
-    pub const fn empty() -> Self {
+    pub(crate) const fn empty() -> Self {
         Self(Mutex::new(VecDeque::new()))
     }
 
     /// Returns an earlier value with an equal source, or else `value`. The source must be everything that the value was
     /// made from, because the queries of all principals share the result.
-    pub fn intern(&self, source: S, value: Arc<V>) -> Arc<V> {
+    pub(crate) fn intern(&self, source: S, value: Arc<V>) -> Arc<V> {
         let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let position = values.iter().position(|(known, _)| *known == source);
         let value = position.and_then(|position| values.remove(position)?.1.upgrade()).unwrap_or(value);

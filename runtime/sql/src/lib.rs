@@ -45,7 +45,6 @@ pub use error::{Position, Span, SqlError, SqlErrorKind};
 pub use faults::{Fault, Faults};
 pub use formats::{KeyColumns, ViewLayout};
 pub use functions::{FunctionInfo, FunctionKind, counts_repeated_rows, functions};
-pub use interner::Interner;
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{

@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 use std::mem::take;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use levada_api::ProcessorDocument;
 use levada_metadata::Image;
 use levada_model::{Principal, TopicName, Warning};
 use levada_processors::{ProcessorSpec, migrated_rows_warning, old_rows_warning};
-use levada_sql::Interner;
 use levada_sql::limits::SQL_LISTED_TEXT_CHARS_MAX;
 use levada_sql::plan::{Plan, QueryPlan};
 use levada_sql::syntax::Statement;
+use levada_threads::WeakMap;
 use serde_json::json;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -142,14 +142,14 @@ pub(crate) async fn prepare_plan(
 /// A node keeps the plans of very many live queries. A clone has no spare capacity, and a stage without a parameter is
 /// the same for all customers.
 fn compact_copy(service: &QueryService, prepared: &PreparedQuery) -> PreparedQuery {
-    static DOCUMENTS: Interner<KeyHash, ProcessorDocument> = Interner::empty();
-    static SPECS: Interner<KeyHash, ProcessorSpec> = Interner::empty();
+    static DOCUMENTS: LazyLock<WeakMap<KeyHash, ProcessorDocument>> = LazyLock::new(WeakMap::default);
+    static SPECS: LazyLock<WeakMap<KeyHash, ProcessorSpec>> = LazyLock::new(WeakMap::default);
     let mut copy = prepared.clone();
     for (stage, spec) in copy.plan.stages.iter_mut().zip(&mut copy.specs) {
         let text = serde_json::to_vec(&stage.document).expect("plain data has a JSON form");
         let hash = service.indexes.hasher.hash(&text);
-        stage.document = DOCUMENTS.intern(hash, Arc::new(ProcessorDocument::clone(&stage.document)));
-        *spec = SPECS.intern(hash, Arc::new(ProcessorSpec::clone(spec)));
+        stage.document = DOCUMENTS.get_or_insert_with(hash, || ProcessorDocument::clone(&stage.document));
+        *spec = SPECS.get_or_insert_with(hash, || ProcessorSpec::clone(spec));
     }
     copy
 }
