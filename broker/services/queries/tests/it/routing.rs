@@ -449,6 +449,7 @@ fn a_query_that_warns_of_microseconds_has_the_routes_of_other_queries() {
             "sources": [{"topic": "t"}],
             "row": {"columns": "fine_time TIMESTAMP", "warns_of_microseconds": warns},
             "steps": [{"select": {"where": "fine_time = TIMESTAMP '2026-01-31 12:00:00'"}}],
+            "sink": {"topic": "out"},
         });
         RoutingTerm::of(&serde_json::from_str(&document.to_string()).expect("a document"), "t").expect("a term")
     };
