@@ -122,6 +122,13 @@ SELECT atan2(-(f - f), -1) FROM samples -- warns: whose sign can differ
 SELECT note ~ '\s' FROM samples -- warns: outside ASCII
 SELECT nullif(day, created) FROM posts -- warns: instead of a DATE
 SELECT '2026-01-31 13:00+01' - joined FROM authors -- warns: in UTC
+SELECT id, to_json(created) AS a, jsonb_build_object('k', date_trunc('day', edited, 'Asia/Tokyo')) AS b, to_json(ARRAY[created]) AS c FROM posts
+SELECT json_agg(created ORDER BY created) AS a, json_build_array(max(edited)) AS b FROM posts
+SELECT jsonb_build_object('k', date_trunc('minute', date '0001-01-01', 'America/New_York')) FROM posts -- warns: years 1 to 9999
+SELECT to_json(ARRAY[date_trunc('day', date '0001-01-01', 'Asia/Tokyo')]) FROM posts -- warns: years 1 to 9999
+SELECT to_json(timestamp '9999-12-31 23:00' AT TIME ZONE 'America/New_York') FROM posts -- warns: 9999
+SELECT id, NULL::uuid[] || uid AS a, uid || NULL::uuid[] AS b, ARRAY[uid] || NULL::uuid AS c, uid = ANY(NULL::uuid[]) AS d FROM samples
+SELECT id, NULL::text[] || note AS a, id || NULL::int[] AS b, tags || NULL::text AS c, coalesce(NULL::uuid, uid) AS d FROM samples
 """
 
 

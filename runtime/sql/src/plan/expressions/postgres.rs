@@ -135,11 +135,15 @@ fn cast(value: &Expr, to: &NamedType<'_>, span: Span, names: &Names<'_>) -> Resu
         return Err(to.unknown());
     }
     let own = value.as_column().and_then(|column| names.meaning_of(column));
-    if matches!(value.kind, ExprKind::Null) || matches!(own, Some(Meaning::Database(own)) if own == meaning) {
+    let is_null = matches!(value.kind, ExprKind::Null);
+    // In `||`, the type of a NULL tells an array from an element. The selector of a ticket must keep its form.
+    let needs_type = names.reads_database() && names.planner.ticket.is_none();
+    if (is_null && !needs_type) || matches!(own, Some(Meaning::Database(own)) if own == meaning) {
         return Ok(value.clone());
     }
     let strings = Type::Array(Type::String.into());
     let result = match written_array(value) {
+        _ if is_null => trees::cast(value.clone(), if to.is_array { &strings } else { &Type::String }),
         _ if !to.is_array => converted(value, &meaning)?,
         Some(WrittenArray { elements, literal }) => {
             let elements = elements.iter().map(|element| converted(element, &meaning)).collect::<Result<_, _>>()?;

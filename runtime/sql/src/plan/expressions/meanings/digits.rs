@@ -81,6 +81,8 @@ impl Check<'_> {
             self.watch(call, NEARLY_WHOLE);
         } else if name == "ATAN2" && trees::depth(call) > 2 && !all_have(types, NUMERIC) {
             self.watch(call, ON_AXIS);
+        } else if matches!(name, "TO_JSON" | "JSON_AGG" | "JSON_BUILD_ARRAY" | "JSON_BUILD_OBJECT") {
+            self.watch_json_times(call, types);
         }
     }
 

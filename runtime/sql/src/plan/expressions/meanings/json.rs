@@ -4,7 +4,7 @@
 use levada_model::json;
 
 use super::operations::{CHOICES, Check, Known, Value, values, values_at};
-use super::roles::{DOCUMENT, JSON, PostgresType, with_arrays};
+use super::roles::{DOCUMENT, JSON, LOCAL, MOMENT, PostgresType, TEXT, with_arrays};
 use super::{rules, text_of};
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance};
@@ -24,6 +24,10 @@ pub(super) const FIELD_TEXT: &str = "WARN_IF(x, LEFT(x, 1) IN ('{', '[') AND LEF
 /// A scalar is its own first and last element in `jsonb`, but not in `json`. A declaration does not tell them apart.
 const ARRAY_OR_SCALAR: &str = "JSON_CONTAINER(WARN_IF(x, JSON_CONTAINER(x, '{[') IS NULL AND x IS NOT NULL, \
     'no array, but jsonb takes it for its own element'), '[')";
+/// `y` is an array with the times of `x`.
+const DISTANT_TIME: &str = "WARN_IF(x, ARRAY_ANY(TIMESTAMP '0001-01-01T00:00:00Z', '>', y) \
+    OR ARRAY_ANY(TIMESTAMP '9999-12-31T23:59:59.999Z', '<', y), \
+    'outside the years 1 to 9999, which PostgreSQL writes differently in JSON')";
 
 impl Check<'_> {
     /// Checks `->` on JSON. The definition of a stored query and the selector of a ticket must keep their form.
@@ -101,6 +105,18 @@ impl Check<'_> {
                     None => self.warn_of_result(operand, Some(NULL_REMEDY)),
                 }
                 *known = Some(PostgresType::new(DOCUMENT));
+            }
+        }
+    }
+
+    /// Watches the moments that a call turns into JSON. A time zone or `DATE_TRUNC` can move them out of range.
+    pub(super) fn watch_json_times(&self, call: &mut Expr, types: &[Known]) {
+        for (operand, known) in call.children_mut().into_iter().zip(types) {
+            let Some(known) = known else { continue };
+            if known.is(with_arrays(MOMENT)) && !known.is(with_arrays(LOCAL | TEXT)) {
+                let own = operand.clone();
+                let times = if known.is_array() { own } else { Expr::new(ExprKind::Array(vec![own]), operand.span) };
+                self.watch_with(operand, DISTANT_TIME, &[times]);
             }
         }
     }
