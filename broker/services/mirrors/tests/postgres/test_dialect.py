@@ -132,7 +132,8 @@ SELECT id, array_length(tags, 1) AS a, lpad(name, 5) AS b, profile->'likes'->-1 
 SELECT name FROM customers WHERE id = uuid 'C4CA4238-A0B9-2382-0DCC-509A6F75849B' AND profile @> jsonb '{"level": 1}'
 SELECT id, tag FROM customers, unnest(tags) AS tag
 SELECT id, tags || ARRAY['x'] FROM customers
-SELECT id, NULL::order_status[] || status AS a, status || NULL::order_status[] AS b, NULL::order_status || ARRAY[status] AS c FROM orders
+SELECT id, (NULL::order_status[] || status)::text[] AS a, (status || NULL::order_status[])::text[] AS b FROM orders
+SELECT id, cardinality(NULL::order_status || ARRAY[status]) AS a, cardinality(ARRAY[status] || NULL::order_status) AS b FROM orders
 SELECT id, profile @> '{"level": 1}' AS a, profile @> '{"likes": ["tea", 2]}'::jsonb AS b, profile->'likes' @> '"tea"' AS c FROM customers
 SELECT id, profile->>'city' AS a, profile->'likes'->1 AS b, profile->'likes'->>0 AS c, profile->'likes'->5 IS NULL AS d FROM customers
 SELECT id, profile #>> '{likes,0}' AS a, profile #> ARRAY['likes', '-1'] AS b FROM customers WHERE profile #>> '{city}'::text[] = 'c1'

@@ -69,7 +69,7 @@ impl Check<'_> {
         if from.is(MOMENT | TIME) && known.is(MOMENT | TIME) && *to != Type::Date {
             known.origin.clone_from(&from.origin);
         }
-        known.roles |= role_if(name == "::INT", from.roles & NATURAL);
+        known.roles |= role_if(name == "::INT" && !known.is_array(), from.roles & NATURAL);
         if *to == Type::Double && from.is(DOUBLE) && !from.is(EXACT) {
             if from.is(INEXACT) && self.scale(value).is_some() {
                 self.watch(expr.children_mut().pop()?, SMALL_QUOTIENT);
