@@ -26,7 +26,7 @@ INSERT INTO settings VALUES (1, 'null', '(,)', 0), (2, NULL, NULL, 5000000001), 
 INSERT INTO samples VALUES
     (1, '{"a": "{\\"a\\": 1}", "b": null}', md5('1')::uuid, 0.1, 0.000001, 9007199254740993, 'a 12', '{x,y}', 'A 12'),
     (2, '["a", 1, null]', NULL, 0.2, 1.0000001, 1, chr(160), '{}', 'b'), (3, '"7"', NULL, -0.3, 2, 2, NULL, NULL, NULL);
-ALTER TABLE samples ADD words tsvector DEFAULT 'a';
+ALTER TABLE samples ADD words tsvector DEFAULT 'a', ADD zero float8 DEFAULT '-0';
 INSERT INTO countries VALUES ('ab');
 INSERT INTO cities VALUES (1, 'ab')
 """
@@ -119,6 +119,7 @@ SELECT n * n FROM samples -- warns: rounded to 10 digits
 SELECT (f / 7)::numeric FROM samples -- warns: loses digits
 SELECT id::numeric / (id + 1453) FROM samples -- warns: too small for its type
 SELECT atan2(-(f - f), -1) FROM samples -- warns: whose sign can differ
+SELECT atan2(zero, zero) FROM samples -- warns: whose sign can differ
 SELECT note ~ '\s' FROM samples -- warns: outside ASCII
 SELECT nullif(day, created) FROM posts -- warns: instead of a DATE
 SELECT '2026-01-31 13:00+01' - joined FROM authors -- warns: in UTC

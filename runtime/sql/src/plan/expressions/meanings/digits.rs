@@ -25,7 +25,7 @@ const SHORT_CAST: &str = "WARN_IF(x, CAST(x AS DOUBLE) <> CAST(y AS DOUBLE) OR A
 const NEARLY_WHOLE: &str = "WARN_IF(x, 0.5 - ABS(ABS(y % 1) - 0.5) BETWEEN 1e-300 AND (ABS(x) + 1) * 1e-14, \
     'of a number that is whole but for its last digits')";
 /// A zero can have a sign in PostgreSQL.
-const ON_AXIS: &str = "WARN_IF(x, y = 0 AND z <= 0, 'of a computed zero, whose sign can differ')";
+const ON_AXIS: &str = "WARN_IF(x, y = 0 AND z <= 0, 'of a zero, whose sign can differ')";
 pub(super) const SMALL_QUOTIENT: &str = "WARN_IF(x, ABS(x) < 0.1 AND x <> ROUND(x, 10), 'too small for its type: write CAST(… AS DOUBLE) around one operand')";
 /// A whole difference of smaller numbers has no rounding error.
 const SMALL_DIFFERENCE: &str = "WARN_IF(x, ABS(x) < ABS(y) * 1e-3 AND (x % 1 <> 0 OR ABS(y) > 1e14), \
@@ -79,7 +79,7 @@ impl Check<'_> {
             self.watch_with(call, SENSITIVE, &[self.vary(original, types, EXACT, SLIGHTLY_SMALLER)]);
         } else if matches!(name, "FLOOR" | "CEIL" | "TRUNC") && !all_have(types, EXACT) {
             self.watch(call, NEARLY_WHOLE);
-        } else if name == "ATAN2" && trees::depth(call) > 2 && !all_have(types, NUMERIC) {
+        } else if name == "ATAN2" && !all_have(types, NUMERIC) {
             self.watch(call, ON_AXIS);
         } else if matches!(name, "TO_JSON" | "JSON_AGG" | "JSON_BUILD_ARRAY" | "JSON_BUILD_OBJECT") {
             self.watch_json_times(call, types);
