@@ -115,6 +115,9 @@ SELECT floor(1.7e308) % id FROM samples -- warns: too large
 SELECT round(avg(big)) FROM samples WHERE id = 1 -- warns: too large
 SELECT floor(big)::text FROM samples -- warns: not known
 SELECT json_build_array(stddev(id)) FROM samples -- warns: ROUND for a mean
+SELECT json_build_array(f, id) #>> '{0}' FROM samples -- warns: another text in JSON
+SELECT json_build_object('k', f) ->> 'k' FROM samples -- warns: another text in JSON
+SELECT json_build_object('k', id) ->> 'k' FROM samples
 SELECT n * n FROM samples -- warns: rounded to 10 digits
 SELECT (f / 7)::numeric FROM samples -- warns: loses digits
 SELECT id::numeric / (id + 1453) FROM samples -- warns: too small for its type
