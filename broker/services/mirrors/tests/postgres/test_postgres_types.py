@@ -94,6 +94,7 @@ SELECT id FROM (SELECT id, doc -> 'b' AS b FROM samples) s WHERE b IS NULL -- wa
 SELECT id FROM settings WHERE length(body ->> 'a') = 6 -- warns: lacks the spaces
 SELECT '[1]' || jsonb_concat(doc, doc) FROM samples -- warns: is JSON
 SELECT doc || coalesce(NULL, '[1]') FROM samples -- warns: is JSON
+SELECT min('"1"') OVER () || doc FROM samples -- warns: is JSON
 SELECT uid FROM samples UNION ALL SELECT 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' FROM samples -- warns: not known
 SELECT power(19.0, -id * 2) FROM samples -- warns: too small
 SELECT id FROM samples WHERE cbrt(id / 8.0) = 0.5 -- warns: a short root

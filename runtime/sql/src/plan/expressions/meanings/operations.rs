@@ -194,8 +194,12 @@ impl<'a> Check<'a> {
                 None
             }
             // With a string literal, only `jsonb` would be merged. A declaration does not tell it from `json`.
+            // A literal that has passed through a function, as in `MIN('1')`, is `text`.
             ExprKind::Binary { operator: Operator::Concat, left, right }
-                if self.runs_once() && values(expr, &types).iter().all(|value| value.is(JSON)) =>
+                if self.runs_once()
+                    && values(expr, &types)
+                        .iter()
+                        .all(|value| value.is(JSON) && (is_literal(value.expr) || !value.is(TEXT))) =>
             {
                 *expr = Expr::call("JSONB_CONCAT", vec![(**left).clone(), (**right).clone()], expr.span);
                 self.call(expr, types, is_rounded)
