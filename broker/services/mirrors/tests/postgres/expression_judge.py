@@ -187,6 +187,9 @@ def is_equal(text: Any, value: Any, database_type: str, sql_type: str) -> bool:
             return is_same_time(milliseconds_of(text), value)
         case "time":
             return is_same_time(parse_interval(text)[1], value)
+        # From version 17 on, an interval can be infinite.
+        case "interval" if text.endswith("infinity"):
+            return bool(value == text)
         case "interval":
             months, milliseconds = parse_interval(text)
             if isinstance(value, dict):
