@@ -17,7 +17,7 @@ use levada_access::{Invitation, Subject, Token};
 use levada_backup::BackupOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
-    ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
+    ClusterOptions, ClusterSecret, ClusterTiming, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
     ServerStartError, StartError, StoreSettings, TlsSettings, Watermarks,
 };
 use levada_object_store::OptionsError;
@@ -94,8 +94,8 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let mut options = NodeOptions { store, ..config.options() };
     (options.jwt, options.server.oidc) = (company_login::jwt(&config)?, company_login::oidc(&config)?);
     config.cluster_secret_file.iter().try_for_each(|path| read_cluster_secret(path, &mut options))?;
-    options.cluster.admin_token = config.admin_token_file.as_deref().map(read_admin_token).transpose()?;
-    options.cluster.admin_group = config.admin_group.as_deref().map(parse_admin_group).transpose()?;
+    options.admin_token = config.admin_token_file.as_deref().map(read_admin_token).transpose()?;
+    options.admin_group = config.admin_group.as_deref().map(parse_admin_group).transpose()?;
     let started = match start_node(options.clone(), modules).await {
         Err(error @ StartError::Kafka { .. }) if config.kafka_listen.is_none() => {
             note(format!("warning: the demo runs without Kafka clients: {error}"));
@@ -240,21 +240,24 @@ impl ServeConfig {
                     min_free_bytes: self.disk_min_free_bytes.map(|bytes| bytes.0),
                 },
             },
-            cluster: ClusterSettings {
+            advertise: self.advertise.clone(),
+            join_secret_file: self.join_secret_file.clone(),
+            admin_token: None,
+            admin_group: None,
+            cluster: ClusterOptions {
                 join: self.join.clone(),
-                invitation: None,
-                join_secret_file: self.join_secret_file.clone(),
-                admin_token: None,
-                admin_group: None,
-                advertise: self.advertise.clone(),
                 rack: self.rack.clone(),
                 voters: self.voters,
                 catch_up_bytes_per_second: self.catch_up_bytes_per_second.map(|bytes| bytes.0),
                 auto_rebalance: self.auto_rebalance,
                 hold_upgrade: self.hold_upgrade,
-                node_timeout: self.node_timeout_ms.into(),
-                replica_lag: self.replica_lag_ms.into(),
-                replace_dead_node: self.replace_dead_node_ms.into(),
+                timing: ClusterTiming {
+                    session_ms: self.node_timeout_ms.0,
+                    replica_lag_ms: self.replica_lag_ms.0,
+                    replace_dead_ms: self.replace_dead_node_ms.0,
+                    ..ClusterTiming::default()
+                },
+                ..ClusterOptions::default()
             },
             kafka: KafkaSettings {
                 listen: self.kafka_listen.clone().or(self.demo.then(|| DEMO_KAFKA_ADDRESS.to_owned())),

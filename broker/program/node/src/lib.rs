@@ -17,13 +17,12 @@ mod recovery;
 mod store_settings;
 mod tls;
 
-pub use cluster_settings::ClusterSettings;
 pub use directory_lock::DirectoryLock;
 pub use error::{ReadyError, ShutdownError, StartError};
 pub use jwt_keys::JwtSettings;
 pub use kafka_settings::KafkaSettings;
 pub use levada_access::Secret;
-pub use levada_engine::{RecoveryLosses, Watermarks};
+pub use levada_engine::{ClusterOptions, ClusterTiming, RecoveryLosses, Watermarks};
 pub use levada_extension::ModuleHost;
 pub use levada_http::{ClusterSecret, OidcOptions, OptionError, ServerOptions, StartError as ServerStartError};
 pub use node::{Node, start, start_with, start_with_modules};

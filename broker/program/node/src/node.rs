@@ -142,7 +142,7 @@ async fn start_node(
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());
     }
-    let cluster = options.cluster.options(&server, kafka.as_ref().map_or(&[], KafkaListener::endpoints));
+    let cluster = options.cluster_options(&server, kafka.as_ref().map_or(&[], KafkaListener::endpoints));
     let token = new_operator_token();
     let operator_token = token.secret.clone();
     // Other credentials work without the files, and a broker on a full disk must start so that topics can be deleted.

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
+use levada_access::{Subject, Token};
+use levada_engine::{ClusterOptions, GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
 use levada_http::{OptionError, ServerOptions};
 use levada_kafka::KafkaOptions;
 use levada_model::MemoryBudget;
@@ -13,7 +14,6 @@ use levada_model::limits::{
 use levada_tls::{AllowEntry, AllowList};
 use levada_webhooks::AllowedAddresses;
 
-use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;
 use crate::kafka_settings::KafkaSettings;
 use crate::process_limits::{default_connections, memory_bytes};
@@ -32,7 +32,7 @@ const LINGER_CEILING: Duration = Duration::from_secs(60);
 const GROUP_DELAY_CEILING: Duration = Duration::from_secs(10 * 60);
 
 /// The options of a node and its parts.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct NodeOptions {
     /// The data directory; created if it does not exist.
     pub data_dir: PathBuf,
@@ -60,8 +60,17 @@ pub struct NodeOptions {
     pub server: ServerOptions,
     /// The settings of the Kafka listeners.
     pub kafka: KafkaSettings,
-    /// The settings of the node as a member of a cluster.
-    pub cluster: ClusterSettings,
+    /// How the node takes part in a cluster. The start adds the transport, the addresses and what the next four options
+    /// say. The addresses of an invitation are used if `join` is empty.
+    pub cluster: ClusterOptions,
+    /// The `host:port` at which the other nodes reach this one; none: the address on which it listens.
+    pub advertise: Option<String>,
+    /// The file with the secrets that let any number of nodes found or join a cluster with TLS.
+    pub join_secret_file: Option<PathBuf>,
+    /// The token of the principal `admin` in a cluster that this node founds.
+    pub admin_token: Option<Token>,
+    /// The group that administers a cluster that this node founds.
+    pub admin_group: Option<Subject>,
     /// The settings of the object store.
     pub store: StoreSettings,
 }
@@ -140,7 +149,11 @@ impl NodeOptions {
             engine: EngineSettings::with_memory(memory_bytes),
             server: ServerOptions { max_connections: default_connections(memory_bytes), ..ServerOptions::default() },
             kafka: KafkaSettings::default(),
-            cluster: ClusterSettings::default(),
+            cluster: ClusterOptions::default(),
+            advertise: None,
+            join_secret_file: None,
+            admin_token: None,
+            admin_group: None,
             store: StoreSettings { cache_bytes: MemoryBudget::StoreCache.of(memory_bytes), ..StoreSettings::default() },
         }
     }
@@ -184,7 +197,7 @@ impl NodeOptions {
             ("--oidc-issuer", self.server.oidc.is_some()),
             ("--tls-client-ca", self.tls.client_authorities.is_some()),
         ];
-        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag)).or(self.cluster.admin_flag())
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag)).or(self.admin_flag())
     }
 
     /// The checked options of the Kafka listener, if there is one.
@@ -237,7 +250,7 @@ impl NodeOptions {
         self.webhook_entries()?;
         self.mirror_entries()?;
         self.engine.check()?;
-        self.cluster.check(&self.server)?;
+        self.check_cluster()?;
         OptionError::check_time("--shutdown-timeout-ms", self.shutdown_timeout)
     }
 }

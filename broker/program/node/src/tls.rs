@@ -90,7 +90,7 @@ impl Tls {
         if let Some(acceptor) = &tls.clients {
             tls.reloading.spawn(reload(acceptor.clone(), tls.expiry.clone(), tls.has_failed.clone()));
         }
-        if let Some(path) = &options.cluster.join_secret_file {
+        if let Some(path) = &options.join_secret_file {
             tls.nodes.set_join_secrets(read_join_secrets(path)?);
             // An empty node must already answer the others over TLS.
             tls.nodes.own_key()?;
@@ -160,7 +160,7 @@ async fn reload_join_secrets(nodes: Arc<NodeTls>, path: PathBuf) {
 fn own_names(options: &NodeOptions) -> Vec<String> {
     let server = &options.server;
     let public = server.public_url.iter().filter_map(|url| url.split('/').nth(2));
-    let named = server.allowed_hosts.iter().chain(&options.cluster.advertise);
+    let named = server.allowed_hosts.iter().chain(&options.advertise);
     let kafka = options.kafka.endpoints().unwrap_or_default();
     let listening = kafka
         .iter()
@@ -196,7 +196,7 @@ mod tests {
         options.server.listen = "0.0.0.0:1".parse().expect("an address");
         options.server.allowed_hosts = vec!["a.example".to_owned(), "[2001:db8::1]:2".to_owned()];
         options.server.public_url = Some("https://b.example:3/".to_owned());
-        options.cluster.advertise = Some("c.example:4".to_owned());
+        options.advertise = Some("c.example:4".to_owned());
         options.kafka.listen = Some("192.0.2.1:5,inside=0.0.0.0:6".to_owned());
         options.kafka.advertise = Some("inside=d.example:6".to_owned());
         let names = own_names(&options);

@@ -330,14 +330,14 @@ settings! {
     /// How long a node can go without a heartbeat before it is declared dead. A killed process is detected sooner.
     /// [default: 6s]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_NODE_TIMEOUT_MS", value_name = "MS")]
-    node_timeout_ms: Millis = node.cluster.node_timeout.into(),
+    node_timeout_ms: Millis = Millis(node.cluster.timing.session_ms),
     /// How long a follower can lag before it is removed from the in-sync replicas (Kafka's `replica.lag.time.max.ms`).
     /// [default: 10s]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLICA_LAG_MS", value_name = "MS")]
-    replica_lag_ms: Millis = node.cluster.replica_lag.into(),
+    replica_lag_ms: Millis = Millis(node.cluster.timing.replica_lag_ms),
     /// How long a node can be dead before other nodes take over its replicas and its role as a voter. [default: 10m]
     #[arg(long, help_heading = CLUSTER, env = "LEVADA_REPLACE_DEAD_NODE_MS", value_name = "MS")]
-    replace_dead_node_ms: Millis = node.cluster.replace_dead_node.into(),
+    replace_dead_node_ms: Millis = Millis(node.cluster.timing.replace_dead_ms),
     /// Object storage for tiered storage, backups and Iceberg tables: `s3://BUCKET/PREFIX` or `file:///PATH`. Use the
     /// same value on all nodes. This option enables backups, and tiered storage for new topics. Without it, a single
     /// node uses the folder `store` in its data directory once a topic needs object storage.
