@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use levada_access::{
-    ExternalIdentity, JwtAlgorithm, JwtIssuer, JwtRules, JwtVerifier, KeyFetch, LoginError, Subject, UserClaims,
+    ExternalIdentity, JwtIssuer, JwtRules, JwtVerifier, KeyFetch, LoginError, Subject,
 };
 use levada_http::{KeysUrl, OptionError};
 use levada_model::Timestamp;
@@ -21,14 +21,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 pub struct JwtSettings {
     /// The file or the URL with the issuer's public keys, as JWKS.
     pub keys: PathBuf,
-    /// The value of `iss`.
-    pub issuer: String,
-    /// The value of `aud`.
-    pub audience: String,
-    /// The allowed values of `alg`.
-    pub algorithms: Vec<JwtAlgorithm>,
-    /// Where a JWT names its user.
-    pub claims: UserClaims,
+    /// What a JWT must meet.
+    pub rules: JwtRules,
 }
 
 /// The last valid keys of the file or the URL.
@@ -55,21 +49,15 @@ enum Demand {
 }
 
 impl JwtSettings {
-    pub(crate) fn rules(&self) -> Result<JwtRules, OptionError> {
-        let Self { issuer, audience, algorithms, claims, .. } = self.clone();
+    pub(crate) fn check(&self) -> Result<(), OptionError> {
+        let JwtRules { issuer, audience, algorithms, .. } = &self.rules;
         let given = [
             ("--jwt-issuer", issuer.is_empty()),
             ("--jwt-audience", audience.is_empty()),
             ("--jwt-algorithms", algorithms.is_empty()),
         ];
-        if let Some((flag, _)) = given.into_iter().find(|(_, is_empty)| *is_empty) {
-            return Err(OptionError::new(
-                flag,
-                "",
-                "--jwt-keys needs it, to reject the JWTs that are meant for others",
-            ));
-        }
-        Ok(JwtRules { issuer, audience, algorithms, claims })
+        let Some((flag, _)) = given.into_iter().find(|(_, is_empty)| *is_empty) else { return Ok(()) };
+        Err(OptionError::new(flag, "", "--jwt-keys needs it, to reject the JWTs that are meant for others"))
     }
 }
 
@@ -80,7 +68,7 @@ impl JwtKeys {
         let path = &settings.keys;
         let keys = Self {
             path: path.clone(),
-            rules: settings.rules()?,
+            rules: settings.rules.clone(),
             url: path.to_str().filter(|text| text.contains("://")).map(KeysUrl::new).transpose()?,
             demand: WatchedValue::new(Demand::Idle),
             current: RwLock::default(),
@@ -180,6 +168,8 @@ fn read(path: &Path) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use levada_access::{JwtAlgorithm, UserClaims};
+
     use super::*;
 
     /// Public Ed25519 keys, each with a JWT that it checks.
@@ -212,7 +202,8 @@ mod tests {
         save(&path, &jwks(ISSUED[0].0));
         let [issuer, audience] = ["https://login.example", "levada"].map(str::to_owned);
         let algorithms = JwtAlgorithm::ALL.into();
-        let settings = JwtSettings { keys: path.clone(), issuer, audience, algorithms, claims: UserClaims::default() };
+        let rules = JwtRules { issuer, audience, algorithms, claims: UserClaims::default() };
+        let settings = JwtSettings { keys: path.clone(), rules };
         let keys = Arc::new(JwtKeys::open(&settings).expect("it is valid"));
         tokio::spawn(Arc::clone(&keys).follow());
         for (text, expected) in [("{\"keys\":[".to_owned(), [true, false]), (jwks(ISSUED[1].0), [false, true])] {

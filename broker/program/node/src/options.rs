@@ -243,7 +243,7 @@ impl NodeOptions {
                 format!("{flag} requires authentication; leave out one of the two"),
             ));
         }
-        self.jwt.iter().try_for_each(|jwt| jwt.rules().map(drop))?;
+        self.jwt.iter().try_for_each(JwtSettings::check)?;
         self.check_owner_groups()?;
         self.tls.check()?;
         self.kafka_options()?;

@@ -1,7 +1,7 @@
 //! Turns the flags of JWTs and of OpenID Connect into options of the node. A flag that could have no effect is an
 //! error.
 
-use levada_access::{JwtAlgorithm, UserClaims};
+use levada_access::{JwtAlgorithm, JwtRules, UserClaims};
 use levada_node::{JwtSettings, OidcOptions, OptionError, Secret};
 
 use crate::config::ServeConfig;
@@ -17,7 +17,7 @@ pub(super) fn jwt(config: &ServeConfig) -> Result<Option<JwtSettings>, Usage> {
     match (config.jwt_keys.clone(), config.jwt_issuer.clone(), config.jwt_audience.clone()) {
         (None, None, None) => Ok(None),
         (Some(keys), Some(issuer), Some(audience)) => {
-            Ok(Some(JwtSettings { keys, issuer, audience, algorithms, claims }))
+            Ok(Some(JwtSettings { keys, rules: JwtRules { issuer, audience, algorithms, claims } }))
         }
         _ => Err(Usage("JWTs need all of --jwt-keys, --jwt-issuer and --jwt-audience".to_owned())),
     }

@@ -137,13 +137,13 @@ impl Provider {
     }
 
     fn jwt_settings(&self) -> JwtSettings {
-        JwtSettings {
-            keys: format!("{}/keys", self.issuer).into(),
+        let rules = JwtRules {
             issuer: self.issuer.clone(),
             audience: "levada".to_owned(),
             algorithms: JwtAlgorithm::ALL.into(),
             claims: UserClaims::default(),
-        }
+        };
+        JwtSettings { keys: format!("{}/keys", self.issuer).into(), rules }
     }
 
     fn jwt(&self, broker: &Secured, seed: u8) -> String {
