@@ -17,7 +17,7 @@ use levada_access::{Invitation, Subject, Token};
 use levada_backup::BackupOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
-    ClusterOptions, ClusterSecret, ClusterTiming, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
+    ClusterOptions, ClusterSecret, ClusterTiming, EngineSettings, KafkaSettings, LoginMode, Node, NodeOptions, OptionError, ServerOptions,
     ServerStartError, StartError, StoreSettings, TlsSettings, Watermarks,
 };
 use levada_object_store::OptionsError;
@@ -204,9 +204,9 @@ impl ServeConfig {
             memory_bytes: self.memory_bytes.0,
             shutdown_timeout: self.shutdown_timeout_ms.into(),
             auth: match self.auth {
-                Auth::Auto => levada_node::Auth::Auto,
-                Auth::On => levada_node::Auth::On,
-                Auth::Off => levada_node::Auth::Off,
+                Auth::Auto => LoginMode::WithPrincipals,
+                Auth::On => LoginMode::On,
+                Auth::Off => LoginMode::Off,
             },
             jwt: None,
             owner_groups_ms: self.owner_groups_ms.map(|ms| ms.0),

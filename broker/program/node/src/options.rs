@@ -40,8 +40,9 @@ pub struct NodeOptions {
     pub memory_bytes: usize,
     /// How long a shutdown waits for running requests.
     pub shutdown_timeout: Duration,
-    /// Whether clients have to log in.
-    pub auth: Auth,
+    /// When clients have to log in. With the default, they also have to if a listener is beyond loopback, or if the
+    /// options name an issuer.
+    pub auth: LoginMode,
     /// The JWTs that authenticate a client; `None` accepts no JWT.
     pub jwt: Option<JwtSettings>,
     /// How long the groups from an SSO login count for the work that its principal owns; `None` means not at all.
@@ -73,18 +74,6 @@ pub struct NodeOptions {
     pub admin_group: Option<Subject>,
     /// The settings of the object store.
     pub store: StoreSettings,
-}
-
-/// Whether clients have to log in.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Auth {
-    /// Authentication is on if a listener is beyond loopback, a principal is stored, or the options name an issuer.
-    #[default]
-    Auto,
-    /// Authentication is always on.
-    On,
-    /// Authentication is off. The node does not start if a principal is stored.
-    Off,
 }
 
 /// The settings of the engine that an operator can change.
@@ -139,7 +128,7 @@ impl NodeOptions {
             data_dir: PathBuf::from("./levada-data"),
             memory_bytes,
             shutdown_timeout: Duration::from_secs(30),
-            auth: Auth::default(),
+            auth: LoginMode::default(),
             jwt: None,
             owner_groups_ms: None,
             webhook_allow: Vec::new(),
@@ -172,9 +161,8 @@ impl NodeOptions {
 
     pub(crate) fn login_mode(&self) -> LoginMode {
         match self.auth {
-            Auth::Auto if self.is_local() && self.issuer_flag().is_none() => LoginMode::WithPrincipals,
-            Auth::Auto | Auth::On => LoginMode::On,
-            Auth::Off => LoginMode::Off,
+            LoginMode::WithPrincipals if !self.is_local() || self.issuer_flag().is_some() => LoginMode::On,
+            mode => mode,
         }
     }
 
@@ -236,12 +224,9 @@ impl NodeOptions {
     pub fn check(&self) -> Result<(), OptionError> {
         self.check_memory()?;
         self.server.check()?;
-        if let (Auth::Off, Some(flag)) = (self.auth, self.issuer_flag()) {
-            return Err(OptionError::new(
-                "--auth",
-                "off",
-                format!("{flag} requires authentication; leave out one of the two"),
-            ));
+        if let (LoginMode::Off, Some(flag)) = (self.auth, self.issuer_flag()) {
+            let rule = format!("{flag} requires authentication; leave out one of the two");
+            return Err(OptionError::new("--auth", "off", rule));
         }
         self.jwt.iter().try_for_each(JwtSettings::check)?;
         self.check_owner_groups()?;
@@ -346,7 +331,7 @@ mod tests {
             let auto = if local.contains(&address) { LoginMode::WithPrincipals } else { LoginMode::On };
             for options in [http, kafka] {
                 let modes =
-                    [Auth::Auto, Auth::On, Auth::Off].map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
+                    [LoginMode::WithPrincipals, LoginMode::On, LoginMode::Off].map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
                 assert_eq!(modes, [auto, LoginMode::On, LoginMode::Off], "{address}");
             }
         }

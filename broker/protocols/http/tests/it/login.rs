@@ -196,9 +196,9 @@ async fn a_proxy_without_a_login_and_a_network_without_a_login_or_tls_get_warnin
     assert_eq!(warning(&named, &[]).await, "behind-proxy");
 
     for (auth, public_url, expected) in [
-        (levada_node::Auth::Off, None, json!("auth-off")),
-        (levada_node::Auth::Auto, None, json!("no-tls")),
-        (levada_node::Auth::Auto, Some("https://broker.example.org"), Value::Null),
+        (levada_node::LoginMode::Off, None, json!("auth-off")),
+        (levada_node::LoginMode::WithPrincipals, None, json!("no-tls")),
+        (levada_node::LoginMode::WithPrincipals, Some("https://broker.example.org"), Value::Null),
     ] {
         let broker = Harness::start(|options| {
             (options.auth, options.server.public_url) = (auth, public_url.map(str::to_owned));

@@ -7,7 +7,7 @@ use http::Method;
 use levada_engine::{Engine, EngineOptions};
 use levada_fake_host::HostHandle;
 use levada_model::{Clock, ManualClock, SystemClock};
-use levada_node::{Auth, NodeOptions};
+use levada_node::{LoginMode, NodeOptions};
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
@@ -53,7 +53,7 @@ impl Secured {
         let harness = Harness::start_with(
             contract,
             |options| {
-                options.auth = Auth::On;
+                options.auth = LoginMode::On;
                 change(options);
             },
             move |options| {

@@ -4,7 +4,7 @@ use std::sync::{Arc, mpsc};
 
 use http::Method;
 use levada_engine::OpenError;
-use levada_node::Auth;
+use levada_node::LoginMode;
 use serde_json::json;
 
 use super::all_operations::{filled, method_of};
@@ -84,7 +84,7 @@ async fn operations(broker: &Secured) {
 }
 
 async fn with_the_login_off(harness: &Harness) {
-    let mut open = Harness::start_under(Arc::clone(&harness.contract), |options| options.auth = Auth::Off).await;
+    let mut open = Harness::start_under(Arc::clone(&harness.contract), |options| options.auth = LoginMode::Off).await;
     open.token = Some(open.node.operator_token().expose().to_owned());
     for (method, path, body) in [
         (Method::POST, "/v1/tokens", json!({ "principal": "a" })),
