@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{JwtVerifier, Secret};
-use levada_backup::{BackupOptions, BackupService};
+use levada_backup::BackupService;
 use levada_engine::{
     AccessOptions, ClusterOptions, Engine, EngineOptions, EngineStore, GroupOptions, NodeFailure, OpenError,
     new_operator_token,
@@ -22,8 +22,7 @@ use levada_processors::{ProcessorOptions, ProcessorService};
 use levada_queries::QueryService;
 use levada_tables::TableService;
 use levada_threads::boxed;
-use levada_tls::AllowList;
-use levada_webhooks::{AllowedAddresses, WebhookService};
+use levada_webhooks::WebhookService;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout_at};
@@ -34,7 +33,7 @@ use crate::jwt_keys::JwtKeys;
 use crate::operator_files::OperatorFiles;
 use crate::process_limits::{OpenFiles, handle_file_size_signal, raise_file_size_limit};
 use crate::tls::Tls;
-use crate::{EngineSettings, NodeOptions, process_metrics};
+use crate::{NodeOptions, process_metrics};
 
 /// How long a shutdown lets requests finish by themselves before the engine closes, which ends the waiting reads.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
@@ -120,16 +119,9 @@ async fn start_node(
         tracing::warn!(%error, "a write beyond the limit of file sizes (ulimit -f) will end the process");
     }
     let files = OpenFiles::divide(options.server.max_connections, options.memory_bytes, options.kafka.listen.is_some());
-    let logs_max = files.logs_max;
     let for_clients = ForClients::default();
     let tls = Tls::start(&options)?;
-    let kafka = options
-        .kafka_options()?
-        .zip(files.kafka)
-        .map(|(kafka, limit)| {
-            start_kafka(KafkaOptions { tls: tls.clients.clone(), ..kafka }, limit.max, &for_clients.kafka)
-        })
-        .transpose()?;
+    let kafka = files.kafka.map(|limit| start_kafka(&options, &tls, limit.max, &for_clients.kafka)).transpose()?;
     let server_options = ServerOptions {
         max_connections: files.http.max,
         tls: tls.clients.clone(),
@@ -159,18 +151,12 @@ async fn start_node(
         jwt,
         owner_groups_ms: options.owner_groups_ms,
     };
-    let engine_options = engine_options(&options, cluster, access, store, &lock, logs_max)?;
+    let engine_options = engine_options(&options, cluster, access, store, &lock, files.logs_max)?;
     let engine = server.engine_for_peers();
     let (waits, gives_up) = oneshot::channel();
-    let settings = options.engine.clone();
-    let backups = options.store.backups;
-    let for_webhooks = options.webhook_entries()?;
-    let for_mirrors = options.mirror_entries()?;
-    let opening = tokio::task::spawn_blocking(move || {
-        open(prepare(engine_options)?, &settings, backups, for_webhooks, for_mirrors)
-    });
-    let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     let shutdown_timeout = options.shutdown_timeout;
+    let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, &options));
+    let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));
     Ok(Node {
         server,
         kafka,
@@ -186,23 +172,25 @@ async fn start_node(
 }
 
 fn start_kafka(
-    options: KafkaOptions,
+    options: &NodeOptions,
+    tls: &Tls,
     max_connections: usize,
     engine: &Arc<SetOnce<Engine>>,
 ) -> Result<KafkaListener, StartError> {
-    KafkaListener::start(KafkaOptions { max_connections, ..options }, Arc::clone(engine))
+    let endpoints = options.kafka.endpoints()?;
+    let ServerOptions { body_timeout: read_timeout, write_timeout, .. } = options.server;
+    let options = KafkaOptions { endpoints, tls: tls.clients.clone(), max_connections, read_timeout, write_timeout };
+    KafkaListener::start(options, Arc::clone(engine))
         .map_err(|(address, error)| StartError::Kafka { address, error })
 }
 
 /// Opens the engine with all services above it. Blocks.
-fn open(
-    options: EngineOptions,
-    settings: &EngineSettings,
-    backups: BackupOptions,
-    for_webhooks: AllowedAddresses,
-    for_mirrors: AllowList,
-) -> Result<Backend, OpenError> {
-    let (engine, services) = Engine::open_with_all(options, |engine| {
+fn open(engine_options: EngineOptions, options: &NodeOptions) -> Result<Backend, OpenError> {
+    let settings = &options.engine;
+    let backups = options.store.backups;
+    let for_webhooks = options.webhook_entries().expect("the options were checked");
+    let for_mirrors = options.mirror_entries().expect("the options were checked");
+    let (engine, services) = Engine::open_with_all(engine_options, |engine| {
         let options = ProcessorOptions {
             processors_max: settings.max_processors,
             ..ProcessorOptions::new(settings.streams_memory_bytes as u64)

@@ -6,7 +6,6 @@ use std::time::Duration;
 use levada_access::{Subject, Token};
 use levada_engine::{ClusterOptions, GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Watermarks};
 use levada_http::{OptionError, ServerOptions};
-use levada_kafka::KafkaOptions;
 use levada_model::MemoryBudget;
 use levada_model::limits::{
     JSON_INTEGER_MAX, PARTITIONS_MAX, PROCESSORS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS,
@@ -115,12 +114,6 @@ impl Default for NodeOptions {
     }
 }
 
-impl Default for EngineSettings {
-    fn default() -> Self {
-        Self::with_memory(memory_bytes().max(MEMORY_BYTES_FLOOR))
-    }
-}
-
 impl NodeOptions {
     /// The defaults of a node with so much memory.
     pub fn with_memory(memory_bytes: usize) -> Self {
@@ -188,14 +181,6 @@ impl NodeOptions {
         flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag)).or(self.admin_flag())
     }
 
-    /// The checked options of the Kafka listener, if there is one.
-    pub(crate) fn kafka_options(&self) -> Result<Option<KafkaOptions>, OptionError> {
-        let endpoints = self.kafka.endpoints()?;
-        let ServerOptions { max_connections, body_timeout: read_timeout, write_timeout, .. } = self.server;
-        let options = KafkaOptions { endpoints, tls: None, max_connections, read_timeout, write_timeout };
-        Ok(Some(options).filter(|options| !options.endpoints.is_empty()))
-    }
-
     /// The checked entries of what webhooks may call.
     pub(crate) fn webhook_entries(&self) -> Result<AllowedAddresses, OptionError> {
         Ok(AllowedAddresses {
@@ -231,7 +216,7 @@ impl NodeOptions {
         self.jwt.iter().try_for_each(JwtSettings::check)?;
         self.check_owner_groups()?;
         self.tls.check()?;
-        self.kafka_options()?;
+        self.kafka.endpoints()?;
         self.webhook_entries()?;
         self.mirror_entries()?;
         self.engine.check()?;
@@ -266,11 +251,8 @@ impl EngineSettings {
         let delay = self.group_initial_rebalance_delay;
         OptionError::check_number("--num-partitions", self.num_partitions as usize, 1..=PARTITIONS_MAX as usize)?;
         if let Some(ms) = self.default_retention_ms.filter(|ms| !(-1..=JSON_INTEGER_MAX.cast_signed()).contains(ms)) {
-            return Err(OptionError::new(
-                "--retention-ms",
-                ms,
-                "expected a number from 0 to 2^53 - 1, or -1 (for ever)",
-            ));
+            let rule = "expected a number from 0 to 2^53 - 1, or -1 (for ever)";
+            return Err(OptionError::new("--retention-ms", ms, rule));
         }
         let timeouts = Duration::from_millis(*TRANSACTION_TIMEOUT_MS.start())
             ..=Duration::from_millis(TRANSACTION_TIMEOUT_MS_CEILING);
@@ -341,7 +323,7 @@ mod tests {
     fn the_warning_about_the_disk_must_come_before_the_rejection() {
         for (warn, is_valid) in [(0, true), (5, false), (6, true)] {
             let watermarks = Watermarks { warn_free_bytes: Some(warn), min_free_bytes: Some(5) };
-            assert_eq!(EngineSettings { watermarks, ..EngineSettings::default() }.check().is_ok(), is_valid, "{warn}");
+            assert_eq!(EngineSettings { watermarks, ..NodeOptions::default().engine }.check().is_ok(), is_valid, "{warn}");
         }
     }
 
