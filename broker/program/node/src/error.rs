@@ -28,9 +28,6 @@ pub enum StartError {
         "the data directory {path} is in use by another broker; stop that broker, or choose another with --data-dir"
     )]
     InUse { path: String },
-    /// [`recover`](crate::recover) could not found a cluster from the data directory.
-    #[error(transparent)]
-    Recover(OpenError),
     /// A certificate or a key cannot be used.
     #[error(transparent)]
     Tls(#[from] levada_tls::TlsError),

@@ -3,16 +3,20 @@
 use std::path::Path;
 
 use levada_model::{PartitionIndex, TopicName};
-use levada_node::RecoveryLosses;
+use levada_node::{DirectoryLock, Engine, RecoveryLosses, StartError};
 use serde_json::{Value, json};
 
 use crate::output::{Printer, table};
 
 pub(super) fn run(data_dir: &Path, is_dry_run: bool, mut printer: Printer) -> anyhow::Result<()> {
+    // The lock would create a directory whose name is mistyped.
+    data_dir.metadata().map_err(|source| StartError::DataDir { path: data_dir.display().to_string(), source })?;
+    let lock = DirectoryLock::acquire(data_dir)?;
+    let storage = lock.storage(data_dir)?;
     let (id, losses) = if is_dry_run {
-        (None, levada_node::dry_run_recovery(data_dir)?)
+        (None, Engine::dry_run_recovery(&storage, data_dir)?)
     } else {
-        levada_node::recover(data_dir).map(|recovered| (Some(recovered.id.to_string()), recovered.losses))?
+        Engine::recover(&storage, data_dir).map(|recovered| (Some(recovered.id.to_string()), recovered.losses))?
     };
     let outcome = match &id {
         Some(id) => format!("founded cluster {id}; start this node, and join others with empty data directories"),
