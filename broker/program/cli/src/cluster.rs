@@ -370,11 +370,7 @@ fn node_row(node: &Node, cluster: &Cluster) -> [String; 9] {
 fn disk_text(NodeDisk { free_bytes, total_bytes, state }: NodeDisk) -> String {
     let (unit_bytes, unit) = if total_bytes < 1 << 30 { (1 << 20, "MiB") } else { (1 << 30, "GiB") };
     let [free, total] = [free_bytes, total_bytes].map(|bytes| bytes as f64 / f64::from(unit_bytes));
-    let state = match state {
-        DiskState::Ok => "",
-        DiskState::Low => ", low",
-        DiskState::Critical => ", critical",
-    };
+    let state = if state == DiskState::Ok { String::new() } else { format!(", {}", state.as_str()) };
     format!("{free:.1} of {total:.1} {unit}{state}")
 }
 

@@ -35,6 +35,13 @@ pub(crate) struct FeedPosition {
     line: usize,
 }
 
+impl FeedPosition {
+    /// The position of a line in this repetition. The next repetition begins after the last line.
+    fn at_line(self, line: usize, lines: &[&str]) -> Self {
+        if line < lines.len() { Self { line, ..self } } else { Self { repetition: self.repetition + 1, line: 0 } }
+    }
+}
+
 /// Creates the topic with its first records, or finds the position after its last record. A failure is logged, and
 /// [`run`] tries again.
 pub(crate) async fn begin(client: &Client) -> Option<FeedPosition> {
@@ -126,11 +133,7 @@ async fn replay(
         ticks.tick().await;
         let end = (next.line + batch).min(lines.len());
         store(client, &lines[next.line..end], next.repetition).await?;
-        next = if end < lines.len() {
-            FeedPosition { line: end, ..next }
-        } else {
-            FeedPosition { repetition: next.repetition + 1, line: 0 }
-        };
+        next = next.at_line(end, lines);
         *position = Some(next);
     }
 }
@@ -153,10 +156,7 @@ async fn start(client: &Client, lines: &[&str]) -> anyhow::Result<FeedPosition> 
     }
     let newest = client.fetch_topic(TOPIC, "tail:1", None, 0).await?;
     let last = newest.records.iter().filter_map(|record| position_of(record, lines)).max();
-    Ok(last.map_or_else(FeedPosition::default, |last| match last.line + 1 {
-        line if line < lines.len() => FeedPosition { line, ..last },
-        _ => FeedPosition { repetition: last.repetition + 1, line: 0 },
-    }))
+    Ok(last.map_or_else(FeedPosition::default, |last| last.at_line(last.line + 1, lines)))
 }
 
 fn record(line: &str, repetition: i64) -> anyhow::Result<NewRecord> {

@@ -2,7 +2,6 @@
 //! (`dump.rs`), and checking them for damage (`verify.rs`).
 
 mod dump;
-mod records;
 mod verify;
 
 use std::fs;
@@ -11,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use levada_log::{JOURNAL_FILE, JournalContents, SegmentFile, SegmentScan, segment_files};
 use levada_model::ordered;
 
@@ -20,7 +19,13 @@ use crate::output::{Printer, note};
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
     /// Print the position, offsets, size, compression, producer and CRC of each batch.
-    Dump(Dump),
+    Dump {
+        /// A segment file (.log), or a directory that is searched recursively for segments.
+        path: PathBuf,
+        /// Also print the records of each batch.
+        #[arg(long)]
+        records: bool,
+    },
     /// Check a segment, a partition or a whole data directory for damage. The exit code is 1 if there is any.
     #[command(
         after_help = "These are damage: a batch that is incomplete or has a wrong CRC, records that cannot be read, and offsets \
@@ -28,26 +33,14 @@ pub(crate) enum LogCommand {
                             the end of the newest segment. After a crash, the newest segment may end with an incomplete batch. \
                             It is reported too, and the broker removes it at its next start."
     )]
-    Verify(Verify),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Dump {
-    /// A segment file (.log), or a directory that is searched recursively for segments.
-    path: PathBuf,
-    /// Also print the records of each batch.
-    #[arg(long)]
-    records: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Verify {
-    /// A segment file (.log), or a directory that is searched recursively for segments.
-    path: PathBuf,
+    Verify {
+        /// A segment file (.log), or a directory that is searched recursively for segments.
+        path: PathBuf,
+    },
 }
 
 pub(crate) fn run(command: LogCommand, printer: Printer) -> anyhow::Result<ExitCode> {
-    let (LogCommand::Dump(Dump { path, .. }) | LogCommand::Verify(Verify { path })) = &command;
+    let (LogCommand::Dump { path, .. } | LogCommand::Verify { path }) = &command;
     let segments = segments_at(path).with_context(|| path.display().to_string())?;
     if segments.is_empty() {
         anyhow::bail!("no segments in {}: expected files named with 20 digits and .log", path.display());
@@ -62,8 +55,8 @@ pub(crate) fn run(command: LogCommand, printer: Printer) -> anyhow::Result<ExitC
         ));
     }
     match command {
-        LogCommand::Dump(Dump { records, .. }) => dump::run(&segments, records, printer),
-        LogCommand::Verify(_) => verify::run(&segments, journal.as_ref(), printer),
+        LogCommand::Dump { records, .. } => dump::run(&segments, records, printer),
+        LogCommand::Verify { .. } => verify::run(&segments, journal.as_ref(), printer),
     }
 }
 

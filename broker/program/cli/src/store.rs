@@ -9,15 +9,16 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use levada_api::{Backup, BadObject, Store, StoreState, StoreTotals, StoredBackup};
+use levada_api::{Backup, BadObject, Store, StoreTotals, StoredBackup};
 use levada_client::Client;
 use levada_model::StoreId;
 use levada_object_store::{StoreOptions, StoreRoot};
+use serde_json::json;
 
 use crate::Connection;
 use crate::confirmation::{Confirmation, Question};
 use crate::failure::Usage;
-use crate::output::{Printer, counted, table, time_text};
+use crate::output::{Printer, counted, plain, table, time_text};
 use crate::units::milliseconds;
 
 /// The maximum number of topics or partitions that a text names, so that the lines above them stay on the screen.
@@ -161,20 +162,12 @@ async fn list_backups(store: &StoreArgs, connection: &Connection, mut printer: P
 
 fn store_text(store: &Store) -> String {
     let StoreTotals { tiered_topics, tables, local_bytes, store_bytes, pending_bytes } = store.totals;
-    let state = match store.state {
-        StoreState::Unused => "unused",
-        StoreState::Ok => "ok",
-        StoreState::Failing => "failing",
-        StoreState::Damaged => "damaged",
-        StoreState::Unavailable => "unavailable",
-        StoreState::TakenOver => "taken over",
-    };
     let backup = store.last_backup.as_ref().map(|backup| format!("{} at {}", backup.id, time_text(backup.time)));
     let without_tier = (!store.topics_without_tier.is_empty())
         .then(|| format!("{}; backups lack their records", names(&store.topics_without_tier)));
     let rows = [
         ("id", store.id.clone()),
-        ("state", Some(state.to_owned())),
+        ("state", Some(plain(&json!(store.state)).replace('-', " "))),
         ("error", store.error.clone()),
         ("last backup", backup.or_else(|| Some("none".to_owned()))),
         ("last check", store.checked_at.map(time_text)),

@@ -4,12 +4,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use levada_log::{Batch, SegmentFile, Stretch};
+use levada_log::{Batch, RecordRef, SegmentFile, Stretch};
 use levada_model::{Compression, TimestampType};
 use serde::Serialize;
 
 use super::open_scan;
-use super::records::{RecordLine, records_of};
 use crate::output::{Format, Printer, counted};
 
 /// Longest part of a key or value in text output, in characters.
@@ -45,6 +44,16 @@ struct BatchLine<'a> {
     records: Option<Vec<RecordLine>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     records_error: Option<String>,
+}
+
+/// A record as it is printed. Bytes that are not text are hexadecimal.
+#[derive(Serialize)]
+pub(super) struct RecordLine {
+    offset: u64,
+    timestamp: i64,
+    key: Option<String>,
+    value: Option<String>,
+    headers: Vec<(String, Option<String>)>,
 }
 
 /// Bytes that are no batch.
@@ -153,7 +162,7 @@ fn dump_other(
 fn batch_line<'a>(file: &'a Path, position: u64, batch: &Batch, with_records: bool) -> BatchLine<'a> {
     let header = batch.header();
     let producer = header.producer_id;
-    let (records, records_error) = if with_records { records_of(batch) } else { (None, None) };
+    let (records, records_error) = with_records.then(|| records_of(batch)).unzip();
     BatchLine {
         file,
         position,
@@ -185,7 +194,36 @@ fn batch_line<'a>(file: &'a Path, position: u64, batch: &Batch, with_records: bo
         crc: format!("{:08x}", header.crc),
         crc_ok: true,
         records,
-        records_error,
+        records_error: records_error.flatten(),
+    }
+}
+
+/// The records before the first that cannot be read, and the error.
+pub(super) fn records_of(batch: &Batch) -> (Vec<RecordLine>, Option<String>) {
+    let mut lines = Vec::new();
+    let records = match batch.records() {
+        Ok(records) => records,
+        Err(error) => return (lines, Some(error.to_string())),
+    };
+    for record in records {
+        match record {
+            Ok(RecordRef { offset, timestamp, record, .. }) => lines.push(RecordLine {
+                offset: offset.0,
+                timestamp: timestamp.0,
+                key: record.key.as_deref().map(readable),
+                value: record.value.as_deref().map(readable),
+                headers: record.headers.iter().map(|h| (h.name.clone(), h.value.as_deref().map(readable))).collect(),
+            }),
+            Err(error) => return (lines, Some(error.to_string())),
+        }
+    }
+    (lines, None)
+}
+
+fn readable(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => text.to_owned(),
+        Err(_) => format!("0x{}", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
     }
 }
 

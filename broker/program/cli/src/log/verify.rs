@@ -8,8 +8,8 @@ use levada_log::{Batch, JournalContents, SegmentFile, Stretch};
 use levada_model::Offset;
 use serde::Serialize;
 
+use super::dump::records_of;
 use super::open_scan;
-use super::records::records_of;
 use crate::output::{Printer, counted, note};
 
 /// The result of `levada log verify`.
@@ -135,7 +135,7 @@ fn verify_records<'a>(path: &'a Path, position: u64, batch: &Batch, report: &mut
         report.accepted_losses.push(damage(path, position, batch.bytes().len() as u64, from, to, detail));
     }
     let (records, error) = records_of(batch);
-    report.records += records.map_or(0, |records| records.len() as u64);
+    report.records += records.len() as u64;
     if let Some(detail) = error {
         let size_bytes = batch.bytes().len() as u64;
         report.damage.push(damage(path, position, size_bytes, from, to, detail));

@@ -9,8 +9,9 @@ use indicatif::HumanBytes;
 use levada_api::{BadObject, ObjectKind, StoreCheck};
 use levada_client::Client;
 use levada_model::CollectTree;
+use serde_json::json;
 
-use crate::output::{Printer, counted, table};
+use crate::output::{Printer, counted, plain, table};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 1 if an object is missing or damaged at the end.")]
@@ -31,17 +32,10 @@ pub(super) async fn run(command: VerifyCommand, client: &Client, mut printer: Pr
 
 pub(super) fn objects_table(objects: &[BadObject]) -> String {
     let rows = objects.iter().map(|object| {
-        let kind = match object.kind {
-            ObjectKind::Records => "records",
-            ObjectKind::Manifest => "manifest",
-            ObjectKind::Table => "table",
-            ObjectKind::Module => "module",
-            ObjectKind::Backup => "backup",
-        };
         let offsets = object.start_offset.zip(object.end_offset);
         let repair = object.repair_error.as_ref().map(|error| format!("; not repaired: {error}"));
         [
-            kind.to_owned(),
+            plain(&json!(object.kind)),
             object.topic.clone().unwrap_or_default(),
             object.partition.map(|partition| partition.to_string()).unwrap_or_default(),
             offsets.map(|(start, end)| format!("{start} to {}", end.saturating_sub(1))).unwrap_or_default(),
