@@ -186,7 +186,7 @@ impl ClientLogin {
                 Step::Idle | Step::Failed(_) => return Err(LoginFailure::Order),
             };
             match self.proven.get() {
-                Some(old) => engine.renew_login(old, &who)?,
+                Some(old) => engine.access().renew(old, &who)?,
                 None => self.proven.set(who).expect("the step is locked"),
             }
             *self.password.lock() = password;
@@ -199,7 +199,7 @@ impl ClientLogin {
         if let Some(own) = &mut *self.password.lock()
             && (own.user.as_str(), own.mechanism) == (user, new.mechanism)
         {
-            own.known = [engine.scram_keys(user, own.mechanism), Some(new.clone())];
+            own.known = [engine.access().scram_keys(user, own.mechanism), Some(new.clone())];
         }
     }
 
@@ -222,7 +222,7 @@ impl ClientLogin {
     fn check(&self, engine: &Engine, who: &Principal) -> Result<(), Denied> {
         engine.check_login(who)?;
         match &*self.password.lock() {
-            Some(own) if !own.known.contains(&engine.scram_keys(&own.user, own.mechanism)) => {
+            Some(own) if !own.known.contains(&engine.access().scram_keys(&own.user, own.mechanism)) => {
                 Err(Denied::new(who, Operation::Describe, Resource::Cluster, DenialCause::Revoked))
             }
             _ => Ok(()),
@@ -257,7 +257,7 @@ impl ClientLogin {
             keys.zip(proof.as_ref().ok()).and_then(|(keys, proof)| keys.verify(proof.signed.as_bytes(), &proof.proof));
         // Also after an invalid message, so that the audit topic has the attempt.
         let proven = if signature.is_some() { keys } else { None };
-        let who = engine.authenticate_scram(&challenge.start.user, mechanism, proven, self.first.source().clone());
+        let who = engine.access().authenticate_scram(&challenge.start.user, mechanism, proven, self.first.source().clone());
         proof?;
         Ok((who?, sasl::scram_end(&signature.unwrap_or_default())))
     }
@@ -274,7 +274,7 @@ impl Mechanism {
 }
 
 fn challenge(engine: &Engine, mechanism: ScramMechanism, start: ScramStart) -> (ScramChallenge, Option<ScramKeys>) {
-    let keys = engine.scram_keys(&start.user, mechanism);
+    let keys = engine.access().scram_keys(&start.user, mechanism);
     let invented = invent_salt(engine, mechanism, &start.user);
     let (salt, iterations) =
         keys.as_ref().map_or((&invented[..], SCRAM_ITERATIONS), |keys| (&keys.salt[..], keys.iterations));

@@ -45,6 +45,7 @@ impl Access {
     }
 
     /// The principal of a user who has proved to know the password of `proven`, if these are still the user's keys.
+    /// `proven` is `None` if the proof was wrong.
     pub fn authenticate_scram(
         &self,
         user: &str,
@@ -60,7 +61,7 @@ impl Access {
         self.log_in(found.ok_or_else(|| self.wrong_password(user, mechanism)), source)
     }
 
-    /// Lets the connection of `who` continue with the login of `new`.
+    /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its credential.
     pub fn renew(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
         if who != new {
             return Err(LoginError::OtherPrincipal);

@@ -27,7 +27,8 @@ struct Remembered {
 }
 
 impl Access {
-    /// The principal of a valid credential, with its quotas.
+    /// The principal of a valid credential, with its quotas, for one of many requests of a connection. A token or JWT
+    /// that the connection has just sent is not checked again.
     pub fn authenticate_again(
         &self,
         recent: &mut RecentLogin,

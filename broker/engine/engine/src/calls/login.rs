@@ -1,11 +1,10 @@
 //! What every interface needs to know its client: the login, its end, and the client's quotas.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use levada_access::{Credential, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind};
-use levada_access_control::{AccessCheck, Meter, Presented, RecentLogin};
+use levada_access::{Credential, LoginError, Secret, SecretKind};
+use levada_access_control::{Access, AccessCheck, Meter, Presented};
 use levada_model::{Denied, Feature, Operation, Principal, RequestSource, Resource};
 use levada_node_context::ANSWER_WAIT_MAX;
 use levada_peers::PeerCall;
@@ -24,14 +23,14 @@ impl PeerCall for TakeLoginCode {
 }
 
 impl Engine {
+    /// The logins, permissions and quotas of this node.
+    pub fn access(&self) -> &Access {
+        &self.parts.context.access
+    }
+
     /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
     pub fn needs_login(&self) -> bool {
         self.parts.context.access.needs_login()
-    }
-
-    /// Whether this node has an issuer of JWTs.
-    pub fn accepts_jwts(&self) -> bool {
-        self.parts.context.access.accepts_jwts()
     }
 
     /// Fetches what this node lacks to check a credential: the new key of a JWT, or the login code of another node.
@@ -48,12 +47,6 @@ impl Engine {
         }
     }
 
-    /// Waits briefly until the groups of a new SSO login count for the work that its principal owns.
-    #[boxed]
-    pub async fn finish_login(&self, who: &Principal) {
-        self.parts.context.access.until_remembered(who).await;
-    }
-
     /// The principal of a credential.
     ///
     /// # Errors
@@ -62,60 +55,12 @@ impl Engine {
         self.parts.context.access.authenticate(presented, source)
     }
 
-    /// The same for one of many requests of a connection, with the principal's quotas. A token or JWT that the
-    /// connection has just sent is not checked again.
-    ///
-    /// # Errors
-    /// When the credential is not valid now.
-    pub fn authenticate_again(
-        &self,
-        recent: &mut RecentLogin,
-        presented: Presented<'_>,
-        source: RequestSource,
-    ) -> Result<(Principal, Meter), LoginError> {
-        self.parts.context.access.authenticate_again(recent, presented, source)
-    }
-
-    /// The keys for the first response of SCRAM. The user is the id of a token, or the name of a principal with a
-    /// password.
-    pub fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
-        self.parts.context.access.scram_keys(user, mechanism)
-    }
-
-    /// Ends SCRAM. `proven` has the keys with which the client's proof was verified; none: the proof was wrong.
-    ///
-    /// # Errors
-    /// When the proof was wrong, or the credential is not valid now.
-    pub fn authenticate_scram(
-        &self,
-        user: &str,
-        mechanism: ScramMechanism,
-        proven: Option<&ScramKeys>,
-        source: RequestSource,
-    ) -> Result<Principal, LoginError> {
-        self.parts.context.access.authenticate_scram(user, mechanism, proven, source)
-    }
-
-    /// Lets `who` and all its clones continue with the login of `new`, so that a connection outlives its first
-    /// credential.
-    ///
-    /// # Errors
-    /// When they are different principals.
-    pub fn renew_login(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
-        self.parts.context.access.renew(who, new)
-    }
-
     /// Checks that the client has a valid login, if it needs one.
     ///
     /// # Errors
     /// When not.
     pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
         self.parts.context.access.check_login(who)
-    }
-
-    /// The time until a login ends by itself; `None` means it does not.
-    pub fn login_time_left(&self, who: &Principal) -> Option<Duration> {
-        self.parts.context.access.time_left(who)
     }
 
     /// Checks an operation for which the engine has no call, such as reading the metrics.

@@ -161,7 +161,7 @@ impl Gate {
     /// # Errors
     /// Why it may not.
     pub(super) async fn admit(&self, parts: &mut Parts, client: &Client, id: &HeaderValue) -> Result<(), Problem> {
-        let Some(engine) = self.state.engine().ok().filter(|engine| engine.accepts_jwts()) else {
+        let Some(engine) = self.state.engine().ok().filter(|engine| engine.access().accepts_jwts()) else {
             return self.admit_now(parts, client, id);
         };
         if let Some(Sent::Bearer(text)) = Sent::find(&parts.headers, &parts.uri) {
@@ -169,7 +169,7 @@ impl Gate {
         }
         self.admit_now(parts, client, id)?;
         if let Some(who) = parts.extensions.get::<Principal>() {
-            engine.finish_login(who).await;
+            engine.access().until_remembered(who).await;
         }
         Ok(())
     }
@@ -291,7 +291,7 @@ impl Gate {
             },
         };
         Some(presented.and_then(|presented| {
-            let found = engine.authenticate_again(&mut client.login.lock(), presented, client.source(id));
+            let found = engine.access().authenticate_again(&mut client.login.lock(), presented, client.source(id));
             found.map_err(|error| login_failed(&error))
         }))
     }

@@ -27,6 +27,6 @@ pub(super) async fn sasl_authenticate(
 /// The time before whose end the client has to log in again (KIP-368); 0: never. It has a limit, because clients
 /// convert it to nanoseconds.
 fn lifetime_ms(call: &Call<'_>) -> i64 {
-    let left = call.engine.login_time_left(call.session.login.who());
+    let left = call.engine.access().time_left(call.session.login.who());
     left.map_or(0, |left| left.as_millis().clamp(1, limits::TOKEN_LIFETIME_MS.into()) as i64)
 }

@@ -72,7 +72,7 @@ fn the_recent_login_of_a_connection_serves_no_other_token_and_ends_with_its_own(
         let (revoked, other) = token(&node, "b", None).await;
         let mut recent = RecentLogin::default();
         let mut name_of = |text: &str| {
-            let found = node.authenticate_again(&mut recent, Presented::Bearer(text), RequestSource::default());
+            let found = node.access().authenticate_again(&mut recent, Presented::Bearer(text), RequestSource::default());
             found.map(|(who, _)| who.to_string())
         };
         for (secret, name) in [(&short, "a"), (&short, "a"), (&other, "b"), (&short, "a")] {
@@ -101,9 +101,9 @@ fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_o
         assert_eq!(new.expires.map(|end| end.0 - new.created_at.0), Some(10_000));
         let (again, _) = node.rotate_token(&who, old.id, 1_000).await.expect("a token");
         assert_eq!(again.expires, new.expires, "a repeated rotation does not take the grace for the lifetime");
-        assert_eq!(node.login_time_left(&who), Some(Duration::from_secs(1)));
-        assert_eq!(node.renew_login(&who, &other), Err(LoginError::OtherPrincipal));
-        node.renew_login(&who, &log_in(&node, &new_secret).expect("a login")).expect("the same principal");
+        assert_eq!(node.access().time_left(&who), Some(Duration::from_secs(1)));
+        assert_eq!(node.access().renew(&who, &other), Err(LoginError::OtherPrincipal));
+        node.access().renew(&who, &log_in(&node, &new_secret).expect("a login")).expect("the same principal");
         bench.clock.advance(1_000);
         assert_eq!(log_in(&node, &secret), Err(LoginError::Expired));
         node.check_login(&who).expect("it has the new token");

@@ -21,7 +21,7 @@ async fn log_in_with(engine: &Engine, issued_at: i64, groups: &[&str]) -> Princi
         ..ExternalIdentity::new(subject("jwt:u"), Some(Timestamp(engine.now().0 + 10 * LIFETIME_MS)))
     };
     let who = engine.authenticate(Presented::External(&identity), RequestSource::default()).expect("a login");
-    engine.finish_login(&who).await;
+    engine.access().until_remembered(&who).await;
     who
 }
 

@@ -42,9 +42,7 @@ const WITHOUT_ROW: &[(&str, &str)] = &[
     ("the transport accepts it only from nodes", "serve_peer"),
     (
         "it is a part of the login, or the check itself",
-        "needs_login is_cluster_secured authenticate authenticate_again scram_keys authenticate_scram renew_login check_login \
-         login_time_left accepts_jwts prepare_login finish_login authorize \
-         allows until_denied meter",
+        "access needs_login is_cluster_secured authenticate check_login prepare_login authorize allows until_denied meter",
     ),
     (
         "it returns a setting or the state of the node, and names no resource",

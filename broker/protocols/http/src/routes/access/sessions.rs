@@ -75,7 +75,7 @@ pub(super) async fn open_session(
     // The gate has not counted the request, since it did not know the principal.
     let meter = engine.meter(&who);
     meter.admit_request().map_err(|error| quota_exceeded(&error))?;
-    engine.finish_login(&who).await;
+    engine.access().until_remembered(&who).await;
     let session = match engine.create_session(&who).await {
         Err(AccessError::Refused(AccessRefusal::NoCredential(_))) => {
             return Err(login_failed(&LoginError::Revoked).into());

@@ -60,15 +60,15 @@ impl LoginWatch {
     pub(super) async fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
         self.engine.prepare_login(Presented::Bearer(credential)).await;
         let new = self.engine.authenticate(Presented::Bearer(credential), self.who.source().clone())?;
-        self.engine.renew_login(&self.who, &new)?;
+        self.engine.access().renew(&self.who, &new)?;
         self.next = first_event(&self.engine, &self.who);
         self.renewals.send_replace(());
-        Ok(self.engine.login_time_left(&self.who))
+        Ok(self.engine.access().time_left(&self.who))
     }
 }
 
 fn first_event(engine: &Engine, who: &Principal) -> BoxFuture<'static, LoginEvent> {
-    let notice = engine.login_time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
+    let notice = engine.access().time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
     Box::pin(next_event(engine.clone(), who.clone(), Some(notice)))
 }
 
@@ -83,7 +83,7 @@ async fn next_event(engine: Engine, who: Principal, notice: Option<Duration>) ->
     let mut ended = engine.until_denied(&who, &check);
     let Some(notice) = notice else { return LoginEvent::Ended(ended.await) };
     loop {
-        let left = engine.login_time_left(&who).unwrap_or(Duration::MAX);
+        let left = engine.access().time_left(&who).unwrap_or(Duration::MAX);
         tokio::select! {
             biased;
             denied = &mut ended => return LoginEvent::Ended(denied),
