@@ -41,7 +41,7 @@ mod restore;
 mod tests;
 
 pub use background::compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
-pub use background::tier::{Repair, RepairError, UploadTarget};
+pub use background::tier::{Repair, RepairError, UploadTarget, Uploader};
 pub use calls::{
     AppendedRecord, FoundSchema, InvalidCause, InvalidRecord, Issued, NewToken, OwnAccess, PendingRecord,
     SettingsChange, StorePlan, StorePlanner, TicketScope, TokenInfo, ValidProduced, ValidRecordsError, Versions,

@@ -121,7 +121,8 @@ async fn upload(
         // After the cut, so that the sources reach the positions.
         positions.saved_ranges = read_saved_ranges(engine).await;
         cut.iter().for_each(|cut| cut.replace_in(positions));
-        let unreached = engine.upload_to(positions.saved_ranges.iter().filter_map(upload_target).collect(), wait).await;
+        let targets = positions.saved_ranges.iter().filter_map(upload_target).collect();
+        let unreached = engine.uploader().upload_to(targets, wait).await;
         cuts += 1;
         let image = engine.image();
         if cuts == CUTS_MAX || cut.as_ref().map_or(!needs_cut(&image), |cut| cut.is_current(&image)) {

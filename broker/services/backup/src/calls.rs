@@ -70,7 +70,7 @@ impl BackupService {
                 _ = timeout(DESCRIBE_WAIT, self.health.follow_sightings(&store)).await;
             }
         };
-        let (error, failed_uploads, ()) = join3(error, self.engine.failed_uploads(), sighted).await;
+        let (error, failed_uploads, ()) = join3(error, self.engine.uploader().failed_anywhere(), sighted).await;
         let health = self.health.known();
         let state = state_of(&image, error.is_some(), &health, &failed_uploads);
         let untiered = image.topics.iter().filter(|(name, topic)| !name.is_internal() && !image.has_tier(topic.id));
@@ -147,7 +147,7 @@ impl BackupService {
     /// The state of the store according to this node's last calls. It makes no call.
     pub fn store_state(&self) -> StoreState {
         let has_failed = self.engine.store().is_some_and(|store| store.root.failure().is_some());
-        state_of(&self.engine.image(), has_failed, &self.health.known(), &self.engine.failed_uploads_here())
+        state_of(&self.engine.image(), has_failed, &self.health.known(), &self.failed_uploads_here())
     }
 
     /// What checks and sweeps have found. It makes no call.
@@ -157,7 +157,7 @@ impl BackupService {
 
     /// The partitions of this node whose last upload has failed.
     pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
-        self.engine.failed_uploads_here()
+        self.engine.uploader().failed_here()
     }
 
     /// The counts of this node's client for the store.

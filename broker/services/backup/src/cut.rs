@@ -97,11 +97,8 @@ impl OpenCut {
                 .is_some_and(|row| row.end.max(range.log_start) < range.high_watermark)
         });
         let tails = join_all(short.map(|&SavedRange { topic, partition, high_watermark: offset, .. }| async move {
-            Some((
-                topic,
-                partition,
-                engine.upload_tail(UploadTarget { topic, partition, offset }, TAIL_WAIT_MAX).await?,
-            ))
+            let tail = engine.uploader().upload_tail(UploadTarget { topic, partition, offset }, TAIL_WAIT_MAX).await?;
+            Some((topic, partition, tail))
         }));
         let tails = tails.await.into_iter().flatten().collect();
         let keepers = self.end(engine).await;

@@ -130,7 +130,7 @@ impl Repairs<'_> {
             self.failures.insert(bad.path.clone(), error.to_string());
         }
         for ((topic, partition), paths) in left {
-            if let Err(error) = self.health.engine.repair_tier(topic, partition, Repair::All).await {
+            if let Err(error) = self.health.engine.uploader().repair((topic, partition), Repair::All).await {
                 self.failures.extend(paths.into_iter().map(|path| (path.clone(), error.to_string())));
             }
         }
@@ -142,7 +142,7 @@ impl Repairs<'_> {
         let engine = &self.health.engine;
         match content {
             Content::Records(topic, partition, object) => {
-                Ok(engine.repair_tier(*topic, *partition, Repair::Object(object.clone())).await)
+                Ok(engine.uploader().repair((*topic, *partition), Repair::Object(object.clone())).await)
             }
             Content::Page(topic, partition, page) => self.list_again(*topic, *partition, &page.into()).await,
             Content::Manifest(topic, partition, _) => {

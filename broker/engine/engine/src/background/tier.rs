@@ -16,4 +16,5 @@ pub use repair::{Repair, RepairError};
 pub(crate) use tails::UploadTail;
 pub use upload_targets::UploadTarget;
 pub(crate) use upload_targets::UploadTo;
-pub(crate) use uploader::{ReadFailedUploads, Uploader};
+pub(crate) use uploader::ReadFailedUploads;
+pub use uploader::Uploader;

@@ -56,7 +56,7 @@ impl PeerCall for RepairTier {
 impl Uploader {
     /// Asks the replicas of a partition in turn, until one has repaired it.
     #[boxed]
-    pub(crate) async fn repair(&self, (topic, partition): PartitionKey, repair: Repair) -> Result<(), RepairError> {
+    pub async fn repair(&self, (topic, partition): PartitionKey, repair: Repair) -> Result<(), RepairError> {
         let image = self.context().metadata.image();
         let row = image.topics.by_id(topic).and_then(|(_, topic)| topic.partitions.get(partition.0 as usize));
         let row = row.ok_or(RepairError::NotOnDisk)?;

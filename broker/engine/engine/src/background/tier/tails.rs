@@ -25,7 +25,7 @@ impl PeerCall for UploadTail {
 impl Uploader {
     /// A row for a backup that reaches the target, although a transaction is open before it. None in all other cases.
     #[boxed]
-    pub(crate) async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
+    pub async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
         let context = self.context();
         let call = UploadTail(target);
         let leader =

@@ -7,7 +7,7 @@ use futures_util::future::join;
 use levada_metadata::Image;
 use levada_model::{Offset, PartitionIndex, TopicId};
 use levada_peers::PeerCall;
-use levada_threads::join_all;
+use levada_threads::{boxed, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
@@ -47,9 +47,10 @@ impl UploadTarget {
 }
 
 impl Uploader {
-    /// Waits until the rows have reached the targets, as far as they can, and at most for `wait`. Returns the other
-    /// targets.
-    pub(crate) async fn upload_to(&self, mut targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
+    /// Makes the leaders on all nodes upload, and waits until the rows have reached the targets, as far as they can,
+    /// and at most for `wait`. Returns the other targets.
+    #[boxed]
+    pub async fn upload_to(&self, mut targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
         let context = self.context();
         let deadline = Instant::now() + wait;
         let diverged = join_all(targets.iter().map(|target| self.diverged_manifest(*target))).await;

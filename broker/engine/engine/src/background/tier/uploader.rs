@@ -38,7 +38,7 @@ impl PeerCall for ReadFailedUploads {
 }
 
 /// Copies the partitions that this node leads to the object store.
-pub(crate) struct Uploader {
+pub struct Uploader {
     context: Arc<Context>,
     schedule: WatchedValue<Schedule>,
     visits: Mutex<Visits>,
@@ -137,7 +137,7 @@ impl Uploader {
     }
 
     /// The failed uploads of this node.
-    pub(crate) fn failed_here(&self) -> Vec<FailedUpload> {
+    pub fn failed_here(&self) -> Vec<FailedUpload> {
         let image = self.context.metadata.image();
         let errors: Vec<_> = self.schedule.read(|schedule| {
             schedule.partitions.iter().filter_map(|(key, progress)| Some((*key, progress.error.clone()?))).collect()
@@ -152,7 +152,8 @@ impl Uploader {
     }
 
     /// The failed uploads of all nodes that answer, sorted.
-    pub(crate) async fn failed_anywhere(&self) -> Vec<FailedUpload> {
+    #[boxed]
+    pub async fn failed_anywhere(&self) -> Vec<FailedUpload> {
         let mut nodes = self.context.other_nodes();
         nodes.retain(|node| self.can_check(*node));
         let asked = nodes.into_iter().map(|node| self.context.ask(node, &ReadFailedUploads, ANSWER_WAIT_MAX));

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use levada_api::FailedUpload;
 use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
-use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
-use levada_model::{ClusterError, CollectTree, NodeId, PartitionIndex, Principal, TopicId};
+use levada_metadata::{Command, Image, Refusal, StoreImage};
+use levada_model::{ClusterError, CollectTree, NodeId, Principal};
 use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, EngineStore};
 use levada_partition::FenceError;
 use levada_threads::boxed;
@@ -17,7 +16,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use super::EngineHandle;
-use crate::background::tier::{Repair, RepairError, UploadTarget};
+use crate::background::tier::Uploader;
 use crate::services::service::{BackupStep, HeldProcessors};
 use crate::topics::TopicChanges;
 
@@ -129,18 +128,9 @@ impl EngineHandle {
         self.context.use_store().await
     }
 
-    /// Makes the leaders on all nodes upload up to the targets, and waits at most `wait` until the image shows that.
-    /// Returns the targets that the rows have not reached.
-    #[boxed]
-    pub async fn upload_to(&self, targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
-        self.uploader.upload_to(targets, wait).await
-    }
-
-    /// A row for a backup that reaches a target beyond an open transaction, which counts as aborted. The metadata never
-    /// get this row.
-    #[boxed]
-    pub async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
-        self.uploader.upload_tail(target, wait).await
+    /// The uploads to the tiers, and their repairs.
+    pub fn uploader(&self) -> &Uploader {
+        &self.uploader
     }
 
     /// Makes all live nodes take a step of a backup. Returns the answers of those that confirm it within `wait`.
@@ -150,28 +140,6 @@ impl EngineHandle {
         let (here, others) = join(here, self.ask_others(&step, wait)).await;
         let answers = others.into_iter().map(|(node, answer)| (node, answer.ok())).chain([(self.node(), here.ok())]);
         answers.filter_map(|(node, answer)| Some((node, answer??))).collect_tree()
-    }
-
-    /// Uploads records again from the disk of a replica, on whatever node.
-    #[boxed]
-    pub async fn repair_tier(
-        &self,
-        topic: TopicId,
-        partition: PartitionIndex,
-        repair: Repair,
-    ) -> Result<(), RepairError> {
-        self.uploader.repair((topic, partition), repair).await
-    }
-
-    /// The partitions whose last upload has failed, on all nodes that answer, sorted.
-    #[boxed]
-    pub async fn failed_uploads(&self) -> Vec<FailedUpload> {
-        self.uploader.failed_anywhere().await
-    }
-
-    /// Returns the failed uploads of the partitions that this node leads.
-    pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
-        self.uploader.failed_here()
     }
 
     /// Applies a command that changes no topic, module or processor, and has its own condition. The audit topic names
