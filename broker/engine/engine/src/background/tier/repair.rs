@@ -57,7 +57,7 @@ impl Uploader {
     /// Asks the replicas of a partition in turn, until one has repaired it.
     #[boxed]
     pub async fn repair(&self, (topic, partition): PartitionKey, repair: Repair) -> Result<(), RepairError> {
-        let image = self.context().metadata.image();
+        let image = self.context.metadata.image();
         let row = image.topics.by_id(topic).and_then(|(_, topic)| topic.partitions.get(partition.0 as usize));
         let row = row.ok_or(RepairError::NotOnDisk)?;
         let mut nodes: Vec<_> = row.leader.into_iter().collect();
@@ -79,7 +79,7 @@ impl Uploader {
     #[boxed]
     pub(crate) async fn serve_repair(&self, call: &RepairTier) -> Result<(), RepairError> {
         let key = (call.topic, call.partition);
-        self.context().catch_up().await.map_err(failed)?;
+        self.context.catch_up().await.map_err(failed)?;
         match &call.repair {
             Repair::Object(object) => self.upload_again(key, object).await?,
             Repair::All => self.replace_all(key).await?,
@@ -89,18 +89,18 @@ impl Uploader {
     }
 
     async fn repair_at(&self, node: NodeId, call: &RepairTier) -> Result<(), RepairError> {
-        if node == self.context().node() {
+        if node == self.context.node() {
             return self.serve_repair(call).await;
         }
         if !self.can_check(node) {
             return Err(failed("its version cannot repair; upgrade it"));
         }
-        self.context().ask(node, call, REPAIR_WAIT).await.map_err(failed)?
+        self.context.ask(node, call, REPAIR_WAIT).await.map_err(failed)?
     }
 
     async fn upload_again(&self, (topic, partition): PartitionKey, object: &Entry) -> Result<(), RepairError> {
-        let context = self.context();
-        let image = self.context().metadata.image();
+        let context = &self.context;
+        let image = self.context.metadata.image();
         let (Some(store), Some(own)) = (&context.store, image.store.as_ref().filter(|own| !own.is_taken_over)) else {
             return Err(failed("it does not write to object storage"));
         };
@@ -120,7 +120,7 @@ impl Uploader {
     }
 
     async fn replace_all(&self, key: PartitionKey) -> Result<(), RepairError> {
-        let metadata = &self.context().metadata;
+        let metadata = &self.context.metadata;
         for tries in 1..=REPLACE_TRIES {
             let Some((upload, _)) = self.upload_of(&metadata.image(), key) else {
                 return Err(failed("it does not lead the partition; try again"));

@@ -26,7 +26,7 @@ impl Uploader {
     /// A row for a backup that reaches the target, although a transaction is open before it. None in all other cases.
     #[boxed]
     pub async fn upload_tail(&self, target: UploadTarget, wait: Duration) -> Option<TierRow> {
-        let context = self.context();
+        let context = &self.context;
         let call = UploadTail(target);
         let leader =
             context.metadata.image().topics.by_id(target.topic)?.1.partitions[target.partition.0 as usize].leader?;
@@ -40,8 +40,8 @@ impl Uploader {
     /// with the backup.
     #[boxed]
     pub(crate) async fn serve_tail(&self, &UploadTail(target): &UploadTail) -> Option<TierRow> {
-        self.context().catch_up().await.ok()?;
-        let (upload, store) = self.upload_of(&self.context().metadata.image(), (target.topic, target.partition))?;
+        self.context.catch_up().await.ok()?;
+        let (upload, store) = self.upload_of(&self.context.metadata.image(), (target.topic, target.partition))?;
         if !(upload.replica.last_stable_offset()..=upload.replica.high_watermark()).contains(&target.offset) {
             return None;
         }

@@ -11,7 +11,7 @@ use levada_log::{AbortedTransaction, ReadError, StorageError};
 use levada_membership::MetadataError;
 use levada_metadata::{TierChange, TierRow};
 use levada_model::{MemoryBudget, Offset, Timestamp, limits};
-use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier};
+use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier, with_retries};
 use levada_partition::{CompactionPause, Partition, UploadRange};
 use levada_replication::TierFacts;
 use levada_threads::{boxed, run_blocking};
@@ -83,10 +83,6 @@ struct Plan {
     pause: Option<CompactionPause>,
 }
 
-/// The failures of one step in a row.
-#[derive(Default)]
-struct Tries(u32);
-
 impl UploadError {
     /// Whether only a change of the partition came between two steps, such as retention that has passed an offset.
     pub(super) fn is_race(&self) -> bool {
@@ -154,31 +150,21 @@ impl Upload {
         };
         let start = source.start;
         let previous = if keeps_objects { self.row.manifest.as_deref() } else { None };
-        let mut tries = Tries::default();
-        loop {
-            return Ok(match self.tier.put_manifest(self.row.version, previous, start, added.clone()).await {
-                Ok(Some(all)) => {
-                    let manifest = Some(all.manifest.into());
-                    TierChange::Publish { start, end: all.end, last_epoch, bytes: all.bytes, manifest }
-                }
-                Ok(None) => TierChange::Publish { start, end: start, last_epoch: None, bytes: 0, manifest: None },
-                Err(error) => {
-                    tries.wait_after(error).await?;
-                    continue;
-                }
-            });
-        }
+        let put = with_retries(STEP_TRIES, || self.tier.put_manifest(self.row.version, previous, start, added.clone()));
+        Ok(match put.await? {
+            Some(all) => {
+                let manifest = Some(all.manifest.into());
+                TierChange::Publish { start, end: all.end, last_epoch, bytes: all.bytes, manifest }
+            }
+            None => TierChange::Publish { start, end: start, last_epoch: None, bytes: 0, manifest: None },
+        })
     }
 
     /// Reads the manifest's last object. Returns `None` for a damaged manifest of a compacted topic, which replaces it.
     async fn last_object(&self, manifest: &str) -> Result<Option<Entry>, StoreError> {
-        let mut tries = Tries::default();
-        loop {
-            match self.tier.last_object(manifest).await {
-                Ok(last) => return Ok(Some(last)),
-                Err(error) if error.is_damage() && self.topic.config.cleanup.compact => return Ok(None),
-                Err(error) => tries.wait_after(error).await?,
-            }
+        match with_retries(STEP_TRIES, || self.tier.last_object(manifest)).await {
+            Err(error) if error.is_damage() && self.topic.config.cleanup.compact => Ok(None),
+            last => last.map(Some),
         }
     }
 
@@ -270,7 +256,7 @@ impl Upload {
     ) -> Result<(), UploadError> {
         let config = &self.topic.config;
         let now = self.now;
-        let mut tries = Tries::default();
+        let mut failures = 0;
         let began = Instant::now();
         while from < source.end {
             let to_measure = source.clone();
@@ -292,10 +278,14 @@ impl Upload {
             drop(held);
             match put {
                 Ok(entry) => {
-                    (from, *ends_lost, tries) = (entry.end, object.ends_lost, Tries::default());
+                    (from, *ends_lost, failures) = (entry.end, object.ends_lost, 0);
                     added.push(entry);
                 }
-                Err(error) => tries.wait_after(error).await?,
+                Err(error) if error.is_damage() || failures + 1 == STEP_TRIES => return Err(error.into()),
+                Err(_) => {
+                    failures += 1;
+                    sleep_until(Instant::now() + STORE_BACKOFF.wait_after(failures)).await;
+                }
             }
         }
         Ok(())
@@ -308,17 +298,5 @@ impl Upload {
     fn object_bytes_max(&self) -> usize {
         let bytes_max = limits::TIER_OBJECT_BYTES_MAX.min(MemoryBudget::Uploads.bytes());
         self.topic.config.effective_segment_bytes().min(bytes_max as u64) as usize
-    }
-}
-
-impl Tries {
-    /// Waits for the next try, or returns the error if there is none.
-    async fn wait_after(&mut self, error: StoreError) -> Result<(), StoreError> {
-        self.0 += 1;
-        if self.0 == STEP_TRIES || error.is_damage() {
-            return Err(error);
-        }
-        sleep_until(Instant::now() + STORE_BACKOFF.wait_after(self.0)).await;
-        Ok(())
     }
 }

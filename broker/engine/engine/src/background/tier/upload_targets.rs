@@ -51,7 +51,7 @@ impl Uploader {
     /// and at most for `wait`. Returns the other targets.
     #[boxed]
     pub async fn upload_to(&self, mut targets: Vec<UploadTarget>, wait: Duration) -> Vec<UploadTarget> {
-        let context = self.context();
+        let context = &self.context;
         let deadline = Instant::now() + wait;
         let diverged = join_all(targets.iter().map(|target| self.diverged_manifest(*target))).await;
         let diverged: &[_] = &diverged.into_iter().flatten().collect::<Vec<_>>();
@@ -75,8 +75,8 @@ impl Uploader {
     /// The manifest of a compacted partition, if it may have other records than the log since an unclean election. The
     /// leader replaces it.
     async fn diverged_manifest(&self, target: UploadTarget) -> Option<Arc<str>> {
-        let row = self.context().metadata.image().tier(target.topic, target.partition)?.clone();
-        let topic = self.context().catalog.topics().by_id(target.topic)?.state_full();
+        let row = self.context.metadata.image().tier(target.topic, target.partition)?.clone();
+        let topic = self.context.catalog.topics().by_id(target.topic)?.state_full();
         if !topic.config.cleanup.compact {
             return None;
         }
@@ -86,7 +86,7 @@ impl Uploader {
     }
 
     fn may_reach(&self, target: &UploadTarget, image: &Image) -> bool {
-        let topics = self.context().catalog.topics();
+        let topics = self.context.catalog.topics();
         let config = topics.by_id(target.topic).and_then(|topic| topic.state().config.tier);
         image.tier(target.topic, target.partition).is_some()
             && !image.store.as_ref().is_some_and(|store| store.is_taken_over)

@@ -39,7 +39,7 @@ impl PeerCall for ReadFailedUploads {
 
 /// Copies the partitions that this node leads to the object store.
 pub struct Uploader {
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
     schedule: WatchedValue<Schedule>,
     visits: Mutex<Visits>,
     requested: Notify,
@@ -169,10 +169,6 @@ impl Uploader {
         image.nodes.members().any(|(id, member)| id == node && member.details.feature_level.has(Feature::StoreHealth))
     }
 
-    pub(super) fn context(&self) -> &Context {
-        &self.context
-    }
-
     async fn wait_until_idle(&self) {
         self.schedule
             .wait_for(|schedule| schedule.partitions.values().all(|progress| !progress.is_running).then_some(()))
@@ -234,8 +230,7 @@ impl Uploader {
     }
 
     fn topics_to_visit(&self) -> Vec<Arc<Topic>> {
-        let mut visits_all = false;
-        self.schedule.modify(|schedule| visits_all = std::mem::take(&mut schedule.visits_all));
+        let visits_all = self.schedule.modify(|schedule| std::mem::take(&mut schedule.visits_all));
         let catalog = &self.context.catalog;
         if visits_all { catalog.topics().iter().cloned().collect() } else { self.visits.lock().next(catalog) }
     }
