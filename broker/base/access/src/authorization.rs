@@ -105,7 +105,7 @@ impl AccessImage {
 fn check_ticket(login: &Login, operation: Operation, resource: Resource<'_>) -> Result<(), DenialCause> {
     match (&login.ticket_topics, resource) {
         (None, _) if login.ticket_subject.is_none() => Ok(()),
-        // The maker of a ticket acts for the holder, so its produce creates no topic.
+        // The maker of a ticket acts for the bearer, so its produce creates no topic.
         (None, _) if matches!(operation, Operation::Describe | Operation::Read | Operation::Write) => Ok(()),
         (Some(topics), Resource::Topic(topic)) if Operation::Read.includes(operation) && topics.contains(topic) => {
             Ok(())

@@ -1,4 +1,4 @@
-//! The keys that hide from a ticket's holder what the lines of a query would say about other rows.
+//! The keys that hide from a ticket's bearer what the lines of a query would say about other rows.
 //!
 //! All nodes derive them from the key of tickets and from the query, so they are the same for each ticket with that
 //! query.

@@ -23,7 +23,6 @@ mod queues;
 mod records;
 mod redrive;
 mod registry;
-mod replicas;
 mod tickets;
 mod topics;
 mod transactions;

@@ -12,6 +12,7 @@ use levada_membership::{MetadataError, NotInSync};
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName, limits};
 use levada_partition::FenceError;
+use levada_replicas::ReplicationStats;
 use levada_replication::{ReplicaChange, RowChange};
 use levada_threads::boxed;
 
@@ -38,6 +39,21 @@ impl Engine {
     /// The caller and the receiver of each broken link between running nodes, as far as this node can observe them.
     pub fn broken_links(&self) -> Vec<(NodeId, NodeId)> {
         self.parts.links.broken()
+    }
+
+    /// What replication has done on this node since its start.
+    pub fn replication_stats(&self) -> ReplicationStats {
+        self.parts.replicas.stats()
+    }
+
+    /// All replicas on this node, each with the name of its topic.
+    #[cfg(feature = "sim")]
+    pub fn local_replicas(&self) -> Vec<(TopicName, Arc<levada_partition::Partition>)> {
+        let mut all = Vec::new();
+        for topic in self.parts.context.catalog.topics().iter() {
+            all.extend(topic.state().replicas().map(|replica| (topic.name().clone(), replica)));
+        }
+        all
     }
 
     /// Why this node has been out of service for some seconds, if it has.

@@ -30,7 +30,7 @@ impl Engine {
 
     /// Whether clients have to log in. It changes when the first principal is stored, and when the last one is deleted.
     pub fn needs_login(&self) -> bool {
-        self.parts.context.access.needs_login()
+        self.access().needs_login()
     }
 
     /// Fetches what this node lacks to check a credential: the new key of a JWT, or the login code of another node.
@@ -38,7 +38,7 @@ impl Engine {
     pub async fn prepare_login(&self, presented: Presented<'_>) {
         match presented {
             Presented::Bearer(text) => {
-                if let Some(fetch) = self.parts.context.access.fetch_key_of(text) {
+                if let Some(fetch) = self.access().fetch_key_of(text) {
                     fetch.await;
                 }
             }
@@ -52,7 +52,7 @@ impl Engine {
     /// # Errors
     /// When the credential is not valid now.
     pub fn authenticate(&self, presented: Presented<'_>, source: RequestSource) -> Result<Principal, LoginError> {
-        self.parts.context.access.authenticate(presented, source)
+        self.access().authenticate(presented, source)
     }
 
     /// Checks that the client has a valid login, if it needs one.
@@ -60,7 +60,7 @@ impl Engine {
     /// # Errors
     /// When not.
     pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
-        self.parts.context.access.check_login(who)
+        self.access().check_login(who)
     }
 
     /// Checks an operation for which the engine has no call, such as reading the metrics.
@@ -79,12 +79,12 @@ impl Engine {
     /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who`
     /// expires.
     pub fn until_denied<'a>(&'a self, who: &'a Principal, check: AccessCheck<'a>) -> BoxFuture<'a, Denied> {
-        Box::pin(self.parts.context.access.until_denied(who, check))
+        Box::pin(self.access().until_denied(who, check))
     }
 
     /// The quotas of a principal at this node.
     pub fn meter(&self, who: &Principal) -> Meter {
-        self.parts.context.access.meter(who)
+        self.access().meter(who)
     }
 
     async fn fetch_login_code(&self, text: &str) {

@@ -1,4 +1,4 @@
-//! Tickets: how they are made, and what their holders may write. Not here: their queries (`levada_queries`).
+//! Tickets: how they are made, and what their bearers may write. Not here: their queries (`levada_queries`).
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const SHORTER_TICKET: &str = "move long queries into views, or make several tick
 /// What a new ticket allows, and for whom.
 #[derive(Clone, Debug, Default)]
 pub struct TicketScope {
-    /// The topics of which the holder reads all records.
+    /// The topics of which the bearer reads all records.
     pub topics: Vec<TopicName>,
     /// The user of the page.
     pub subject: Option<String>,
@@ -112,7 +112,7 @@ impl Engine {
         let headers: Vec<_> = headers.collect();
         if !has_only_values(request, key.as_ref(), &headers) {
             let denied = Denied::new(who, Operation::Write, Resource::Topic(topic), DenialCause::TicketWrite);
-            return Err(self.parts.context.access.reject(denied));
+            return Err(self.access().reject(denied));
         }
         for ProduceRecord { record, .. } in &mut request.records {
             record.key.clone_from(&key);
@@ -171,7 +171,7 @@ impl TicketScope {
                 format!("1 to {TICKET_SUBJECT_BYTES_MAX} bytes without control characters, and no # at the start");
             return Err(AccessError::invalid(format!("invalid subject: expected {rule}")));
         }
-        // Each request of a holder decompresses them, and each of its connections keeps them.
+        // Each request of a bearer decompresses them, and each of its connections keeps them.
         let bytes = serde_json::to_vec(&self.rights).expect("plain data has a JSON form").len();
         if bytes > TICKET_RIGHTS_BYTES_MAX {
             return Err(AccessError::invalid(format!(

@@ -127,10 +127,10 @@ pub(crate) async fn describe(context: &Context) -> RebalanceDescription {
         running = running_moves(&image, &Sizes::read(context, ReplicaSizes { only_moving: true }).await);
     }
     let progress = image.rebalance_progress(&|planned| {
-        let place = running.binary_search_by_key(&(&planned.topic, planned.partition), |(started, _)| {
+        let index = running.binary_search_by_key(&(&planned.topic, planned.partition), |(started, _)| {
             (&started.topic, started.partition)
         });
-        place.map_or(0, |place| running[place].1)
+        index.map_or(0, |index| running[index].1)
     });
     running.truncate(limits::REBALANCE_MOVES_LISTED_MAX);
     let next = image.running_rebalance().and_then(|rebalance| rebalance.moves.get(rebalance.begun));
