@@ -197,7 +197,7 @@ impl Membership {
         let deadline = self.after(REACH_BACK_TIMEOUTS + 1);
         let mut calls: FuturesUnordered<_> = addresses
             .iter()
-            .map(|address| host.peers.call_address(address, None, &call, Vec::new(), deadline))
+            .map(|address| host.peers.call_address(address, &call, deadline))
             .collect();
         let mut problem = None;
         while let Some(response) = calls.next().await {
@@ -303,7 +303,7 @@ impl Membership {
         address: &str,
         call: &C,
     ) -> Result<T, String> {
-        match self.metadata.host.peers.call_address(address, None, call, Vec::new(), self.after(JOIN_TIMEOUTS)).await {
+        match self.metadata.host.peers.call_address(address, call, self.after(JOIN_TIMEOUTS)).await {
             Ok((Ok(response), _)) => Ok(response),
             Ok((Err(JoinError::Later(reason)), _)) => Err(reason),
             Ok((Err(JoinError::Rejected(reason)), _)) => {

@@ -97,16 +97,14 @@ impl PeerClient {
         read_response(self.send_to_node(node, C::NAME, request, deadline).await?)
     }
 
-    /// Calls an address. If `node` is given, any other node at that address rejects the call.
+    /// Calls whichever node has an address. The result also has the raw bytes beside the response.
     pub async fn call_address<C: PeerCall>(
         &self,
         address: &str,
-        node: Option<NodeId>,
         call: &C,
-        parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<(C::Response, Vec<Bytes>), PeerError> {
-        let request = self.request(node, call, parts);
+        let request = self.request(None, call, Vec::new());
         read_response(self.send(address, C::NAME, request, deadline).await?)
     }
 

@@ -203,7 +203,7 @@ impl Membership {
         let call = ReadPresence { directory: self.metadata.image().nodes.get(node)?.directory, claimant };
         // A claimant waits for one election timeout for the response to its own call.
         let deadline = Instant::now() + host.options.election_timeout / 2;
-        match host.peers.call_address(address, None, &call, Vec::new(), deadline).await {
+        match host.peers.call_address(address, &call, deadline).await {
             Ok((presence, _)) => Some(presence),
             Err(PeerError::Refused | PeerError::Rejected(PeerRejection::OtherCluster { .. })) => Some(Presence::Absent),
             Err(_) => None,

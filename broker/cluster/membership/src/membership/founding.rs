@@ -65,7 +65,7 @@ impl Membership {
         }
         let call = ReadFoundingState { directory: own.directory };
         let deadline = self.after(REACH_BACK_TIMEOUTS);
-        let calls = others.iter().map(|address| host.peers.call_address(address, None, &call, Vec::new(), deadline));
+        let calls = others.iter().map(|address| host.peers.call_address(address, &call, deadline));
         let responses = join_all(calls).await;
         let mut nodes = vec![own];
         let mut reasons = Vec::new();

@@ -146,7 +146,7 @@ impl Membership {
         let peers = &self.metadata.host.peers;
         let Some(tls) = peers.tls().filter(|tls| tls.keys().version > 0) else { return };
         for address in self.other_addresses() {
-            if let Ok((keys, _)) = peers.call_address(&address, None, &ReadKeys, Vec::new(), self.after(1)).await {
+            if let Ok((keys, _)) = peers.call_address(&address, &ReadKeys, self.after(1)).await {
                 tls.offer_keys(&keys);
             }
         }

@@ -86,7 +86,7 @@ impl Membership {
     /// Gives this node's address to the node at another one. The second value is the address of that node's controller.
     pub(super) async fn greet(&self, address: &str) -> (Reply, Option<String>) {
         let host = &self.metadata.host;
-        match host.peers.call_address(address, None, &host.call_for(None), Vec::new(), self.after(1)).await {
+        match host.peers.call_address(address, &host.call_for(None), self.after(1)).await {
             Ok((QuorumResponse::Greeted { node, .. }, _)) if node == self.metadata.node() => (Reply::Itself, None),
             Ok((QuorumResponse::Greeted { node, address, controller_address }, _)) => {
                 host.peers.set_address(node, &address);
@@ -190,7 +190,7 @@ impl Membership {
             directory: host.identity.lock().directory,
             store: self.metadata.image().store.as_ref().map(|store| (store.id, store.generation)),
         };
-        Ok(host.peers.call_address(address, None, &call, Vec::new(), self.after(1)).await?.0)
+        Ok(host.peers.call_address(address, &call, self.after(1)).await?.0)
     }
 
     /// The image of a node that has just joined has no id yet.
