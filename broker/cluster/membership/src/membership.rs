@@ -195,10 +195,8 @@ impl Membership {
         let others = image.nodes.members().filter(|(id, _)| *id != node).map(|(_, other)| &other.details.address);
         let addresses: BTreeSet<_> = others.chain(&host.options.join).collect_tree();
         let deadline = self.after(REACH_BACK_TIMEOUTS + 1);
-        let mut calls: FuturesUnordered<_> = addresses
-            .iter()
-            .map(|address| host.peers.call_address(address, &call, deadline))
-            .collect();
+        let mut calls: FuturesUnordered<_> =
+            addresses.iter().map(|address| host.peers.call_address(address, &call, deadline)).collect();
         let mut problem = None;
         while let Some(response) = calls.next().await {
             match response {

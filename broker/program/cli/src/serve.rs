@@ -17,8 +17,8 @@ use levada_access::{Invitation, Subject, Token};
 use levada_backup::BackupOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
-    ClusterOptions, ClusterSecret, ClusterTiming, EngineSettings, KafkaSettings, LoginMode, Node, NodeOptions, OptionError, ServerOptions,
-    ServerStartError, StartError, StoreSettings, TlsSettings, Watermarks,
+    ClusterOptions, ClusterSecret, ClusterTiming, EngineSettings, KafkaSettings, LoginMode, Node, NodeOptions,
+    OptionError, ServerOptions, ServerStartError, StartError, StoreSettings, TlsSettings, Watermarks,
 };
 use levada_object_store::OptionsError;
 use tracing::info;

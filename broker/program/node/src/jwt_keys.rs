@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use levada_access::{
-    ExternalIdentity, JwtIssuer, JwtRules, JwtVerifier, KeyFetch, LoginError, Subject,
-};
+use levada_access::{ExternalIdentity, JwtIssuer, JwtRules, JwtVerifier, KeyFetch, LoginError, Subject};
 use levada_http::{KeysUrl, OptionError};
 use levada_model::Timestamp;
 use levada_model::limits::{KEY_FETCH_INTERVAL_MS, KEY_FETCH_PAUSE_MS, KEY_RELOAD_INTERVAL_MS};

@@ -180,8 +180,7 @@ fn start_kafka(
     let endpoints = options.kafka.endpoints()?;
     let ServerOptions { body_timeout: read_timeout, write_timeout, .. } = options.server;
     let options = KafkaOptions { endpoints, tls: tls.clients.clone(), max_connections, read_timeout, write_timeout };
-    KafkaListener::start(options, Arc::clone(engine))
-        .map_err(|(address, error)| StartError::Kafka { address, error })
+    KafkaListener::start(options, Arc::clone(engine)).map_err(|(address, error)| StartError::Kafka { address, error })
 }
 
 /// Opens the engine with all services above it. Blocks.

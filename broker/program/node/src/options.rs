@@ -312,8 +312,8 @@ mod tests {
             kafka.kafka.listen = Some(format!("127.0.0.1:0,second={address}"));
             let auto = if local.contains(&address) { LoginMode::WithPrincipals } else { LoginMode::On };
             for options in [http, kafka] {
-                let modes =
-                    [LoginMode::WithPrincipals, LoginMode::On, LoginMode::Off].map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
+                let modes = [LoginMode::WithPrincipals, LoginMode::On, LoginMode::Off]
+                    .map(|auth| NodeOptions { auth, ..options.clone() }.login_mode());
                 assert_eq!(modes, [auto, LoginMode::On, LoginMode::Off], "{address}");
             }
         }
@@ -323,7 +323,11 @@ mod tests {
     fn the_warning_about_the_disk_must_come_before_the_rejection() {
         for (warn, is_valid) in [(0, true), (5, false), (6, true)] {
             let watermarks = Watermarks { warn_free_bytes: Some(warn), min_free_bytes: Some(5) };
-            assert_eq!(EngineSettings { watermarks, ..NodeOptions::default().engine }.check().is_ok(), is_valid, "{warn}");
+            assert_eq!(
+                EngineSettings { watermarks, ..NodeOptions::default().engine }.check().is_ok(),
+                is_valid,
+                "{warn}"
+            );
         }
     }
 

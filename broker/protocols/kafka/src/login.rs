@@ -257,7 +257,8 @@ impl ClientLogin {
             keys.zip(proof.as_ref().ok()).and_then(|(keys, proof)| keys.verify(proof.signed.as_bytes(), &proof.proof));
         // Also after an invalid message, so that the audit topic has the attempt.
         let proven = if signature.is_some() { keys } else { None };
-        let who = engine.access().authenticate_scram(&challenge.start.user, mechanism, proven, self.first.source().clone());
+        let who =
+            engine.access().authenticate_scram(&challenge.start.user, mechanism, proven, self.first.source().clone());
         proof?;
         Ok((who?, sasl::scram_end(&signature.unwrap_or_default())))
     }

@@ -154,8 +154,7 @@ impl Membership {
     /// Checks that the node with this directory answers at an address. The error is a message for that node.
     async fn reach_back(&self, directory: DirectoryId, address: &str) -> Result<(), String> {
         let deadline = self.after(REACH_BACK_TIMEOUTS);
-        let problem = match self.metadata.host.peers.call_address(address, &Identify, deadline).await
-        {
+        let problem = match self.metadata.host.peers.call_address(address, &Identify, deadline).await {
             Ok((found, _)) if found == directory => return Ok(()),
             Ok(_) => "another node answers there".to_owned(),
             Err(error) => error.to_string(),

@@ -27,29 +27,8 @@ const PAGES_TOPIC_FORMAT: u32 = 4;
 /// The format of the cluster's row with nodes. Earlier versions reject it, so they never read the image without the
 /// log.
 const CLUSTER_FORMAT: u32 = 2;
-/// The format of that row in a file with principals. Earlier versions reject it, so they never serve the data without a
-/// login.
-const SECURED_CLUSTER_FORMAT: u32 = 3;
-/// The format of that row in a file with declarations of SQL. Earlier versions reject it: their image would lack them.
-const SQL_CLUSTER_FORMAT: u32 = 4;
-/// The format of that row in a file with rows of an object store. Earlier versions reject it: they would not find the
-/// cold records.
-const STORE_CLUSTER_FORMAT: u32 = 5;
-/// The format of that row if a node has a listener with a name. Earlier versions do not know the field.
-const LISTENERS_CLUSTER_FORMAT: u32 = 6;
-/// The format of that row in a file with the health of an object store. Earlier versions do not know the field.
-const HEALTH_CLUSTER_FORMAT: u32 = 7;
-/// The format of that row in a file that has used the schema registry. Earlier versions reject it: their image would
-/// lack the schemas.
-const REGISTRY_CLUSTER_FORMAT: u32 = 8;
-/// The format of that row in a file with webhooks. Earlier versions reject it: their image would lack them.
-const WEBHOOKS_CLUSTER_FORMAT: u32 = 9;
-/// The same for a file with inlets.
-const INLETS_CLUSTER_FORMAT: u32 = 10;
-/// The same for a file with projects.
-const PROJECTS_CLUSTER_FORMAT: u32 = 11;
-/// The same for a file with mirrors.
-const MIRRORS_CLUSTER_FORMAT: u32 = 12;
+/// The highest format of that row: see [`ClusterRow::encode`].
+const NEWEST_CLUSTER_FORMAT: u32 = 12;
 /// The format of the identity while the directory has a journal. Earlier versions reject it: they would not replay the
 /// journal.
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
@@ -135,36 +114,32 @@ struct ProcessorRow<S> {
 impl ClusterRow {
     /// The stored value for an image.
     pub(crate) fn encode(image: &Image) -> Vec<u8> {
-        let format = if !image.mirrors.is_empty() {
-            MIRRORS_CLUSTER_FORMAT
-        } else if !image.projects.is_empty() {
-            PROJECTS_CLUSTER_FORMAT
-        } else if !image.inlets.is_empty() {
-            INLETS_CLUSTER_FORMAT
-        } else if !image.webhooks.is_empty() {
-            WEBHOOKS_CLUSTER_FORMAT
-        } else if !image.registry.is_unused() {
-            REGISTRY_CLUSTER_FORMAT
-        } else if image.store.as_ref().is_some_and(|store| !store.health.is_empty()) {
-            HEALTH_CLUSTER_FORMAT
-        } else if image.nodes.0.values().any(|node| !node.kafka_listeners.is_empty()) {
-            LISTENERS_CLUSTER_FORMAT
-        } else if image.store.is_some() || !image.stored.is_empty() {
-            STORE_CLUSTER_FORMAT
-        } else if !image.declarations.is_empty() || !image.functions.is_empty() {
-            SQL_CLUSTER_FORMAT
-        } else if !image.access.is_empty() || !image.trust.is_unused() || !image.audit.is_unused() {
-            SECURED_CLUSTER_FORMAT
-        } else {
-            CLUSTER_FORMAT
-        };
+        // Each format says that the file has something that earlier versions must reject.
+        let formats = [
+            // They would serve the data without a login.
+            (3, !image.access.is_empty() || !image.trust.is_unused() || !image.audit.is_unused()),
+            // Their image would lack the declarations of SQL.
+            (4, !image.declarations.is_empty() || !image.functions.is_empty()),
+            // They would not find the cold records.
+            (5, image.store.is_some() || !image.stored.is_empty()),
+            // They do not know these fields.
+            (6, image.nodes.0.values().any(|node| !node.kafka_listeners.is_empty())),
+            (7, image.store.as_ref().is_some_and(|store| !store.health.is_empty())),
+            // Their image would lack these rows.
+            (8, !image.registry.is_unused()),
+            (9, !image.webhooks.is_empty()),
+            (10, !image.inlets.is_empty()),
+            (11, !image.projects.is_empty()),
+            (NEWEST_CLUSTER_FORMAT, !image.mirrors.is_empty()),
+        ];
+        let format = formats.iter().rfind(|(_, is_needed)| *is_needed).map_or(CLUSTER_FORMAT, |(format, _)| *format);
         let cluster_id = image.cluster_id;
         let next_producer_id = image.next_producer_id;
         encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, String> {
-        decode(MIRRORS_CLUSTER_FORMAT, value)
+        decode(NEWEST_CLUSTER_FORMAT, value)
     }
 }
 

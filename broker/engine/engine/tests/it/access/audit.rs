@@ -104,7 +104,11 @@ fn logins_and_rejections_are_summed_for_a_minute_and_written_at_the_close_too() 
         assert_eq!(stored(&node, "__audit").await.len(), 1);
         pass(Duration::from_secs(2)).await;
         assert_eq!(stored(&node, "__audit").await.len(), 4);
-        assert!(node.access().authenticate_scram("a", levada_access::ScramMechanism::Sha256, None, from_address(1)).is_err());
+        assert!(
+            node.access()
+                .authenticate_scram("a", levada_access::ScramMechanism::Sha256, None, from_address(1))
+                .is_err()
+        );
         node.close().await.expect("it closes");
 
         let entries = audit(&Node::open(options(&bench)).expect("the engine opens")).await;

@@ -72,7 +72,8 @@ fn the_recent_login_of_a_connection_serves_no_other_token_and_ends_with_its_own(
         let (revoked, other) = token(&node, "b", None).await;
         let mut recent = RecentLogin::default();
         let mut name_of = |text: &str| {
-            let found = node.access().authenticate_again(&mut recent, Presented::Bearer(text), RequestSource::default());
+            let found =
+                node.access().authenticate_again(&mut recent, Presented::Bearer(text), RequestSource::default());
             found.map(|(who, _)| who.to_string())
         };
         for (secret, name) in [(&short, "a"), (&short, "a"), (&other, "b"), (&short, "a")] {
