@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use levada_extension::{
-    Assignor, AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, NATIVE_ASSIGNORS, StickyAssignor,
+    Assignor, AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, NATIVE_ASSIGNORS, NativeAssignor,
     TopicPartition, check_assignment, native_assignor,
 };
 use levada_model::{MemberId, PartitionIndex, TopicId, TopicName};
@@ -72,7 +72,7 @@ fn after(input: &AssignorInput, took_part: impl Fn(usize) -> bool) -> AssignorIn
     let mut earlier = input.clone();
     let mut place = 0..;
     earlier.members.retain(|_| place.next().is_some_and(&took_part));
-    let answer = StickyAssignor.assign(&earlier).expect("the native assignors never fail");
+    let answer = NativeAssignor::Sticky.assign(&earlier).expect("the native assignors never fail");
     let owners = (0..input.members.len()).filter(|member| took_part(*member));
     owners.zip(answer).for_each(|(member, owned)| next.members[member].owned = owned);
     next
@@ -128,7 +128,7 @@ fn main() {
         for name in NATIVE_ASSIGNORS {
             report("first assignment", &*native_assignor(name).expect(name), &equal);
         }
-        let answer = StickyAssignor.assign(&equal).expect("the native assignors never fail");
+        let answer = NativeAssignor::Sticky.assign(&equal).expect("the native assignors never fail");
         let time = median(|| check_assignment(&equal, black_box(&answer)).expect("a valid assignment"));
         println!(
             "{members:>4} members  {:<40} {:<18} {:>9.2} ms",
@@ -153,10 +153,10 @@ fn main() {
                 ("all join one", after(&input, |member| member == 0)),
                 ("scattered before", scattered(&input)),
             ] {
-                report(&format!("{name}: {what}"), &StickyAssignor, &input);
+                report(&format!("{name}: {what}"), &NativeAssignor::Sticky, &input);
             }
         }
         let one_topic = group(Subscriptions::Equal, members, 1, u32::try_from(1_000 * scale).expect("small"));
-        report("one topic, first assignment", &StickyAssignor, &one_topic);
+        report("one topic, first assignment", &NativeAssignor::Sticky, &one_topic);
     }
 }

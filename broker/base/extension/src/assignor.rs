@@ -14,8 +14,6 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use check::{AssignmentError, check_assignment, read_assignment};
-pub use sticky::{CooperativeStickyAssignor, StickyAssignor};
-pub use unsticky::{RangeAssignor, RoundRobinAssignor};
 
 /// Distributes the partitions of topics to the members of a group.
 ///
@@ -23,7 +21,7 @@ pub use unsticky::{RangeAssignor, RoundRobinAssignor};
 /// subscribes to the topic, and nothing else is in any list. Equal inputs have equal results. The call returns
 /// promptly, because the group waits. The partitions that members claim to own may be wrong in every way. The caller
 /// checks each assignment with [`check_assignment`] and replaces an invalid one by that of
-/// [`CooperativeStickyAssignor`].
+/// [`NativeAssignor::CooperativeSticky`].
 pub trait Assignor: Send + Sync {
     /// The name by which members request it.
     fn name(&self) -> &str;
@@ -110,17 +108,41 @@ impl AssignorMember {
     }
 }
 
-/// The names of the built-in assignors, for [`native_assignor`].
-pub const NATIVE_ASSIGNORS: [&str; 4] =
-    [unsticky::RANGE_NAME, unsticky::ROUND_ROBIN_NAME, sticky::STICKY_NAME, sticky::COOPERATIVE_STICKY_NAME];
+/// A built-in assignor.
+#[derive(Clone, Copy, Debug)]
+pub enum NativeAssignor {
+    Range,
+    RoundRobin,
+    Sticky,
+    /// The same distribution as `Sticky`. As in Kafka, the names differ in how a classic group changes its assignment.
+    /// With `sticky`, all members stop and start again. With `cooperative-sticky`, they continue to read what they keep
+    /// and release the rest first (KIP-429). This is the coordinator's part, which does it for both names.
+    CooperativeSticky,
+}
+
+/// The names of the built-in assignors, for [`native_assignor`], in the order of [`NativeAssignor`].
+pub const NATIVE_ASSIGNORS: [&str; 4] = ["range", "round-robin", "sticky", "cooperative-sticky"];
+
+impl NativeAssignor {
+    const ALL: [Self; 4] = [Self::Range, Self::RoundRobin, Self::Sticky, Self::CooperativeSticky];
+}
+
+impl Assignor for NativeAssignor {
+    fn name(&self) -> &str {
+        NATIVE_ASSIGNORS[*self as usize]
+    }
+
+    fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
+        Ok(match self {
+            Self::Range => unsticky::share_ranges(input),
+            Self::RoundRobin => unsticky::share_round_robin(input),
+            Self::Sticky | Self::CooperativeSticky => sticky::share(input),
+        })
+    }
+}
 
 /// The built-in assignor with this name, if it exists.
 pub fn native_assignor(name: &str) -> Option<Arc<dyn Assignor>> {
-    match name {
-        unsticky::RANGE_NAME => Some(Arc::new(RangeAssignor)),
-        unsticky::ROUND_ROBIN_NAME => Some(Arc::new(RoundRobinAssignor)),
-        sticky::STICKY_NAME => Some(Arc::new(StickyAssignor)),
-        sticky::COOPERATIVE_STICKY_NAME => Some(Arc::new(CooperativeStickyAssignor)),
-        _ => None,
-    }
+    let assignor = NativeAssignor::ALL.into_iter().find(|assignor| assignor.name() == name)?;
+    Some(Arc::new(assignor))
 }

@@ -22,8 +22,8 @@ pub use aggregator::{
 };
 pub use assignor::{
     Assignment, AssignmentError, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorPartition,
-    AssignorTopic, CooperativeStickyAssignor, NATIVE_ASSIGNORS, RangeAssignor, RoundRobinAssignor, StickyAssignor,
-    TopicPartition, check_assignment, native_assignor, read_assignment,
+    AssignorTopic, NATIVE_ASSIGNORS, NativeAssignor, TopicPartition, check_assignment, native_assignor,
+    read_assignment,
 };
 pub use call::{
     CallBatch, CallHeader, CallRecord, CallRecords, CallSection, Fields, MalformedRecord, ModuleCallError, Moment,

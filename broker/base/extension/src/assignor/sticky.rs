@@ -4,12 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::board::{Board, Member, PartitionSlot};
-use super::{Assignment, Assignor, AssignorError, AssignorInput};
+use super::{Assignment, AssignorInput};
 
 mod unequal;
-
-pub(super) const STICKY_NAME: &str = "sticky";
-pub(super) const COOPERATIVE_STICKY_NAME: &str = "cooperative-sticky";
 
 /// Distributes partitions as evenly as the subscriptions allow, and moves few of them (Kafka's `StickyAssignor`,
 /// KIP-54).
@@ -24,36 +21,7 @@ pub(super) const COOPERATIVE_STICKY_NAME: &str = "cooperative-sticky";
 ///
 /// If two members claim the same partition, neither claim counts. Claims to unknown partitions, or to topics without a
 /// subscription, are ignored.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct StickyAssignor;
-
-/// The same distribution as [`StickyAssignor`]. As in Kafka, the names differ in how a classic group changes its
-/// assignment. With `sticky`, all members stop and start again. With `cooperative-sticky`, they continue to read what
-/// they keep and release the rest first (KIP-429). This is the coordinator's part, which does it for both names.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct CooperativeStickyAssignor;
-
-impl Assignor for StickyAssignor {
-    fn name(&self) -> &str {
-        STICKY_NAME
-    }
-
-    fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        Ok(share(input))
-    }
-}
-
-impl Assignor for CooperativeStickyAssignor {
-    fn name(&self) -> &str {
-        COOPERATIVE_STICKY_NAME
-    }
-
-    fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        Ok(share(input))
-    }
-}
-
-fn share(input: &AssignorInput) -> Assignment {
+pub(super) fn share(input: &AssignorInput) -> Assignment {
     let board = Board::new(input);
     let claims = claims(input, &board);
     let mut lists = (0..board.topics())

@@ -1,62 +1,40 @@
 //! Kafka's range and round robin assignors, which ignore the present owners.
 
 use super::board::Board;
-use super::{Assignment, Assignor, AssignorError, AssignorInput};
-
-pub(super) const RANGE_NAME: &str = "range";
+use super::{Assignment, AssignorInput};
 
 /// Kafka's `RangeAssignor`: each subscriber gets a consecutive range of each topic's partitions, in the order of the
 /// members. If the numbers are not equal, the first ranges have one partition more. Topics with the same subscribers
 /// and the same number of partitions have the same ranges. So a member owns the same partition numbers of each, as
 /// joins by key need.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RangeAssignor;
-
-impl Assignor for RangeAssignor {
-    fn name(&self) -> &str {
-        RANGE_NAME
-    }
-
-    fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        let board = Board::new(input);
-        let mut owners = vec![None; board.partitions()];
-        for topic in 0..board.topics() {
-            let subscribers = board.subscribers(topic);
-            let mut places = board.places_of(topic).iter();
-            for (rank, member) in subscribers.iter().enumerate() {
-                let longer = usize::from(rank < board.places_of(topic).len() % subscribers.len());
-                let run = board.places_of(topic).len() / subscribers.len() + longer;
-                places.by_ref().take(run).for_each(|place| owners[*place] = Some(*member));
-            }
+pub(super) fn share_ranges(input: &AssignorInput) -> Assignment {
+    let board = Board::new(input);
+    let mut owners = vec![None; board.partitions()];
+    for topic in 0..board.topics() {
+        let subscribers = board.subscribers(topic);
+        let mut places = board.places_of(topic).iter();
+        for (rank, member) in subscribers.iter().enumerate() {
+            let longer = usize::from(rank < board.places_of(topic).len() % subscribers.len());
+            let run = board.places_of(topic).len() / subscribers.len() + longer;
+            places.by_ref().take(run).for_each(|place| owners[*place] = Some(*member));
         }
-        Ok(board.assignment(|place| owners[place]))
     }
+    board.assignment(|place| owners[place])
 }
-
-pub(super) const ROUND_ROBIN_NAME: &str = "round-robin";
 
 /// Kafka's `RoundRobinAssignor`: all partitions of all topics, in order, go to the members in turn. Members that do not
 /// subscribe to the topic are skipped. The distribution is even if all members have the same subscriptions.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RoundRobinAssignor;
-
-impl Assignor for RoundRobinAssignor {
-    fn name(&self) -> &str {
-        ROUND_ROBIN_NAME
-    }
-
-    fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        let board = Board::new(input);
-        let mut next_member = 0;
-        let mut owners = vec![None; board.partitions()];
-        for topic in 0..board.topics() {
-            let subscribers = board.subscribers(topic);
-            for place in board.places_of(topic) {
-                let next = subscribers.partition_point(|member| *member < next_member);
-                owners[*place] = subscribers.get(next).or(subscribers.first()).copied();
-                next_member = owners[*place].map_or(next_member, |member| member + 1);
-            }
+pub(super) fn share_round_robin(input: &AssignorInput) -> Assignment {
+    let board = Board::new(input);
+    let mut next_member = 0;
+    let mut owners = vec![None; board.partitions()];
+    for topic in 0..board.topics() {
+        let subscribers = board.subscribers(topic);
+        for place in board.places_of(topic) {
+            let next = subscribers.partition_point(|member| *member < next_member);
+            owners[*place] = subscribers.get(next).or(subscribers.first()).copied();
+            next_member = owners[*place].map_or(next_member, |member| member + 1);
         }
-        Ok(board.assignment(|place| owners[place]))
     }
+    board.assignment(|place| owners[place])
 }

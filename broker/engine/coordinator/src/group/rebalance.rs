@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorPartition, AssignorTopic,
-    CooperativeStickyAssignor, TopicPartition, check_assignment,
+    NativeAssignor, TopicPartition, check_assignment,
 };
 use levada_model::{CollectTree, MemberId, Tick, TopicId, TopicName, limits};
 
@@ -310,7 +310,7 @@ fn cut_detail(reason: &str) -> String {
 }
 
 fn built_in(input: &AssignorInput) -> Assignment {
-    let assignment = CooperativeStickyAssignor.assign(input).expect("the built-in assignor never fails");
+    let assignment = NativeAssignor::CooperativeSticky.assign(input).expect("the built-in assignor never fails");
     let check = check_assignment(input, &assignment);
     assert!(check.is_ok(), "the built-in assignor returns valid assignments: {check:?}");
     assignment

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use levada_extension::{
     Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedPart, EmittedRecord, Groups,
-    Keys, LogLevel, LogLine, ModuleCallError, Partitioner, RangeAssignor, StopCause, TopicPartition, Transform,
+    Keys, LogLevel, LogLine, ModuleCallError, NativeAssignor, Partitioner, StopCause, TopicPartition, Transform,
     Verdict, Verdicts,
 };
 use levada_model::{PartitionIndex, Timestamp, cancellation_point_now, pause_point};
@@ -227,6 +227,6 @@ impl Assignor for Configured {
             let is_chosen = instances.map(|instance| instance.is_some_and(|id| id.as_str() == only));
             return Ok(is_chosen.map(|is_chosen| if is_chosen { all.clone() } else { Vec::new() }).collect());
         }
-        RangeAssignor.assign(input)
+        NativeAssignor::Range.assign(input)
     }
 }

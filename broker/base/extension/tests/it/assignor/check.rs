@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use levada_extension::{
-    Assignment, AssignmentError, AssignorInput, RangeAssignor, TopicPartition, check_assignment, read_assignment,
+    Assignment, AssignmentError, AssignorInput, NativeAssignor, TopicPartition, check_assignment, read_assignment,
 };
 use levada_model::MemberId;
 use proptest::prelude::*;
@@ -154,7 +154,7 @@ fn apply(change: &Change, assignment: &mut Assignment) {
 proptest! {
     #[test]
     fn the_check_agrees_with_a_simple_one(input in inputs(), changes in prop::collection::vec(changes(), 0..3)) {
-        let mut assignment = assign(&RangeAssignor, &input);
+        let mut assignment = assign(&NativeAssignor::Range, &input);
         changes.iter().for_each(|change| apply(change, &mut assignment));
         let check = check_assignment(&input, &assignment);
         prop_assert_eq!(check.is_ok(), naively_right(&input, &assignment), "{:?}", check);

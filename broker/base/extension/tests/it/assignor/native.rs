@@ -1,8 +1,8 @@
 //! The conformance suite for all native assignors, and the assignments of the range and round-robin assignors.
 
 use levada_extension::{
-    Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, NATIVE_ASSIGNORS, RangeAssignor,
-    RoundRobinAssignor, conformance, native_assignor,
+    Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, NATIVE_ASSIGNORS, NativeAssignor, conformance,
+    native_assignor,
 };
 use levada_model::InstanceId;
 
@@ -27,7 +27,7 @@ impl Assignor for FaultyAssignor {
     }
 
     fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        let mut assignment = RangeAssignor.assign(input)?;
+        let mut assignment = NativeAssignor::Range.assign(input)?;
         (self.0)(input, &mut assignment);
         Ok(assignment)
     }
@@ -54,7 +54,7 @@ fn the_suite_finds_wrong_assignors() {
 fn range_splits_topics_of_equal_size_in_the_same_way() {
     let members = vec![member("a", "t u", ""), member("b", "t u", "")];
     let input = AssignorInput::new(members, vec![topic("t", 3), topic("u", 3)]);
-    assert_eq!(assign(&RangeAssignor, &input), [partitions("t-0 t-1 u-0 u-1"), partitions("t-2 u-2")]);
+    assert_eq!(assign(&NativeAssignor::Range, &input), [partitions("t-0 t-1 u-0 u-1"), partitions("t-2 u-2")]);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn range_splits_each_topic_among_its_subscribers() {
     let members = vec![member("a", "t", ""), member("b", "t u", ""), member("c", "u", "")];
     let input = AssignorInput::new(members, vec![topic("t", 2), topic("u", 3)]);
     let expected = [partitions("t-0"), partitions("t-1 u-0 u-1"), partitions("u-2")];
-    assert_eq!(assign(&RangeAssignor, &input), expected);
+    assert_eq!(assign(&NativeAssignor::Range, &input), expected);
 }
 
 /// The examples in the documentation of Kafka's `RoundRobinAssignor`.
@@ -71,12 +71,12 @@ fn round_robin_assigns_as_kafka_documents() {
     let members = vec![member("c0", "t0 t1", ""), member("c1", "t0 t1", "")];
     let input = AssignorInput::new(members, vec![topic("t0", 3), topic("t1", 3)]);
     let expected = [partitions("t0-0 t0-2 t1-1"), partitions("t0-1 t1-0 t1-2")];
-    assert_eq!(assign(&RoundRobinAssignor, &input), expected);
+    assert_eq!(assign(&NativeAssignor::RoundRobin, &input), expected);
 
     let members = vec![member("c0", "t0", ""), member("c1", "t0 t1", ""), member("c2", "t0 t1 t2", "")];
     let input = AssignorInput::new(members, vec![topic("t0", 1), topic("t1", 2), topic("t2", 3)]);
     let expected = [partitions("t0-0"), partitions("t1-0"), partitions("t1-1 t2-0 t2-1 t2-2")];
-    assert_eq!(assign(&RoundRobinAssignor, &input), expected);
+    assert_eq!(assign(&NativeAssignor::RoundRobin, &input), expected);
 }
 
 fn fixed(name: &str, instance: &str) -> AssignorMember {

@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use levada_extension::{Assignment, AssignorInput, CooperativeStickyAssignor, StickyAssignor, TopicPartition};
+use levada_extension::{Assignment, AssignorInput, NativeAssignor, TopicPartition};
 use proptest::prelude::*;
 
 use super::generated::{equal_inputs, inputs, name};
 use super::{assign, counts, kept, member, owning, partitions, topic};
 
 fn sticky(input: &AssignorInput) -> Assignment {
-    let assignment = assign(&StickyAssignor, input);
-    assert_eq!(assignment, assign(&CooperativeStickyAssignor, input), "both assignors return the same");
+    let assignment = assign(&NativeAssignor::Sticky, input);
+    assert_eq!(assignment, assign(&NativeAssignor::CooperativeSticky, input), "both assignors return the same");
     assignment
 }
 
