@@ -15,14 +15,14 @@ pub(super) type PartitionSlot = usize;
 
 /// Members, topics and partitions by their indexes. Duplicates in the input count once.
 pub(super) struct Board {
-    partitions: Vec<TopicPartition>,
-    places: HashMap<TopicPartition, PartitionSlot>,
-    topic_of: Vec<Topic>,
-    members: usize,
+    pub(super) partitions: Vec<TopicPartition>,
+    slots: HashMap<TopicPartition, PartitionSlot>,
+    pub(super) topic_of: Vec<Topic>,
+    pub(super) members: usize,
     /// The subscribers of each topic, in the order of the members.
-    subscribers: Vec<Vec<Member>>,
+    pub(super) subscribers: Vec<Vec<Member>>,
     /// The partitions of each topic, in order.
-    places_of: Vec<Vec<PartitionSlot>>,
+    pub(super) slots_of: Vec<Vec<PartitionSlot>>,
 }
 
 impl Board {
@@ -30,14 +30,14 @@ impl Board {
         let mut topics: HashMap<TopicId, Topic> = HashMap::with_capacity(input.topics.len());
         let mut board = Self {
             partitions: Vec::new(),
-            places: HashMap::new(),
+            slots: HashMap::new(),
             topic_of: Vec::new(),
             members: input.members.len(),
             subscribers: vec![Vec::new(); input.topics.len()],
-            places_of: vec![Vec::new(); input.topics.len()],
+            slots_of: vec![Vec::new(); input.topics.len()],
         };
-        for (place, topic) in input.topics.iter().enumerate() {
-            let first = *topics.entry(topic.topic).or_insert(place);
+        for (index, topic) in input.topics.iter().enumerate() {
+            let first = *topics.entry(topic.topic).or_insert(index);
             for partition in &topic.partitions {
                 board.add(first, TopicPartition { topic: topic.topic, partition: partition.partition });
             }
@@ -54,16 +54,12 @@ impl Board {
     }
 
     fn add(&mut self, topic: Topic, partition: TopicPartition) {
-        let place = self.partitions.len();
-        if *self.places.entry(partition).or_insert(place) == place {
+        let slot = self.partitions.len();
+        if *self.slots.entry(partition).or_insert(slot) == slot {
             self.partitions.push(partition);
             self.topic_of.push(topic);
-            self.places_of[topic].push(place);
+            self.slots_of[topic].push(slot);
         }
-    }
-
-    pub(super) fn members(&self) -> usize {
-        self.members
     }
 
     pub(super) fn topics(&self) -> usize {
@@ -74,25 +70,8 @@ impl Board {
         self.partitions.len()
     }
 
-    pub(super) fn partition(&self, place: PartitionSlot) -> TopicPartition {
-        self.partitions[place]
-    }
-
-    pub(super) fn place(&self, partition: &TopicPartition) -> Option<PartitionSlot> {
-        self.places.get(partition).copied()
-    }
-
-    pub(super) fn topic_of(&self, place: PartitionSlot) -> Topic {
-        self.topic_of[place]
-    }
-
-    pub(super) fn places_of(&self, topic: Topic) -> &[PartitionSlot] {
-        &self.places_of[topic]
-    }
-
-    /// The members that subscribe to the topic, in order.
-    pub(super) fn subscribers(&self, topic: Topic) -> &[Member] {
-        &self.subscribers[topic]
+    pub(super) fn slot_of(&self, partition: &TopicPartition) -> Option<PartitionSlot> {
+        self.slots.get(partition).copied()
     }
 
     pub(super) fn subscribes(&self, member: Member, topic: Topic) -> bool {
@@ -102,8 +81,8 @@ impl Board {
     /// The assignment that gives each partition to its owner. The lists have the order of the input.
     pub(super) fn assignment(&self, owner: impl Fn(PartitionSlot) -> Option<Member>) -> Assignment {
         let mut assignment = vec![Vec::new(); self.members];
-        for (place, partition) in self.partitions.iter().enumerate() {
-            if let Some(member) = owner(place) {
+        for (slot, partition) in self.partitions.iter().enumerate() {
+            if let Some(member) = owner(slot) {
                 assignment[member].push(*partition);
             }
         }

@@ -85,24 +85,24 @@ pub fn check_assignment(input: &AssignorInput, assignment: &Assignment) -> Resul
     let mut owners = vec![None; board.partitions()];
     for (member, given) in assignment.iter().enumerate() {
         for partition in given.iter().copied() {
-            let Some(place) = board.place(&partition) else {
+            let Some(slot) = board.slot_of(&partition) else {
                 return Err(AssignmentError::Unknown { member: input.members[member].member_id.clone(), partition });
             };
-            if !board.subscribes(member, board.topic_of(place)) {
+            if !board.subscribes(member, board.topic_of[slot]) {
                 return Err(AssignmentError::NotSubscribed {
                     member: input.members[member].member_id.clone(),
                     partition,
                 });
             }
-            if let Some(first) = owners[place].replace(member) {
+            if let Some(first) = owners[slot].replace(member) {
                 let [first, second] = [first, member].map(|member| input.members[member].member_id.clone());
                 return Err(AssignmentError::Twice { partition, first, second });
             }
         }
     }
-    let mut places = 0..board.partitions();
-    match places.find(|place| owners[*place].is_none() && !board.subscribers(board.topic_of(*place)).is_empty()) {
-        Some(place) => Err(AssignmentError::Missing { partition: board.partition(place) }),
+    let mut slots = 0..board.partitions();
+    match slots.find(|slot| owners[*slot].is_none() && !board.subscribers[board.topic_of[*slot]].is_empty()) {
+        Some(slot) => Err(AssignmentError::Missing { partition: board.partitions[slot] }),
         None => Ok(()),
     }
 }

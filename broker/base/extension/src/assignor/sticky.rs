@@ -25,13 +25,13 @@ pub(super) fn share(input: &AssignorInput) -> Assignment {
     let board = Board::new(input);
     let claims = claims(input, &board);
     let mut lists = (0..board.topics())
-        .filter(|topic| !board.subscribers(*topic).is_empty() && !board.places_of(*topic).is_empty())
-        .map(|topic| board.subscribers(topic));
+        .filter(|topic| !board.subscribers[*topic].is_empty() && !board.slots_of[*topic].is_empty())
+        .map(|topic| &board.subscribers[topic]);
     let owners = match lists.next() {
         Some(first) if lists.all(|list| list == first) => share_equal(&board, first, &claims),
         _ => unequal::share(&board, &claims),
     };
-    board.assignment(|place| owners[place])
+    board.assignment(|slot| owners[slot])
 }
 
 /// The only valid claim to each partition, if there is one.
@@ -39,13 +39,13 @@ fn claims(input: &AssignorInput, board: &Board) -> Vec<Option<Member>> {
     let mut claims: Vec<Option<Member>> = vec![None; board.partitions()];
     let mut disputed = vec![false; board.partitions()];
     for (member, described) in input.members.iter().enumerate() {
-        for place in described.owned.iter().filter_map(|partition| board.place(partition)) {
-            let before = claims[place].replace(member);
-            disputed[place] |= before.is_some_and(|other| other != member);
+        for slot in described.owned.iter().filter_map(|partition| board.slot_of(partition)) {
+            let before = claims[slot].replace(member);
+            disputed[slot] |= before.is_some_and(|other| other != member);
         }
     }
-    for (place, claim) in claims.iter_mut().enumerate() {
-        if claim.is_some_and(|member| disputed[place] || !board.subscribes(member, board.topic_of(place))) {
+    for (slot, claim) in claims.iter_mut().enumerate() {
+        if claim.is_some_and(|member| disputed[slot] || !board.subscribes(member, board.topic_of[slot])) {
             *claim = None;
         }
     }
@@ -54,25 +54,25 @@ fn claims(input: &AssignorInput, board: &Board) -> Vec<Option<Member>> {
 
 /// The owner of each partition; none for topics without subscribers.
 fn share_equal(board: &Board, members: &[Member], claims: &[Option<Member>]) -> Vec<Option<Member>> {
-    let mut places: Vec<PartitionSlot> = (0..board.partitions()).collect();
-    places.retain(|place| !board.subscribers(board.topic_of(*place)).is_empty());
-    let quotas = quotas(board, members, claims, places.len());
+    let mut slots: Vec<PartitionSlot> = (0..board.partitions()).collect();
+    slots.retain(|slot| !board.subscribers[board.topic_of[*slot]].is_empty());
+    let quotas = quotas(board, members, claims, slots.len());
 
-    let mut loads = vec![0; board.members()];
+    let mut loads = vec![0; board.members];
     let mut owners = vec![None; board.partitions()];
-    for (place, claim) in claims.iter().enumerate() {
-        owners[place] = claim.filter(|member| loads[*member] < quotas[*member]);
-        if let Some(member) = owners[place] {
+    for (slot, claim) in claims.iter().enumerate() {
+        owners[slot] = claim.filter(|member| loads[*member] < quotas[*member]);
+        if let Some(member) = owners[slot] {
             loads[member] += 1;
         }
     }
     // The rest goes to the members with the fewest partitions, so that those of each topic spread over the members.
     let open = members.iter().copied().filter(|member| loads[*member] < quotas[*member]);
     let mut open: BinaryHeap<_> = open.map(|member| Reverse((loads[member], member))).collect();
-    for place in places {
-        if owners[place].is_none() {
+    for slot in slots {
+        if owners[slot].is_none() {
             let Reverse((load, member)) = open.pop().expect("the sum of the quotas is the number of partitions");
-            owners[place] = Some(member);
+            owners[slot] = Some(member);
             if load + 1 < quotas[member] {
                 open.push(Reverse((load + 1, member)));
             }
@@ -84,10 +84,10 @@ fn share_equal(board: &Board, members: &[Member], claims: &[Option<Member>]) -> 
 /// The number of partitions for each member. All numbers are equal; a remainder goes first to members that already own
 /// more, then to the first members.
 fn quotas(board: &Board, members: &[Member], claims: &[Option<Member>], partitions: usize) -> Vec<usize> {
-    let mut owned = vec![0_usize; board.members()];
+    let mut owned = vec![0_usize; board.members];
     claims.iter().flatten().for_each(|member| owned[*member] += 1);
     let share = partitions / members.len();
-    let mut quotas = vec![0; board.members()];
+    let mut quotas = vec![0; board.members];
     members.iter().for_each(|member| quotas[*member] = share);
     let (owners, others): (Vec<Member>, Vec<Member>) = members.iter().partition(|member| owned[**member] > share);
     owners.into_iter().chain(others).take(partitions % members.len()).for_each(|member| quotas[member] += 1);

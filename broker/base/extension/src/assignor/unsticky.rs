@@ -11,15 +11,15 @@ pub(super) fn share_ranges(input: &AssignorInput) -> Assignment {
     let board = Board::new(input);
     let mut owners = vec![None; board.partitions()];
     for topic in 0..board.topics() {
-        let subscribers = board.subscribers(topic);
-        let mut places = board.places_of(topic).iter();
+        let subscribers = &board.subscribers[topic];
+        let mut slots = board.slots_of[topic].iter();
         for (rank, member) in subscribers.iter().enumerate() {
-            let longer = usize::from(rank < board.places_of(topic).len() % subscribers.len());
-            let run = board.places_of(topic).len() / subscribers.len() + longer;
-            places.by_ref().take(run).for_each(|place| owners[*place] = Some(*member));
+            let longer = usize::from(rank < board.slots_of[topic].len() % subscribers.len());
+            let run = board.slots_of[topic].len() / subscribers.len() + longer;
+            slots.by_ref().take(run).for_each(|slot| owners[*slot] = Some(*member));
         }
     }
-    board.assignment(|place| owners[place])
+    board.assignment(|slot| owners[slot])
 }
 
 /// Kafka's `RoundRobinAssignor`: all partitions of all topics, in order, go to the members in turn. Members that do not
@@ -29,12 +29,12 @@ pub(super) fn share_round_robin(input: &AssignorInput) -> Assignment {
     let mut next_member = 0;
     let mut owners = vec![None; board.partitions()];
     for topic in 0..board.topics() {
-        let subscribers = board.subscribers(topic);
-        for place in board.places_of(topic) {
+        let subscribers = &board.subscribers[topic];
+        for slot in &board.slots_of[topic] {
             let next = subscribers.partition_point(|member| *member < next_member);
-            owners[*place] = subscribers.get(next).or(subscribers.first()).copied();
-            next_member = owners[*place].map_or(next_member, |member| member + 1);
+            owners[*slot] = subscribers.get(next).or(subscribers.first()).copied();
+            next_member = owners[*slot].map_or(next_member, |member| member + 1);
         }
     }
-    board.assignment(|place| owners[place])
+    board.assignment(|slot| owners[slot])
 }

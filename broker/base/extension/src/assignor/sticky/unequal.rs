@@ -16,11 +16,11 @@ use crate::assignor::board::{Board, Member, PartitionSlot, Topic};
 pub(super) fn share(board: &Board, claims: &[Option<Member>]) -> Vec<Option<Member>> {
     let no_claims = vec![None; claims.len()];
     let mut fresh = Shares::new(board, &no_claims);
-    fresh.place_the_free();
+    fresh.assign_free();
 
     let mut shares = Shares::new(board, claims);
     shares.release_above(fresh.loads.iter().copied().max().unwrap_or(0));
-    shares.place_the_free();
+    shares.assign_free();
     shares.even_out();
     while shares.send_home() {}
     shares.owners
@@ -59,12 +59,12 @@ impl<'a> Shares<'a> {
             board,
             claims,
             owners: vec![None; board.partitions()],
-            loads: vec![0; board.members()],
-            held: (0..board.members()).map(|_| BTreeMap::new()).collect(),
+            loads: vec![0; board.members],
+            held: (0..board.members).map(|_| BTreeMap::new()).collect(),
         };
-        for (place, claim) in claims.iter().enumerate() {
+        for (slot, claim) in claims.iter().enumerate() {
             if let Some(member) = claim {
-                shares.give(place, *member);
+                shares.give(slot, *member);
             }
         }
         shares
@@ -74,15 +74,15 @@ impl<'a> Shares<'a> {
     /// highest load of the final assignment, so this many must move anyway. Moving them together is much faster than
     /// step by step.
     fn release_above(&mut self, load: usize) {
-        for member in 0..self.board.members() {
+        for member in 0..self.board.members {
             let mut topics: Vec<Topic> = self.held[member].keys().copied().collect();
-            ordered::sort_by_key(&mut topics, |topic| Reverse(self.board.subscribers(*topic).len()));
+            ordered::sort_by_key(&mut topics, |topic| Reverse(self.board.subscribers[*topic].len()));
             let mut topics = topics.into_iter().peekable();
             while let Some(topic) = topics.peek()
                 && self.loads[member] > load
             {
                 match self.held[member].get(topic).and_then(|held| held.kept.last()) {
-                    Some(place) => self.take(*place, member),
+                    Some(slot) => self.take(*slot, member),
                     None => drop(topics.next()),
                 }
             }
@@ -90,18 +90,18 @@ impl<'a> Shares<'a> {
     }
 
     /// Gives the free partitions to the subscribers with the fewest, first those of topics with few subscribers.
-    fn place_the_free(&mut self) {
+    fn assign_free(&mut self) {
         let board = self.board;
         let mut topics: Vec<Topic> =
-            (0..board.topics()).filter(|topic| !board.subscribers(*topic).is_empty()).collect();
-        ordered::sort_by_key(&mut topics, |topic| board.subscribers(*topic).len());
+            (0..board.topics()).filter(|topic| !board.subscribers[*topic].is_empty()).collect();
+        ordered::sort_by_key(&mut topics, |topic| board.subscribers[*topic].len());
         for topic in topics {
-            let ranked = board.subscribers(topic).iter().map(|member| Reverse((self.loads[*member], *member)));
+            let ranked = board.subscribers[topic].iter().map(|member| Reverse((self.loads[*member], *member)));
             let mut ranked: BinaryHeap<_> = ranked.collect();
-            for place in board.places_of(topic).iter().copied() {
-                if self.owners[place].is_none() {
+            for slot in board.slots_of[topic].iter().copied() {
+                if self.owners[slot].is_none() {
                     let Reverse((load, member)) = ranked.pop().expect("the topic has subscribers");
-                    self.give(place, member);
+                    self.give(slot, member);
                     ranked.push(Reverse((load + 1, member)));
                 }
             }
@@ -135,15 +135,15 @@ impl<'a> Shares<'a> {
     /// equally even. Returns whether it moved any: this may allow further returns.
     fn send_home(&mut self) -> bool {
         let mut lost: Vec<PartitionSlot> = (0..self.board.partitions()).collect();
-        lost.retain(|place| self.claims[*place].is_some() && self.owners[*place] != self.claims[*place]);
-        ordered::sort_by_key(&mut lost, |place| self.claims[*place]);
+        lost.retain(|slot| self.claims[*slot].is_some() && self.owners[*slot] != self.claims[*slot]);
+        ordered::sort_by_key(&mut lost, |slot| self.claims[*slot]);
 
         let mut search = Search::new(self.board);
         let mut sent = false;
         // The last search without a result: its start and its load limit.
         let mut failed = None;
-        for place in lost {
-            let (Some(owner), Some(home)) = (self.owners[place], self.claims[place]) else { continue };
+        for slot in lost {
+            let (Some(owner), Some(home)) = (self.owners[slot], self.claims[slot]) else { continue };
             let load = self.loads[owner];
             let is_known =
                 failed.is_some_and(|(from, than)| from == home && load <= than) && !search.has_reached(owner);
@@ -152,8 +152,8 @@ impl<'a> Shares<'a> {
             }
             match search.chain(self, home, Steps::Loose, |loads, other| other == owner || loads[other] < load) {
                 Some(chain) => {
-                    self.take(place, owner);
-                    self.give(place, home);
+                    self.take(slot, owner);
+                    self.give(slot, home);
                     self.walk(&chain);
                     (sent, failed) = (true, None);
                 }
@@ -165,34 +165,34 @@ impl<'a> Shares<'a> {
 
     fn walk(&mut self, chain: &[Step]) {
         for step in chain {
-            let place = self.held[step.from][&step.topic].best_for(step.to, self.claims);
-            self.take(place, step.from);
-            self.give(place, step.to);
+            let slot = self.held[step.from][&step.topic].best_for(step.to, self.claims);
+            self.take(slot, step.from);
+            self.give(slot, step.to);
         }
     }
 
-    fn give(&mut self, place: PartitionSlot, member: Member) {
-        let held = self.held[member].entry(self.board.topic_of(place)).or_default();
-        if self.claims[place] == Some(member) {
-            held.kept.push(place)
+    fn give(&mut self, slot: PartitionSlot, member: Member) {
+        let held = self.held[member].entry(self.board.topic_of[slot]).or_default();
+        if self.claims[slot] == Some(member) {
+            held.kept.push(slot)
         } else {
-            held.loose.push(place)
+            held.loose.push(slot)
         }
-        self.owners[place] = Some(member);
+        self.owners[slot] = Some(member);
         self.loads[member] += 1;
     }
 
-    fn take(&mut self, place: PartitionSlot, member: Member) {
-        let topic = self.board.topic_of(place);
+    fn take(&mut self, slot: PartitionSlot, member: Member) {
+        let topic = self.board.topic_of[slot];
         let held = self.held[member].get_mut(&topic).expect("the member has the partition");
-        let list = if self.claims[place] == Some(member) { &mut held.kept } else { &mut held.loose };
+        let list = if self.claims[slot] == Some(member) { &mut held.kept } else { &mut held.loose };
         // Searches from the end, where `best_for` usually takes it from.
-        let at = list.iter().rposition(|other| *other == place).expect("the member has the partition");
+        let at = list.iter().rposition(|other| *other == slot).expect("the member has the partition");
         list.remove(at);
         if held.kept.is_empty() && held.loose.is_empty() {
             self.held[member].remove(&topic);
         }
-        self.owners[place] = None;
+        self.owners[slot] = None;
         self.loads[member] -= 1;
     }
 }
@@ -200,7 +200,7 @@ impl<'a> Shares<'a> {
 impl Held {
     /// The partition to hand over to `to`: one that it owned before, else one that can move without a loss.
     fn best_for(&self, to: Member, claims: &[Option<Member>]) -> PartitionSlot {
-        let own = self.loose.iter().rfind(|place| claims[**place] == Some(to));
+        let own = self.loose.iter().rfind(|slot| claims[**slot] == Some(to));
         *own.or(self.loose.last()).or(self.kept.last()).expect("the list is never empty")
     }
 }
@@ -230,8 +230,8 @@ impl<'a> Search<'a> {
     fn new(board: &'a Board) -> Self {
         Self {
             board,
-            settled: vec![false; board.members()],
-            via: vec![None; board.members()],
+            settled: vec![false; board.members],
+            via: vec![None; board.members],
             seen: vec![false; board.topics()],
             reached: Vec::new(),
             looked_at: Vec::new(),
@@ -253,22 +253,22 @@ impl<'a> Search<'a> {
         }
         let mut open = VecDeque::new();
         self.open(shares, from, steps, &mut open);
-        while let Some((holder, topic)) = open.pop_front() {
+        while let Some((owner, topic)) = open.pop_front() {
             if self.seen[topic] {
                 continue;
             }
             self.seen[topic] = true;
             self.looked_at.push(topic);
-            let new = self.board.subscribers(topic).iter().copied().filter(|to| self.is_new(*to, from));
+            let new = self.board.subscribers[topic].iter().copied().filter(|to| self.is_new(*to, from));
             let goals = new.filter(|member| goal(&shares.loads, *member));
             if let Some(end) = goals.min_by_key(|member| shares.loads[*member]) {
-                let mut chain = self.trace(from, holder);
-                chain.push(Step { from: holder, topic, to: end });
+                let mut chain = self.trace(from, owner);
+                chain.push(Step { from: owner, topic, to: end });
                 return Some(chain);
             }
-            for to in self.board.subscribers(topic).iter().copied() {
+            for to in self.board.subscribers[topic].iter().copied() {
                 if self.is_new(to, from) {
-                    self.via[to] = Some(Step { from: holder, topic, to });
+                    self.via[to] = Some(Step { from: owner, topic, to });
                     self.reached.push(to);
                     self.open(shares, to, steps, &mut open);
                 }
@@ -294,11 +294,11 @@ impl<'a> Search<'a> {
         member != from && self.via[member].is_none() && !self.settled[member]
     }
 
-    fn open(&self, shares: &Shares, holder: Member, steps: Steps, open: &mut VecDeque<(Member, Topic)>) {
-        for (topic, held) in shares.held[holder].iter().filter(|(topic, _)| !self.seen[**topic]) {
+    fn open(&self, shares: &Shares, owner: Member, steps: Steps, open: &mut VecDeque<(Member, Topic)>) {
+        for (topic, held) in shares.held[owner].iter().filter(|(topic, _)| !self.seen[**topic]) {
             match (held.loose.is_empty(), steps) {
-                (false, _) => open.push_front((holder, *topic)),
-                (true, Steps::Any) => open.push_back((holder, *topic)),
+                (false, _) => open.push_front((owner, *topic)),
+                (true, Steps::Any) => open.push_back((owner, *topic)),
                 (true, Steps::Loose) => {}
             }
         }
