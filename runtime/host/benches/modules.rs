@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallSection, KeyRecord, Keys, ModuleCaller, ModuleHost, ModuleVersion, ModuleWork, Moment, Murmur2,
-    Partitioner, Verdicts,
+    Partitioner, Verdicts, WithExceptions,
 };
 use levada_fixtures::{BYTE_FILTER, ENDLESS, EVERYTHING, JSON_FILTER, KEYS};
 use levada_host::{Compiler, Host, HostOptions};
@@ -138,11 +138,15 @@ fn throughput(host: &Host) {
         let records: Vec<_> = records.collect();
         let call = Keys { topic: &topic, moment: MOMENT, records: &records };
         let murmur2 = Murmur2::default();
-        assert_eq!(partitioner.place(&call, 12), Ok(murmur2.partition(&keys, 12)), "the results are equal");
+        assert_eq!(
+            partitioner.place_each(&call, 12).and_then(WithExceptions::into_result),
+            Ok(murmur2.partition(&keys, 12)),
+            "the results are equal"
+        );
         compare(
             "partitioner of keys",
             || drop(black_box(murmur2.partition(black_box(&keys), 12))),
-            || drop(black_box(partitioner.place(black_box(&call), 12))),
+            || drop(black_box(partitioner.place_each(black_box(&call), 12))),
         );
     });
 }

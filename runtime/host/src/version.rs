@@ -225,7 +225,7 @@ impl ModuleVersion for Version {
     }
 
     fn partitioner(&self, config: &str) -> Result<Arc<dyn Partitioner>, ModuleConfigError> {
-        self.extension(ModuleWorld::Partitioner, config).map(partitioner::partitioner)
+        Ok(Arc::new(self.extension(ModuleWorld::Partitioner, config)?))
     }
 
     fn assignor(&self, name: &str, config: &str) -> Result<Arc<dyn Assignor>, ModuleConfigError> {

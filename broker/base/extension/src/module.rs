@@ -170,7 +170,7 @@ pub trait ModuleVersion: Send + Sync {
     /// whose result must not depend on time.
     fn thread_cpu(&self) -> Duration;
 
-    /// Creates a partitioner from the module. [`Partitioner::place`] passes all fields that the module declares and
+    /// Creates a partitioner from the module. [`Partitioner::place_each`] passes all fields that it declares and
     /// returns typed errors. The host checks the results of both methods. Blocks.
     ///
     /// # Errors

@@ -16,16 +16,8 @@ pub trait Partitioner: Send + Sync {
     /// The partition for each key (none: a record without a key). `partition_count` is at least 1.
     fn partition(&self, keys: &[Option<&[u8]>], partition_count: u32) -> Vec<PartitionIndex>;
 
-    /// The same for partitioners that may read more than the keys, and may fail.
-    ///
-    /// # Errors
-    /// If there is no valid result.
-    fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
-        let only_keys: Vec<_> = keys.records.iter().map(|record| record.key).collect();
-        Ok(self.partition(&only_keys, partition_count))
-    }
-
-    /// The same for a caller that can use the other partitions when a script throws on some records.
+    /// The same for partitioners that may read more than the keys, and may fail. The caller can use the other
+    /// partitions when a script throws on some records.
     ///
     /// # Errors
     /// If there is no valid result.
@@ -34,7 +26,8 @@ pub trait Partitioner: Send + Sync {
         keys: &Keys<'_>,
         partition_count: u32,
     ) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
-        self.place(keys, partition_count).map(WithExceptions::none)
+        let only_keys: Vec<_> = keys.records.iter().map(|record| record.key).collect();
+        Ok(WithExceptions::none(self.partition(&only_keys, partition_count)))
     }
 }
 

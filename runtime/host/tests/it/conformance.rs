@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{
     EmittedPart, EmittedRecord, Fields, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
-    ModuleWorld, Moment, Murmur2, Partitioner, Verdict, Verdicts, conformance,
+    ModuleWorld, Moment, Murmur2, Partitioner, Verdict, Verdicts, WithExceptions, conformance,
 };
 use levada_fixtures::{BARE, EVERYTHING, KEYS, REWRITE};
 use levada_model::{Timestamp, TopicName};
@@ -91,12 +91,15 @@ fn a_partitioner_module_returns_the_same_partitions_as_native_code() {
         given.iter().map(|key| KeyRecord { timestamp: Timestamp(1), key: *key, value: Some(b"v"), headers: &[] });
     let records: Vec<_> = records.collect();
     let call = Keys { topic: &topic, moment: Moment { time: Timestamp(2), seed: 3 }, records: &records };
-    assert_eq!(keys.place(&call, 37), Ok(Murmur2::default().partition(&given, 37)));
+    assert_eq!(
+        keys.place_each(&call, 37).and_then(WithExceptions::into_result),
+        Ok(Murmur2::default().partition(&given, 37))
+    );
     // The caller repeats a call that is too large with fewer records, so this is not a fallback.
     let module = bench.module(KEYS);
     let long = vec![b'k'; 1 << 20];
     let many = vec![KeyRecord { timestamp: Timestamp(1), key: Some(&long), value: None, headers: &[] }; 17];
-    let answer = keys.place(&Keys { records: &many, ..call }, 37);
+    let answer = keys.place_each(&Keys { records: &many, ..call }, 37).and_then(WithExceptions::into_result);
     assert!(matches!(answer, Err(ModuleCallError::TooLarge { .. })), "{answer:?}");
     assert_eq!(module.stats().fallbacks, 0);
 }

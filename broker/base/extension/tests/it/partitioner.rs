@@ -1,7 +1,7 @@
 //! The partitioner: the same partitions as Kafka's, and the check of a result.
 
 use levada_extension::{
-    KeyRecord, Keys, Moment, Murmur2, Partitioner, PartitionerError, check_partitions, conformance,
+    KeyRecord, Keys, Moment, Murmur2, Partitioner, PartitionerError, WithExceptions, check_partitions, conformance,
 };
 use levada_model::{PartitionIndex, Timestamp, TopicName};
 use proptest::prelude::*;
@@ -45,7 +45,7 @@ fn a_partitioner_of_keys_also_accepts_records() {
     });
     let keys = Keys { topic: &topic, moment: Moment { time: Timestamp(2), seed: 3 }, records: &records };
     let expected = Murmur2::default().partition(&[Some(b"wu"), Some(b"TT0124")], 10);
-    assert_eq!(Murmur2::default().place(&keys, 10), Ok(expected));
+    assert_eq!(Murmur2::default().place_each(&keys, 10).and_then(WithExceptions::into_result), Ok(expected));
 }
 
 #[test]

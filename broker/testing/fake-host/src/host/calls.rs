@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use levada_extension::{
     Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedPart, EmittedRecord, Groups,
     Keys, LogLevel, LogLine, ModuleCallError, NativeAssignor, Partitioner, StopCause, TopicPartition, Transform,
-    Verdict, Verdicts,
+    Verdict, Verdicts, WithExceptions,
 };
 use levada_model::{PartitionIndex, Timestamp, cancellation_point_now, pause_point};
 use serde_json::{Value, json};
@@ -139,7 +139,11 @@ impl Partitioner for Configured {
         panic!("the engine calls a module with all declared fields");
     }
 
-    fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
+    fn place_each(
+        &self,
+        keys: &Keys<'_>,
+        partition_count: u32,
+    ) -> Result<WithExceptions<Vec<PartitionIndex>>, ModuleCallError> {
         self.called(keys.records.len());
         self.check_deadline(keys.records.len())?;
         if keys.records.iter().any(|record| record.key == Some(b"trap")) {
@@ -151,7 +155,7 @@ impl Partitioner for Configured {
             let partition = named.unwrap_or(key_length % u64::from(partition_count));
             PartitionIndex(u32::try_from(partition).expect("small"))
         });
-        Ok(partitions.collect())
+        Ok(WithExceptions::none(partitions.collect()))
     }
 }
 

@@ -158,7 +158,7 @@ fn partition(script: &dyn ModuleVersion, records: &[Record], results: &mut Resul
         headers: &[],
     });
     let keys = Keys { topic: &topic(), moment: MOMENT, records: &records.collect::<Vec<_>>() };
-    let partitions = script.partitioner("{}").expect("a partitioner").place(&keys, 8)?;
+    let partitions = script.partitioner("{}").expect("a partitioner").place_each(&keys, 8)?.into_result()?;
     results.outputs.extend(partitions.iter().map(|partition| format!("{partition:?}")));
     Ok(())
 }
