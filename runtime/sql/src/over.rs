@@ -328,18 +328,6 @@ impl Aggregator for OverRows {
         Err(ModuleCallError::Unsupported)
     }
 
-    fn merge(&self, _: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        Err(ModuleCallError::Unsupported)
-    }
-
-    fn subtract(&self, _: &Groups, _: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
-        Err(ModuleCallError::Unsupported)
-    }
-
-    fn migrate(&self, _: u32, _: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        Err(ModuleCallError::Unsupported)
-    }
-
     fn as_ordered_rows(&self) -> Option<&dyn OrderedRows> {
         Some(self)
     }

@@ -53,19 +53,25 @@ pub trait Aggregator: Send + Sync {
     ///
     /// # Errors
     /// If the call has no result.
-    fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError>;
+    fn merge(&self, _groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
+        Err(ModuleCallError::Unsupported)
+    }
 
     /// The accumulators without the groups' records, which earlier calls have added.
     ///
     /// # Errors
     /// If the call has no result.
-    fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError>;
+    fn subtract(&self, _groups: &Groups, _batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
+        Err(ModuleCallError::Unsupported)
+    }
 
     /// The groups' accumulators in the present version. `from_version` wrote them.
     ///
     /// # Errors
     /// If the call has no result.
-    fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError>;
+    fn migrate(&self, _from_version: u32, _groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
+        Err(ModuleCallError::Unsupported)
+    }
 
     /// Whether it reads the topic, partition and offset of records. If not, records of several partitions may share a
     /// section.

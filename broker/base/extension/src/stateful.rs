@@ -168,14 +168,6 @@ impl Aggregator for StatefulAggregator {
         Err(ModuleCallError::Unsupported)
     }
 
-    fn merge(&self, _: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        Err(ModuleCallError::Unsupported)
-    }
-
-    fn subtract(&self, _: &Groups, _: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
-        Err(ModuleCallError::Unsupported)
-    }
-
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let accumulators = groups.groups.iter().map(|group| &group.accumulators[0][..]);
         let states: Vec<_> = accumulators.clone().filter(|state| !state.is_empty()).collect();
