@@ -1,6 +1,5 @@
 //! Aggregators: they compute values from the records of a group.
 
-mod borrowed;
 mod entries;
 mod native;
 mod ordered;
@@ -9,11 +8,10 @@ mod ranges;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::Timestamp;
+use levada_model::{Offset, Timestamp};
 
 use crate::{CallBatch, ModuleCallError, Moment, StatefulAggregator};
 
-pub use borrowed::{BorrowedCalls, BorrowedGroup, FoldStep};
 pub use entries::{Entries, EntryAggregator, EntrySet, VisitEntry};
 pub use native::NativeAggregator;
 pub use ordered::{OrderedCall, OrderedRows, OrderedState, RowChange};
@@ -143,4 +141,44 @@ impl Groups {
             false => self.groups.len(),
         }
     }
+}
+
+/// An aggregator with small accumulators, which reads only the offsets and values of records. Its answers have exactly
+/// the bytes of [`fold`](Aggregator::fold) and [`result`](Aggregator::result).
+///
+/// Its calls borrow their input: an aggregator inside the broker needs none of the copies that a module gets.
+pub trait BorrowedCalls {
+    /// One accumulator for each [`FoldStep::Answer`].
+    ///
+    /// # Errors
+    /// If the call has no result.
+    fn fold_steps(&self, moment: Moment, steps: &[FoldStep<'_>]) -> Result<Vec<Bytes>, ModuleCallError>;
+
+    /// The value of each group; none if the group has no row.
+    ///
+    /// # Errors
+    /// If the call has no result.
+    fn results(&self, moment: Moment, groups: &[BorrowedGroup<'_>]) -> Result<Vec<Option<Bytes>>, ModuleCallError>;
+}
+
+/// A step of [`BorrowedCalls::fold_steps`].
+#[derive(Clone, Copy, Debug)]
+pub enum FoldStep<'a> {
+    /// Begins the group with this key, from its accumulator if it has one.
+    Begin(&'a str, Option<&'a [u8]>),
+    /// Adds the record with this offset and value to the group.
+    Add(Offset, Option<&'a [u8]>),
+    /// Returns the group's accumulator.
+    Answer,
+}
+
+/// A group in [`BorrowedCalls::results`].
+#[derive(Clone, Copy, Debug)]
+pub struct BorrowedGroup<'a> {
+    /// The group key, as a string.
+    pub key: &'a str,
+    /// The group's window; `None` for a running aggregate.
+    pub window: Option<GroupWindow>,
+    /// The group's only accumulator.
+    pub accumulator: &'a [u8],
 }

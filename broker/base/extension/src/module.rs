@@ -10,10 +10,8 @@
 //!   threads, where calls of extensions run directly, and returns its result through a channel.
 //! - All other methods return at once.
 
-mod description;
 mod refusal;
 mod report;
-mod script;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,13 +22,13 @@ use bytes::Bytes;
 use levada_model::limits::{MODULE_RECORD_MS, MODULE_RECORD_MS_MAX, MODULE_START_MS, MODULE_START_MS_MAX};
 use levada_model::{Clock, Principal};
 
-pub use description::ModuleDescription;
 pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use refusal::{ModuleBusy, ModuleConfigError, ModuleLoadError};
 pub use report::{HostUsage, LogLevel, LogLine, LogPage, ModuleStats};
-pub use script::Script;
 
-use crate::{Aggregator, Assignor, Partitioner, Stateful, Transform};
+use crate::{Aggregator, Assignor, Fields, Partitioner, Stateful, Transform};
+
+const SCRIPT_HEAD_START: &str = "// ";
 
 /// A job for one of a host's threads.
 pub type ModuleJob = Box<dyn FnOnce() + Send>;
@@ -72,6 +70,52 @@ impl ModuleTimeLimits {
     #[must_use]
     pub fn at_most(self, max: Self) -> Self {
         Self { record_ms: self.record_ms.min(max.record_ms), start_ms: self.start_ms.min(max.start_ms) }
+    }
+}
+
+/// A module's checked description of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ModuleDescription {
+    /// The digest of its bytes.
+    pub digest: ModuleDigest,
+    /// The size of its bytes.
+    pub size_bytes: u64,
+    /// The worlds that it implements, at least one, in the order of [`ModuleWorld`].
+    pub worlds: Vec<ModuleWorld>,
+    /// The parts of records that it reads.
+    pub fields: Fields,
+    /// The JSON Schema (2020-12) of its config, as JSON text; none accepts every config.
+    pub config_schema: Option<String>,
+    /// The version of its accumulators or states. Only for aggregators and stateful modules.
+    pub state_version: u32,
+}
+
+/// A script as it is stored: a text in JavaScript, and the module that runs it (`plugins/interpreter`).
+///
+/// Its bytes begin with a comment that names the interpreter. So a digest stands for one behaviour, as that of a built
+/// module does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Script {
+    /// The digest of the interpreter.
+    pub interpreter: ModuleDigest,
+    /// What its author wrote.
+    pub text: String,
+}
+
+impl Script {
+    /// The bytes before the text.
+    pub const HEAD_BYTES: usize = SCRIPT_HEAD_START.len() + "sha256:\n".len() + 2 * size_of::<ModuleDigest>();
+
+    /// Reads the bytes of a version; none if it is no script.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let rest = bytes.strip_prefix(SCRIPT_HEAD_START.as_bytes())?;
+        let (interpreter, text) = str::from_utf8(rest).ok()?.split_once('\n')?;
+        Some(Self { interpreter: interpreter.parse().ok()?, text: text.to_owned() })
+    }
+
+    /// The bytes of its version.
+    pub fn to_bytes(&self) -> Bytes {
+        format!("{SCRIPT_HEAD_START}{}\n{}", self.interpreter, self.text).into()
     }
 }
 
