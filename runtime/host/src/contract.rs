@@ -266,7 +266,7 @@ impl From<DeclaredFields> for Fields {
             (DeclaredFields::PLACE, Self::PLACE),
         ];
         let present = pairs.into_iter().filter(|(flag, _)| declared & *flag == *flag);
-        present.fold(Self::none(), |fields, (_, field)| fields | field)
+        present.fold(Self::default(), |fields, (_, field)| fields | field)
     }
 }
 

@@ -257,11 +257,6 @@ impl Fields {
     /// record. No module can declare it: `plugins/interpreter/interpreter.wit` says who gets it.
     pub const UNREADABLE: Self = Self(1 << 5);
 
-    /// Returns the empty set.
-    pub fn none() -> Self {
-        Self::default()
-    }
-
     /// Whether all of `fields` are in the set.
     pub fn contains(self, fields: Self) -> bool {
         self.0 & fields.0 == fields.0

@@ -40,8 +40,8 @@ impl NativeAggregator {
             Self::Count => Arc::new(Native(Count)),
             Self::Sum(pointer) => Arc::new(Native(Sum { pointer, worth: Worth::Total })),
             Self::Avg(pointer) => Arc::new(Native(Sum { pointer, worth: Worth::Mean })),
-            Self::Min(pointer) => Arc::new(Native(Extreme { pointer, side: Side::Least })),
-            Self::Max(pointer) => Arc::new(Native(Extreme { pointer, side: Side::Largest })),
+            Self::Min(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Less })),
+            Self::Max(pointer) => Arc::new(Native(Extreme { pointer, wanted: Ordering::Greater })),
         }
     }
 
@@ -134,8 +134,8 @@ impl<F: Fold> Aggregator for Native<F> {
                 true => F::State::default(),
                 false => self.only(group)?,
             };
-            for place in &group.records {
-                self.0.merge(&mut state, record_at(&records, *place)?);
+            for index in &group.records {
+                self.0.merge(&mut state, record_at(&records, *index)?);
                 if each_record {
                     self.0.write(&state, accumulators.begin_item());
                 }
@@ -172,8 +172,8 @@ impl<F: Fold> Aggregator for Native<F> {
         let mut remaining = Answers::default();
         for group in &groups.groups {
             let mut state = self.only(group)?;
-            for place in &group.records {
-                self.0.remove(&mut state, record_at(&records, *place)?).ok_or(ModuleCallError::Unsupported)?;
+            for index in &group.records {
+                self.0.remove(&mut state, record_at(&records, *index)?).ok_or(ModuleCallError::Unsupported)?;
             }
             self.0.write(&state, remaining.begin_item());
         }
@@ -220,10 +220,10 @@ impl<F: Fold> RangeFold for Native<F> {
     }
 }
 
-fn record_at<T>(records: &[T], place: u32) -> Result<&T, ModuleCallError> {
+fn record_at<T>(records: &[T], index: u32) -> Result<&T, ModuleCallError> {
     records
-        .get(place as usize)
-        .ok_or_else(|| failed(format!("a group contains record {place}; the call has {}", records.len())))
+        .get(index as usize)
+        .ok_or_else(|| failed(format!("a group contains record {index}; the call has {}", records.len())))
 }
 
 fn failed(reason: String) -> ModuleCallError {
@@ -359,12 +359,8 @@ fn write_number(number: impl serde::Serialize, out: &mut Vec<u8>) {
 /// Accumulator: the JSON text of the number as it was produced; empty without numbers.
 struct Extreme {
     pointer: JsonPointer,
-    side: Side,
-}
-
-enum Side {
-    Least,
-    Largest,
+    /// How a number that replaces the accumulator compares with it.
+    wanted: Ordering,
 }
 
 /// A number and its text.
@@ -399,12 +395,8 @@ impl Fold for Extreme {
     }
 
     fn merge(&self, state: &mut Option<Number>, later: &Option<Number>) {
-        let wanted = match self.side {
-            Side::Least => Ordering::Less,
-            Side::Largest => Ordering::Greater,
-        };
         let Some(later) = later else { return };
-        if state.as_ref().is_none_or(|state| later.number.compare(state.number) == wanted) {
+        if state.as_ref().is_none_or(|state| later.number.compare(state.number) == self.wanted) {
             *state = Some(later.clone());
         }
     }

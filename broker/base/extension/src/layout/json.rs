@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, limits};
-use serde::de::{DeserializeSeed, IgnoredAny, SeqAccess, Visitor};
+use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
@@ -43,7 +43,7 @@ pub(super) struct RecordParts<'a> {
 }
 
 /// A record as the module receives it, with only the parts that it declares.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<Option<&'a str>>,
@@ -149,7 +149,7 @@ pub fn decode_json_verdicts(
     }
     let mut deserializer = serde_json::Deserializer::from_str(answer);
     let emitted_max = limits.emitted_in_all_max;
-    let each = AtMost { records, emitted_max }.deserialize(&mut deserializer).map_err(json_error)?;
+    let each = deserializer.deserialize_seq(AtMost { records, emitted_max }).map_err(json_error)?;
     deserializer.end().map_err(json_error)?;
     let verdicts = Verdicts::Each(each);
     check_verdicts(&verdicts, records, limits)?;
@@ -162,8 +162,7 @@ pub(super) fn json_error(error: serde_json::Error) -> ModuleResultError {
 }
 
 pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Result<Shown<'_>, JsonFormError> {
-    let mut shown =
-        Shown { key: None, value: None, headers: None, timestamp: None, place: None, unreadable: Vec::new() };
+    let mut shown = Shown::default();
     if fields.contains(Fields::KEY) {
         shown.key = record.key.map(str::from_utf8).transpose().ok();
         if shown.key.is_none() {
@@ -226,14 +225,6 @@ fn header_value(bytes: &[u8]) -> HeaderValue<&str> {
 struct AtMost {
     records: usize,
     emitted_max: usize,
-}
-
-impl<'de> DeserializeSeed<'de> for AtMost {
-    type Value = Vec<Verdict>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_seq(self)
-    }
 }
 
 impl<'de> Visitor<'de> for AtMost {

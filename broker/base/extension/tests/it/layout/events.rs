@@ -79,12 +79,12 @@ fn an_event_has_its_members_and_the_declared_parts_in_a_fixed_order() {
     let parts =
         r#""key":"k","value":1.50,"headers":[["h",null]],"timestamp":1000,"topic":"bank","partition":3,"offset":8"#;
     assert_eq!(encode(&[event], Fields::from_bits(u8::MAX)), Ok(format!("{head}{parts}}}}}]")));
-    assert_eq!(encode(&[event], Fields::none()), Ok(format!("{head}}}}}]")));
+    assert_eq!(encode(&[event], Fields::default()), Ok(format!("{head}}}}}]")));
 }
 
 #[test]
 fn a_value_must_be_json_even_if_it_is_not_declared_but_a_key_only_if_it_is() {
-    for fields in [Fields::none(), Fields::VALUE] {
+    for fields in [Fields::default(), Fields::VALUE] {
         for value in [&b"words"[..], b"", b"1},\"state\":{", b"\"\xff\""] {
             let events = [TIMER, of_record(EventRecord { value: Some(value), ..RECORD })];
             assert_eq!(encode(&events, fields), Err(JsonFormError::Record { place: 1, part: "value", wanted: "JSON" }));

@@ -50,7 +50,7 @@ fn records_have_the_declared_fields() {
         r#""topic":"orders","partition":3,"offset":0}]"#
     );
     assert_eq!(shown(all, &records[..1]).expect("JSON"), first);
-    assert_eq!(shown(Fields::none(), &records).expect("JSON"), "[{},{},{}]");
+    assert_eq!(shown(Fields::default(), &records).expect("JSON"), "[{},{},{}]");
     assert_eq!(shown(Fields::VALUE, &[]).expect("JSON"), "[]");
 }
 

@@ -73,7 +73,7 @@ fn fields(value: &Value) -> Fields {
             Some("headers") => Fields::HEADERS,
             _ => Fields::TIMESTAMP,
         })
-        .fold(Fields::none(), |all, one| all | one)
+        .fold(Fields::default(), |all, one| all | one)
 }
 
 fn headers(value: &Value) -> Vec<Header> {
