@@ -1,12 +1,11 @@
-//! The extension points of the broker as traits. Each has a native implementation, checks for all results, and a
-//! conformance suite that all implementations run. This crate also has the layouts of the calls to modules.
+//! The extension points of the broker as traits. Each has a native implementation, and checks for all results. This
+//! crate also has the layouts of the calls to modules.
 //!
-//! Not here: I/O and WebAssembly. The module host implements these traits.
+//! Not here: I/O and WebAssembly (the module host), and the conformance suites (`levada_fake_host`).
 
 mod aggregator;
 mod assignor;
 mod call;
-pub mod conformance;
 mod digits;
 mod exception;
 mod layout;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_extension::{
     EmittedPart, EmittedRecord, Fields, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
-    ModuleWorld, Moment, Murmur2, Partitioner, Verdict, Verdicts, WithExceptions, conformance,
+    ModuleWorld, Moment, Murmur2, Partitioner, Verdict, Verdicts, WithExceptions,
 };
+use levada_fake_host::conformance;
 use levada_fixtures::{BARE, EVERYTHING, KEYS, REWRITE};
 use levada_model::{Timestamp, TopicName};
 

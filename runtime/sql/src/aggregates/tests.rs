@@ -10,8 +10,9 @@ use bytes::Bytes;
 use levada_api::SqlAggregate;
 use levada_extension::{
     Aggregator, CallBatch, FoldStep, Group, GroupWindow, Groups, ModuleCallError, Moment, NativeAggregator,
-    SectionWriter, conformance,
+    SectionWriter,
 };
+use levada_fake_host::conformance;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use levada_soak::quick_or_full;
 use proptest::prelude::Rng;

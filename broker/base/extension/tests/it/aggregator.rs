@@ -1,9 +1,8 @@
 //! The native aggregators: the conformance suite, and the exact form of their numbers.
 
 use bytes::Bytes;
-use levada_extension::{
-    Aggregator, CallBatch, CallSection, Group, Groups, ModuleCallError, Moment, NativeAggregator, conformance,
-};
+use levada_extension::{Aggregator, CallBatch, CallSection, Group, Groups, ModuleCallError, Moment, NativeAggregator};
+use levada_fake_host::conformance;
 use levada_model::{PartitionIndex, Record, Timestamp, TopicName};
 use proptest::prelude::*;
 

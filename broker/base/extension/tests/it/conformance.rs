@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, Groups, ModuleCallError, NativeAggregator, Transform, Verdict, Verdicts, conformance,
+    Aggregator, CallBatch, Groups, ModuleCallError, NativeAggregator, Transform, Verdict, Verdicts,
 };
+use levada_fake_host::conformance;
 
 /// The message of the failed suite.
 fn message(run: impl FnOnce()) -> String {

@@ -1,8 +1,9 @@
 //! The partitioner: the same partitions as Kafka's, and the check of a result.
 
 use levada_extension::{
-    KeyRecord, Keys, Moment, Murmur2, Partitioner, PartitionerError, WithExceptions, check_partitions, conformance,
+    KeyRecord, Keys, Moment, Murmur2, Partitioner, PartitionerError, WithExceptions, check_partitions,
 };
+use levada_fake_host::conformance;
 use levada_model::{PartitionIndex, Timestamp, TopicName};
 use proptest::prelude::*;
 

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallSection, EmittedPart, EmittedRecord, JsonFilter, JsonPointer, JsonTest, ModuleCallError,
-    ModuleResultError, Moment, OutputRoom, Verdict, check_outputs, conformance,
+    ModuleResultError, Moment, OutputRoom, Verdict, check_outputs,
 };
+use levada_fake_host::conformance;
 use levada_model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 use serde_json::{Value, json};
 

@@ -1,9 +1,10 @@
 //! The conformance suite for all native assignors, and the assignments of the range and round-robin assignors.
 
 use levada_extension::{
-    Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, NATIVE_ASSIGNORS, NativeAssignor, conformance,
+    Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, NATIVE_ASSIGNORS, NativeAssignor,
     native_assignor,
 };
+use levada_fake_host::conformance;
 use levada_model::InstanceId;
 
 use super::{assign, id, member, partitions, topic};

@@ -1,18 +1,17 @@
-//! Conformance suites: tests that every implementation of a trait of this crate must pass.
+//! Conformance suites: tests that every implementation of a trait of `levada_extension` must pass.
 
 mod aggregator;
 mod assignor;
 
 use bytes::Bytes;
+use levada_extension::{
+    CallBatch, CallSection, ModuleResultLimits, Moment, Partitioner, Transform, Verdict, check_partitions,
+    check_verdicts,
+};
 use levada_model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 
 pub use aggregator::aggregator;
 pub use assignor::assignor;
-
-use crate::{
-    CallBatch, CallSection, ModuleResultLimits, Moment, Partitioner, Transform, Verdict, check_partitions,
-    check_verdicts,
-};
 
 const MOMENT: Moment = Moment { time: Timestamp(1_700_000_000_000), seed: 42 };
 

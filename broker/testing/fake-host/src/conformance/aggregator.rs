@@ -1,10 +1,10 @@
 //! The conformance suite for aggregators.
 
 use bytes::Bytes;
+use levada_extension::{Aggregator, CallBatch, Group, GroupWindow, Groups, ModuleCallError};
 use levada_model::Timestamp;
 
 use super::{MOMENT, batch, some_records};
-use crate::{Aggregator, CallBatch, Group, GroupWindow, Groups, ModuleCallError};
 
 /// Runs the suite for [`Aggregator`]. It must accept all kinds of records. Accumulators are compared by their values.
 ///
@@ -150,7 +150,7 @@ impl Suite<'_> {
         let values = self.aggregator.result(&groups).unwrap_or_else(|fault| panic!("no value: {fault}"));
         let value = only(values);
         if let Some(json) = &value {
-            serde_json::from_slice::<serde::de::IgnoredAny>(json).expect("a value is JSON");
+            serde_json::from_slice::<Box<serde_json::value::RawValue>>(json).expect("a value is JSON");
         }
         value
     }

@@ -1,11 +1,10 @@
 //! The conformance suite for assignors.
 
-use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName};
-use uuid::Uuid;
-
-use crate::{
+use levada_extension::{
     Assignor, AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, TopicPartition, check_assignment,
 };
+use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName};
+use uuid::Uuid;
 
 /// Runs the suite for [`Assignor`]. It does not check how even an assignment is, or how many partitions move.
 ///
