@@ -27,14 +27,7 @@ const STATEFUL: &str = "levada:stateful/stateful@0.1.0";
 /// The function that only newer interpreters export.
 pub(crate) const CONTINUE_AFTER_EXCEPTIONS: &str = "continue-after-exceptions";
 /// The interfaces of the extension points.
-const WORLDS: [(&str, ModuleWorld); 6] = [
-    (PARTITIONER, ModuleWorld::Partitioner),
-    (ASSIGNOR, ModuleWorld::Assignor),
-    (TRANSFORM, ModuleWorld::Transform),
-    (TRANSFORM_JSON, ModuleWorld::Transform),
-    (AGGREGATOR, ModuleWorld::Aggregator),
-    (STATEFUL, ModuleWorld::Stateful),
-];
+const WORLDS: [&str; 6] = [PARTITIONER, ASSIGNOR, TRANSFORM, TRANSFORM_JSON, AGGREGATOR, STATEFUL];
 
 /// The result of a module's function that may fail.
 pub(crate) type GuestResult<T> = Result<T, Fault>;
@@ -55,8 +48,8 @@ pub(crate) struct Exports {
     pub(crate) init: Func<(String,), Result<(), String>>,
     pub(crate) partition: Option<Func<(Layout, u32), Vec<u32>>>,
     pub(crate) assign: Option<Func<(&'static AssignInput,), GuestResult<Assigned>>>,
-    pub(crate) transform: Option<Func<(Layout,), GuestResult<Verdicts>>>,
-    pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<JsonVerdicts>>>,
+    pub(crate) transform: Option<Func<(Layout,), GuestResult<Verdicts<Flat>>>>,
+    pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<Verdicts<String>>>>,
     pub(crate) aggregator: Option<AggregatorExports>,
     pub(crate) stateful: Option<StatefulExports>,
     /// This export is set only for an interpreter that [continues after exceptions](continue_after_exceptions).
@@ -139,24 +132,14 @@ pub(crate) enum Level {
     Error,
 }
 
-/// `transform.verdicts`.
+/// `transform.verdicts` with bytes, and `transform-json.json-verdicts` with a string.
 #[derive(ComponentType, Lift)]
 #[component(variant)]
-pub(crate) enum Verdicts {
+pub(crate) enum Verdicts<T> {
     #[component(name = "keep")]
     Keep(Vec<u32>),
     #[component(name = "each")]
-    Each(Vec<u8>),
-}
-
-/// `transform-json.json-verdicts`.
-#[derive(ComponentType, Lift)]
-#[component(variant)]
-pub(crate) enum JsonVerdicts {
-    #[component(name = "keep")]
-    Keep(Vec<u32>),
-    #[component(name = "each")]
-    Each(String),
+    Each(T),
 }
 
 /// `assignor.topic-partition`.
@@ -238,20 +221,11 @@ impl ResultSize for String {
     }
 }
 
-impl ResultSize for Verdicts {
+impl<T: ResultSize> ResultSize for Verdicts<T> {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Keep(indexes) => indexes.size_bytes(),
-            Self::Each(bytes) => bytes.len(),
-        }
-    }
-}
-
-impl ResultSize for JsonVerdicts {
-    fn size_bytes(&self) -> usize {
-        match self {
-            Self::Keep(indexes) => indexes.size_bytes(),
-            Self::Each(text) => text.len(),
+            Self::Each(each) => each.size_bytes(),
         }
     }
 }
@@ -294,13 +268,10 @@ pub(crate) fn check_exports(exports: &[String]) -> Result<(), ModuleLoadError> {
     if !exports.iter().any(|export| export == MODULE) {
         return Err(ModuleLoadError::MissingExport { export: MODULE.to_owned() });
     }
-    match WORLDS.iter().any(|(name, _)| exports.iter().any(|export| export == name)) {
-        true => Ok(()),
-        false => {
-            let names: Vec<_> = WORLDS.iter().map(|(name, _)| *name).collect();
-            Err(ModuleLoadError::MissingExport { export: format!("any of {}", names.join(", ")) })
-        }
+    if !exports.iter().any(|export| WORLDS.contains(&export.as_str())) {
+        return Err(ModuleLoadError::MissingExport { export: format!("any of {}", WORLDS.join(", ")) });
     }
+    Ok(())
 }
 
 impl Exports {
@@ -313,9 +284,8 @@ impl Exports {
             partition: exports.in_world(PARTITIONER, |exports| exports.func(PARTITIONER, "partition"))?,
             assign: exports.in_world(ASSIGNOR, |exports| exports.func(ASSIGNOR, "assign"))?,
             transform: exports.in_world(TRANSFORM, |exports| exports.func(TRANSFORM, "transform"))?,
-            transform_json: {
-                exports.in_world(TRANSFORM_JSON, |exports| exports.func(TRANSFORM_JSON, "transform-json"))?
-            },
+            transform_json: exports
+                .in_world(TRANSFORM_JSON, |exports| exports.func(TRANSFORM_JSON, "transform-json"))?,
             aggregator: exports.in_world(AGGREGATOR, |exports| {
                 Ok(AggregatorExports {
                     fold: exports.func(AGGREGATOR, "fold")?,

@@ -37,7 +37,9 @@ pub(crate) struct Version {
     description: ModuleDescription,
     schema: Arc<Schema>,
     template: InstanceTemplate,
-    transforms: TransformExports,
+    /// Whether the module exports `transform`, and whether it exports `transform-json`.
+    has_flat_transform: bool,
+    has_json_transform: bool,
     /// Whether the module exports `aggregator-json`.
     has_json_aggregator: bool,
     imports_records: bool,
@@ -52,13 +54,6 @@ pub(crate) struct Version {
     digits_warning: Once,
 }
 
-/// The interfaces for transforms that a module exports.
-#[derive(Clone, Copy, Debug)]
-struct TransformExports {
-    flat: bool,
-    json: bool,
-}
-
 impl Version {
     pub(crate) fn new(
         host: Arc<Inner>,
@@ -69,8 +64,8 @@ impl Version {
     ) -> Arc<Self> {
         let number = host.next_version_number();
         let component = template.pre.component();
-        let transforms =
-            TransformExports { flat: exports(component, TRANSFORM), json: exports(component, TRANSFORM_JSON) };
+        let has_flat_transform = exports(component, TRANSFORM);
+        let has_json_transform = exports(component, TRANSFORM_JSON);
         let has_json_aggregator = exports(component, AGGREGATOR_JSON);
         let imports_records = component.component_type().imports(component.engine()).any(|(name, _)| name == RECORDS);
         let continues = template.script.is_some() && exports(component, CONTINUE_AFTER_EXCEPTIONS);
@@ -81,7 +76,8 @@ impl Version {
             description,
             schema,
             template,
-            transforms,
+            has_flat_transform,
+            has_json_transform,
             has_json_aggregator,
             imports_records,
             continues,
@@ -229,7 +225,8 @@ impl ModuleVersion for Version {
     }
 
     fn assignor(&self, name: &str, config: &str) -> Result<Arc<dyn Assignor>, ModuleConfigError> {
-        self.extension(ModuleWorld::Assignor, config).map(|extension| assignor::assignor(extension, name))
+        let extension = self.extension(ModuleWorld::Assignor, config)?;
+        Ok(Arc::new(assignor::ModuleAssignor { extension, name: name.to_owned() }))
     }
 
     fn transform(&self, config: &str) -> Result<Arc<dyn Transform>, ModuleConfigError> {

@@ -1,7 +1,6 @@
 //! A module as assignor. In the contract, a topic is an index into the list of topics.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorTopic, Moment, read_assignment,
@@ -13,13 +12,9 @@ use super::extension::Extension;
 use crate::contract::{AssignInput, AssignMember, AssignPartition, AssignTopic, AssignedPartition};
 use crate::time_limits::Call;
 
-struct ModuleAssignor {
-    extension: Extension,
-    name: String,
-}
-
-pub(super) fn assignor(extension: Extension, name: &str) -> Arc<dyn Assignor> {
-    Arc::new(ModuleAssignor { extension, name: name.to_owned() })
+pub(super) struct ModuleAssignor {
+    pub(super) extension: Extension,
+    pub(super) name: String,
 }
 
 impl Assignor for ModuleAssignor {
@@ -28,11 +23,7 @@ impl Assignor for ModuleAssignor {
     }
 
     fn assign(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
-        let assignment = self.call(input);
-        if assignment.is_err() {
-            self.extension.version.template.telemetry.count_fallback();
-        }
-        assignment
+        self.call(input).inspect_err(|_| self.extension.version.template.telemetry.count_fallback())
     }
 }
 

@@ -53,12 +53,11 @@ impl Extension {
         batch: &CallBatch,
         lent: Arc<CallRecords>,
     ) -> Result<WithExceptions<Verdicts>, ModuleCallError> {
-        let exports = self.version.transforms;
-        if exports.json {
+        if self.version.has_json_transform {
             check_size(batch.sections.iter().map(|section| section.records.len()).sum())?;
             match encode_json(batch, self.version.json_fields()) {
                 Ok(records) => return self.transform_json(batch, records, lent),
-                Err(_) if exports.flat => (),
+                Err(_) if self.version.has_flat_transform => (),
                 Err(error @ JsonFormError::Record { part: "value", .. }) => {
                     let reason = format!("{error}; to read such values, add 'text' or 'bytes' to the module's fields");
                     return Err(ModuleCallError::Failed { reason });
@@ -107,8 +106,8 @@ impl Extension {
             },
             |verdicts, exceptions| {
                 let results = match verdicts? {
-                    contract::JsonVerdicts::Keep(indexes) => check_kept(indexes, count)?,
-                    contract::JsonVerdicts::Each(text) => {
+                    contract::Verdicts::Keep(indexes) => check_kept(indexes, count)?,
+                    contract::Verdicts::Each(text) => {
                         Verdicts::Each(decode_json_verdicts(&text, count, &ModuleResultLimits::of_any_use())?)
                     }
                 };
