@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -208,20 +208,13 @@ fn code_name(meter: Meter, engine: &Engine) -> String {
 }
 
 fn sum(bytes: &[u8]) -> u64 {
-    let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-    digest.update(bytes);
-    digest.finalize()
+    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes)
 }
 
 /// The checksum of a file, which is read in chunks: a start reads many large files.
 fn sum_of_file(path: &Path) -> io::Result<u64> {
-    let mut file = File::open(path)?;
+    let mut file = BufReader::with_capacity(CHUNK_BYTES, File::open(path)?);
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-    let mut chunk = vec![0; CHUNK_BYTES];
-    loop {
-        match file.read(&mut chunk)? {
-            0 => return Ok(digest.finalize()),
-            read => digest.update(&chunk[..read]),
-        }
-    }
+    io::copy(&mut file, &mut digest)?;
+    Ok(digest.finalize())
 }

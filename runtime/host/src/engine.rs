@@ -36,8 +36,9 @@ pub(crate) enum Meter {
 /// The engines, and the ticker for their deadlines.
 pub(crate) struct Engines {
     pair: Arc<EnginePair>,
-    instances_max: usize,
-    ticker: Arc<EpochTicker>,
+    /// How many instances the pool of the timed engine has space for.
+    pub(crate) instances_max: usize,
+    pub(crate) ticker: Arc<EpochTicker>,
 }
 
 struct EnginePair {
@@ -57,15 +58,6 @@ impl Engines {
             }
         })?;
         Ok(Self { pair, instances_max, ticker: Arc::new(ticker) })
-    }
-
-    pub(crate) fn ticker(&self) -> &Arc<EpochTicker> {
-        &self.ticker
-    }
-
-    /// How many instances the pool of the timed engine has space for.
-    pub(crate) fn instances_max(&self) -> usize {
-        self.instances_max
     }
 
     pub(crate) fn get(&self, meter: Meter) -> &Engine {

@@ -136,7 +136,7 @@ impl Host {
     pub fn open(options: HostOptions) -> Result<Self, HostError> {
         let artifacts = Artifacts::open(&options.directory)?;
         let engines = Engines::new().map_err(|error| HostError::Engine(format!("{error:#}")))?;
-        let instances_max = options.instances_max.min(engines.instances_max());
+        let instances_max = options.instances_max.min(engines.instances_max);
         let least = *MODULE_MEMORY_BYTES.start();
         let most = *MODULE_MEMORY_BYTES.end();
         let inner = Inner {
@@ -234,7 +234,7 @@ impl ModuleHost for Host {
         HostUsage {
             instances: self.inner.budget.instances() as u64,
             memory_bytes: self.inner.budget.bytes() as u64,
-            memory_bytes_max: self.inner.budget.bytes_max() as u64,
+            memory_bytes_max: self.inner.budget.bytes_max as u64,
             running: running as u64,
             waiting: waiting as u64,
         }
@@ -262,7 +262,7 @@ impl Inner {
             telemetry: Arc::new(Telemetry::new(Arc::clone(&self.clock.lock()))),
             budget: Arc::clone(&self.budget),
             idle: Arc::downgrade(&self.idle),
-            ticker: Arc::clone(self.engines.ticker()),
+            ticker: Arc::clone(&self.engines.ticker),
             memory_bytes_max: self.instance_memory_bytes_max,
         }
     }

@@ -19,7 +19,7 @@ use crate::telemetry::{CallEnd, Telemetry};
 
 /// All instances start with the same seed, so that they draw the same numbers in `init`. Only an upload keeps this
 /// time.
-const START: Moment = Moment { time: Timestamp(0), seed: 0 };
+pub(crate) const START: Moment = Moment { time: Timestamp(0), seed: 0 };
 /// The beginning of the reason of each call that reaches its deadline.
 pub(crate) const TOO_LONG: &str = "it took too long";
 /// More instructions than any call can have in its time.
@@ -109,13 +109,6 @@ impl CallError {
     }
 }
 
-impl CallLimits {
-    /// Returns the limits for the start of an instance, and for its `describe` and `init`.
-    pub(crate) fn start(cpu: Duration) -> Self {
-        Self { cpu, instructions: None, moment: START, is_repeated: false }
-    }
-}
-
 impl Instance {
     pub(crate) fn start(template: &InstanceTemplate, limits: CallLimits) -> Result<(Self, CallUsage), StartError> {
         let Some(slot) = reserve_slot(template) else {
@@ -182,14 +175,14 @@ impl Instance {
     /// Whether the instance uses more than half of its memory. Then the next call gets a new one, before this one
     /// fails.
     pub(crate) fn is_full(&self) -> bool {
-        self.store.data().memory.bytes() > self.store.data().memory.bytes_max() / 2
+        self.store.data().memory.bytes > self.store.data().memory.bytes_max / 2
     }
 }
 
 /// Reserves a slot for one more instance, and ends idle ones if necessary.
 fn reserve_slot(template: &InstanceTemplate) -> Option<InstanceSlot> {
     loop {
-        if let Ok(slot) = template.budget.reserve_instance() {
+        if let Some(slot) = template.budget.reserve_instance() {
             return Some(slot);
         }
         if !template.idle.upgrade().is_some_and(|idle| idle.end_oldest()) {
@@ -224,7 +217,7 @@ impl Run {
             false => all - store.get_fuel().expect("this engine counts instructions"),
         });
         let State { timer, memory, .. } = store.data();
-        CallUsage { cpu: timer.used(), instructions, memory_bytes: memory.bytes() as u64 }
+        CallUsage { cpu: timer.used(), instructions, memory_bytes: memory.bytes as u64 }
     }
 }
 
@@ -260,7 +253,7 @@ fn memory_error(state: &State) -> Option<CallError> {
         }
         MemoryDenied::Instance => CallError::Stopped {
             cause: StopCause::Memory,
-            reason: format!("it needs more than {} bytes of memory", state.memory.bytes_max()),
+            reason: format!("it needs more than {} bytes of memory", state.memory.bytes_max),
         },
     })
 }

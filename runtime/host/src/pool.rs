@@ -16,7 +16,7 @@ const IDLE_MAX: usize = 128;
 /// The memory and the number of all instances together.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    bytes_max: usize,
+    pub(crate) bytes_max: usize,
     instances_max: usize,
     bytes: AtomicUsize,
     instances: AtomicUsize,
@@ -24,10 +24,6 @@ pub(crate) struct Budget {
 
 /// Counts one instance for as long as it exists.
 pub(crate) struct InstanceSlot(Arc<Budget>);
-
-/// The budget has too little left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BudgetExhausted;
 
 /// The key that decides which calls may reuse an idle instance.
 #[derive(Debug)]
@@ -50,10 +46,6 @@ impl Budget {
         Self { bytes_max, instances_max, bytes: AtomicUsize::new(0), instances: AtomicUsize::new(0) }
     }
 
-    pub(crate) fn bytes_max(&self) -> usize {
-        self.bytes_max
-    }
-
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -62,7 +54,8 @@ impl Budget {
         self.instances.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn reserve_bytes(&self, bytes: usize) -> Result<(), BudgetExhausted> {
+    /// Returns whether the budget had enough left.
+    pub(crate) fn reserve_bytes(&self, bytes: usize) -> bool {
         reserve(&self.bytes, bytes, self.bytes_max)
     }
 
@@ -70,8 +63,8 @@ impl Budget {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn reserve_instance(self: &Arc<Self>) -> Result<InstanceSlot, BudgetExhausted> {
-        reserve(&self.instances, 1, self.instances_max).map(|()| InstanceSlot(Arc::clone(self)))
+    pub(crate) fn reserve_instance(self: &Arc<Self>) -> Option<InstanceSlot> {
+        reserve(&self.instances, 1, self.instances_max).then(|| InstanceSlot(Arc::clone(self)))
     }
 }
 
@@ -81,11 +74,10 @@ impl Drop for InstanceSlot {
     }
 }
 
-fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> Result<(), BudgetExhausted> {
+fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> bool {
     counter
         .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| used.checked_add(amount).filter(|sum| *sum <= max))
-        .map(drop)
-        .map_err(|_| BudgetExhausted)
+        .is_ok()
 }
 
 impl InstanceKey {

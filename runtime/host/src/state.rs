@@ -37,7 +37,7 @@ pub(crate) struct State {
     /// The log lines of the call so far.
     lines: LogLines,
     /// The random numbers of the call.
-    random: SplitMix,
+    pub(crate) random: SplitMix,
     /// Text without a newline yet, for each of [`OutputStream`].
     outputs: [Vec<u8>; 2],
 }
@@ -54,8 +54,9 @@ pub(crate) struct LogLines {
 pub(crate) struct MemoryLimiter {
     budget: Arc<Budget>,
     idle: Weak<IdleInstances>,
-    bytes: usize,
-    bytes_max: usize,
+    /// The size of all memories and tables together, which never shrink.
+    pub(crate) bytes: usize,
+    pub(crate) bytes_max: usize,
     last_growth: usize,
     /// Why the last growth of this call was denied, if it was.
     pub(crate) denied: Option<MemoryDenied>,
@@ -179,11 +180,6 @@ impl State {
             }
         }
     }
-
-    /// The next random number of the call.
-    pub(crate) fn next_random(&mut self) -> u64 {
-        self.random.draw()
-    }
 }
 
 /// The index of the last line with a level, without the notes that Rust's standard library adds after the message of a
@@ -202,15 +198,6 @@ impl OutputStream {
 }
 
 impl MemoryLimiter {
-    /// The size of all memories and tables together, which never shrink.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(crate) fn bytes_max(&self) -> usize {
-        self.bytes_max
-    }
-
     /// Returns whether the instance may grow by `bytes`.
     fn grow(&mut self, bytes: usize) -> bool {
         self.last_growth = 0;
@@ -218,23 +205,20 @@ impl MemoryLimiter {
             self.denied = Some(MemoryDenied::Instance);
             return false;
         }
-        let mut reserved = self.budget.reserve_bytes(bytes);
-        if reserved.is_err()
-            && let Some(idle) = self.idle.upgrade()
-        {
+        let mut is_reserved = self.budget.reserve_bytes(bytes);
+        if !is_reserved && let Some(idle) = self.idle.upgrade() {
             idle.end_all();
-            reserved = self.budget.reserve_bytes(bytes);
+            is_reserved = self.budget.reserve_bytes(bytes);
         }
-        match reserved {
-            Ok(()) => {
-                self.bytes += bytes;
-                self.last_growth = bytes;
-                // An earlier denial did not stop the module.
-                self.denied = None;
-            }
-            Err(_) => self.denied = Some(MemoryDenied::Shared),
+        if !is_reserved {
+            self.denied = Some(MemoryDenied::Shared);
+            return false;
         }
-        reserved.is_ok()
+        self.bytes += bytes;
+        self.last_growth = bytes;
+        // An earlier denial did not stop the module.
+        self.denied = None;
+        true
     }
 
     fn undo_growth(&mut self) {

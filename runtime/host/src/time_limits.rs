@@ -12,7 +12,7 @@ use levada_extension::{CallBatch, ModuleTimeLimits, Moment};
 use levada_model::limits::{MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX, MODULE_DRY_RUN_CALL_INSTRUCTIONS};
 
 use crate::engine::Meter;
-use crate::instance::{CallLimits, TOO_LONG};
+use crate::instance::{CallLimits, START, TOO_LONG};
 
 /// The percentage of the time limit that code gets if it counts its instructions, because it is slower.
 const COUNTING_PERCENT: u32 = 150;
@@ -81,8 +81,9 @@ impl TimeRules {
         }
     }
 
+    /// Returns the limits for the start of an instance, and for its `describe` and `init`.
     pub(crate) fn of_start(self) -> CallLimits {
-        CallLimits::start(self.in_engine(self.start()))
+        CallLimits { cpu: self.in_engine(self.start()), instructions: None, moment: START, is_repeated: false }
     }
 
     /// Returns a call's limits. A divisible dry-run call gets few instructions, so quick records don't hide a slow one.

@@ -99,17 +99,17 @@ impl WasiFunction {
                 ("nanoseconds".to_owned(), Val::U32(u32::try_from(nanos % 1_000_000_000).expect("less than a second"))),
             ]),
             ("wasi:random/random" | "wasi:random/insecure", name) if name.ends_with("-u64") => {
-                Val::U64(store.data_mut().next_random())
+                Val::U64(store.data_mut().random.draw())
             }
             ("wasi:random/random" | "wasi:random/insecure", name) if name.ends_with("-bytes") => match arguments {
                 [Val::U64(wanted)] if *wanted <= RANDOM_BYTES_MAX => {
                     charge(store, usize::try_from(*wanted).expect("below the limit"))?;
-                    Val::List((0..*wanted).map(|_| Val::U8(store.data_mut().next_random().to_le_bytes()[0])).collect())
+                    Val::List((0..*wanted).map(|_| Val::U8(store.data_mut().random.draw().to_le_bytes()[0])).collect())
                 }
                 _ => bail!("a call returns at most {RANDOM_BYTES_MAX} random bytes"),
             },
             ("wasi:random/insecure-seed", _) => {
-                Val::Tuple(vec![Val::U64(store.data_mut().next_random()), Val::U64(store.data_mut().next_random())])
+                Val::Tuple(vec![Val::U64(store.data_mut().random.draw()), Val::U64(store.data_mut().random.draw())])
             }
             _ => return Ok(None),
         }))

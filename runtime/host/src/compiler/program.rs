@@ -33,14 +33,10 @@ pub enum CompilerPriority {
 
 /// Runs the compiler's process: one task from the standard input to the standard output.
 pub fn run_compiler(priority: CompilerPriority) -> ExitCode {
-    match run(priority) {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(())) => ExitCode::from(INVALID_INPUT),
-        Err(_) => ExitCode::FAILURE,
-    }
+    run(priority).unwrap_or(ExitCode::FAILURE)
 }
 
-fn run(priority: CompilerPriority) -> io::Result<Result<(), ()>> {
+fn run(priority: CompilerPriority) -> io::Result<ExitCode> {
     stop_with_parent()?;
     let mut code = [0];
     io::stdin().read_exact(&mut code)?;
@@ -60,12 +56,13 @@ fn run(priority: CompilerPriority) -> io::Result<Result<(), ()>> {
     let result = catch_unwind(AssertUnwindSafe(|| run_task(engines.as_ref(), task, &input)));
     let result = result.unwrap_or_else(|_| Err("the compiler panicked".to_owned()));
     let mut stdout = io::stdout().lock();
-    let written = match result {
-        Ok(output) => stdout.write_all(&output).map(Ok),
-        Err(reason) => stdout.write_all(reason.as_bytes()).map(Err),
+    let (output, exit_code) = match result {
+        Ok(output) => (output, ExitCode::SUCCESS),
+        Err(reason) => (reason.into_bytes(), ExitCode::from(INVALID_INPUT)),
     };
+    stdout.write_all(&output)?;
     stdout.flush()?;
-    written
+    Ok(exit_code)
 }
 
 /// Makes the system kill this process when the thread that waits for it ends. Otherwise it would outlive a host that
