@@ -1,8 +1,6 @@
 //! Keys and accumulators. Most are short, and are stored in place: a record then needs no allocation for them, and
 //! reads fewer lines of the CPU's cache.
 
-use std::cmp::Ordering;
-use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -11,50 +9,14 @@ use smol_str::SmolStr;
 /// The number of bytes that fit beside the tag and the length, within the size of the shared form.
 const INLINE_BYTES_MAX: usize = 22;
 
-/// The key of a group. A clone does not allocate.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct GroupKey(SmolStr);
+/// The key of a group. A clone does not allocate. Keys have the order of their bytes, as in the state file.
+pub type GroupKey = SmolStr;
 
 /// Bytes that never change. The length decides the form, so equal bytes have equal fields.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum InlineBytes {
     Short(u8, [u8; INLINE_BYTES_MAX]),
     Shared(Arc<[u8]>),
-}
-
-impl From<&str> for GroupKey {
-    fn from(text: &str) -> Self {
-        Self(text.into())
-    }
-}
-
-impl Deref for GroupKey {
-    type Target = str;
-
-    #[inline]
-    fn deref(&self) -> &str {
-        self.0.as_str()
-    }
-}
-
-/// The order of the bytes, as in the state file.
-impl Ord for GroupKey {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.as_bytes().cmp(other.as_bytes())
-    }
-}
-
-impl PartialOrd for GroupKey {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl fmt::Debug for GroupKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&**self, f)
-    }
 }
 
 impl From<&[u8]> for InlineBytes {
