@@ -96,7 +96,7 @@ impl Sequencer<'_> {
     fn rank(&mut self) -> Result<(), ModuleCallError> {
         let records = self.records;
         let groups_max = self.rows_max.div_ceil(self.function.results_max());
-        let mut places = HashMap::new();
+        let mut indexes = HashMap::new();
         let mut groups: Vec<(Slot, Vec<RowChange<'_>>)> = Vec::new();
         for of_offset in records.chunk_by(|one, next| one.offset == next.offset) {
             if !self.has_room() || groups.len() >= groups_max {
@@ -105,9 +105,9 @@ impl Sequencer<'_> {
             self.run.steps += 1;
             for record in of_offset {
                 if let Some((slot, change)) = self.open(record) {
-                    let place = *places.entry(slot).or_insert(groups.len());
-                    groups.resize_with(groups.len().max(place + 1), || (slot, Vec::new()));
-                    groups[place].1.push(change);
+                    let index = *indexes.entry(slot).or_insert(groups.len());
+                    groups.resize_with(groups.len().max(index + 1), || (slot, Vec::new()));
+                    groups[index].1.push(change);
                     self.run.bytes += change.row.len();
                     self.progress.note_record(record, self.moment.time, &self.options.windows(), self.store);
                 }

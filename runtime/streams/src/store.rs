@@ -223,12 +223,12 @@ impl Store {
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its
     /// bounds or its stored accumulator.
     pub(crate) fn edit(&mut self, slot: Slot, bounds: Bounds) -> (&GroupKey, &mut GroupPart) {
-        let place = self.groups[slot].parts.find_after(self.last_edited, bounds).unwrap_or_else(|_| {
+        let position = self.groups[slot].parts.find_after(self.last_edited, bounds).unwrap_or_else(|_| {
             self.insert(slot, GroupPart::empty(bounds));
             self.groups[slot].parts.find(bounds).expect("it was inserted")
         });
-        self.last_edited = place;
-        let part = &mut self.groups[slot].parts[place];
+        self.last_edited = position;
+        let part = &mut self.groups[slot].parts[position];
         if part.run != self.run {
             let before = Some(part.clone());
             part.run = self.run;
@@ -236,7 +236,7 @@ impl Store {
             self.before_run.push((slot, bounds, before));
         }
         let Group { key, parts } = &mut self.groups[slot];
-        (key, &mut parts[place])
+        (key, &mut parts[position])
     }
 
     /// Adds or replaces a part in this run.
@@ -261,9 +261,9 @@ impl Store {
     pub(crate) fn apply(&mut self, plan: &Plan) {
         for (slot, bounds, _) in &self.before_run {
             let group = &mut self.groups[*slot];
-            let Ok(place) = group.parts.find_after(self.last_edited, *bounds) else { continue };
-            self.last_edited = place;
-            let part = &mut group.parts[place];
+            let Ok(position) = group.parts.find_after(self.last_edited, *bounds) else { continue };
+            self.last_edited = position;
+            let part = &mut group.parts[position];
             if let Some(handle) = part.planned.take() {
                 self.content_bytes -= part.size();
                 part.accumulator = plan.value(handle).map(InlineBytes::from);
@@ -278,14 +278,14 @@ impl Store {
         let mut unused: BTreeSet<_> = before.chain(self.entries.created().iter().copied()).collect();
         for (slot, bounds, _) in &self.before_run {
             let parts = &mut self.groups[*slot].parts;
-            let Ok(place) = parts.find(*bounds) else { continue };
-            let part = &mut parts[place];
+            let Ok(position) = parts.find(*bounds) else { continue };
+            let part = &mut parts[position];
             part.entries = part.accumulator.as_deref().and_then(|accumulator| aggregator.set_of(accumulator));
             if let Some(set) = &part.entries {
                 unused.remove(set);
             }
         }
-        self.entries.drop_sets(unused);
+        self.entries.dropped.extend(unused);
     }
 
     pub(crate) fn undo_run(&mut self) {
@@ -335,16 +335,16 @@ impl Store {
         self.content_bytes += part.as_ref().map_or(0, GroupPart::size);
         let group = &mut self.groups[slot];
         let before = match (group.parts.find(bounds), part) {
-            (Ok(place), Some(part)) => Some(mem::replace(&mut group.parts[place], part)),
-            (Ok(place), None) => {
+            (Ok(position), Some(part)) => Some(mem::replace(&mut group.parts[position], part)),
+            (Ok(position), None) => {
                 self.part_count -= 1;
                 self.by_end.remove(bounds, slot);
-                group.parts.remove(place)
+                group.parts.remove(position)
             }
-            (Err(place), Some(part)) => {
+            (Err(position), Some(part)) => {
                 self.part_count += 1;
                 self.by_end.insert(bounds, slot);
-                group.parts.insert(place, part);
+                group.parts.insert(position, part);
                 None
             }
             (Err(_), None) => None,

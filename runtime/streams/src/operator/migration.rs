@@ -143,8 +143,17 @@ fn convert_parts(
     calls: Calls<'_>,
     from_version: u32,
 ) -> Result<Vec<Bytes>, ModuleCallError> {
-    match (call_migrate(parts, calls, from_version).map_err(ProcessError::from), parts) {
-        (Ok(converted), _) => Ok(converted),
+    let answers = Caller::new(calls.moment).call(
+        parts,
+        0,
+        |(key, part), group| {
+            group.key.push_str(key);
+            group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
+        },
+        |groups| calls.aggregator.migrate(from_version, groups),
+    );
+    match (answers.map_err(ProcessError::from), parts) {
+        (Ok(answers), _) => Ok(answers.items),
         (Err(ProcessError::Record(error @ ModuleCallError::Unsupported) | ProcessError::Unavailable(error)), _) => {
             Err(error)
         }
@@ -156,21 +165,4 @@ fn convert_parts(
             Ok(converted)
         }
     }
-}
-
-fn call_migrate(
-    parts: &[(GroupKey, GroupPart)],
-    calls: Calls<'_>,
-    from_version: u32,
-) -> Result<Vec<Bytes>, ModuleCallError> {
-    let answers = Caller::new(calls.moment).call(
-        parts,
-        0,
-        |(key, part), group| {
-            group.key.push_str(key);
-            group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
-        },
-        |groups| calls.aggregator.migrate(from_version, groups),
-    )?;
-    Ok(answers.items)
 }

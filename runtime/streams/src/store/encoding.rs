@@ -71,14 +71,15 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
     let flags = rest.try_get_u8()?;
     let key = (flags & HAS_KEY != 0).then(|| take_sized(rest)).transpose()?;
     let bounds = Bounds { start: rest.try_get_i64_le()?, end: rest.try_get_i64_le()? };
-    let mut part = (flags & HAS_PART != 0).then(|| GroupPart {
+    if flags & HAS_PART == 0 {
+        return Ok(Change { key, bounds, part: None });
+    }
+    let mut part = GroupPart {
         is_window: flags & IS_WINDOW != 0,
         is_in_sink: flags & IS_IN_SINK != 0,
         ..GroupPart::empty(bounds)
-    });
-    if flags & HAS_ACCUMULATOR != 0
-        && let Some(part) = &mut part
-    {
+    };
+    if flags & HAS_ACCUMULATOR != 0 {
         part.origin = Origin {
             newest: rest.try_get_i64_le()?,
             first: Offset(rest.try_get_u64_le()?),
@@ -87,17 +88,13 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
         };
         part.accumulator = Some(take_sized(rest)?.into());
     }
-    if flags & HAS_ROW_COUNT != 0
-        && let Some(part) = &mut part
-    {
+    if flags & HAS_ROW_COUNT != 0 {
         part.row_count = rest.try_get_u32_le()?;
     }
-    if flags & HAS_ENTRIES != 0
-        && let Some(part) = &mut part
-    {
+    if flags & HAS_ENTRIES != 0 {
         part.entries = rest.try_get_u64_le()?.try_into().ok().map(EntrySet);
     }
-    Ok(Change { key, bounds, part })
+    Ok(Change { key, bounds, part: Some(part) })
 }
 
 pub(crate) fn put_set_change(bytes: &mut Vec<u8>, set: EntrySet, change: SetChange<'_>) {

@@ -27,7 +27,7 @@ pub(super) struct EntryLayers {
     pub(super) uncommitted: Layer,
     pub(super) committed: Layer,
     /// The sets that have lost their part since the last commit.
-    dropped: Vec<EntrySet>,
+    pub(super) dropped: Vec<EntrySet>,
     /// The sets that lost their part before the last commit, if the file may have entries of them.
     pub(super) garbage: Vec<EntrySet>,
     /// The file has no entries of later sets.
@@ -85,10 +85,6 @@ impl EntryLayers {
     /// The sets that this run has created.
     pub(super) fn created(&self) -> &[EntrySet] {
         &self.run.created
-    }
-
-    pub(super) fn drop_sets(&mut self, sets: impl IntoIterator<Item = EntrySet>) {
-        self.dropped.extend(sets);
     }
 
     pub(super) fn undo_run(&mut self) {
@@ -189,7 +185,7 @@ impl Store {
 
     /// Drops the set of a part that this run has removed.
     pub(crate) fn drop_set(&mut self, set: Option<EntrySet>) {
-        self.entries.drop_sets(set);
+        self.entries.dropped.extend(set);
     }
 
     /// Visits the current entries of a set from a key on.

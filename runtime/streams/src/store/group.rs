@@ -176,7 +176,7 @@ impl GroupPart {
 
 impl Group {
     pub(crate) fn get(&self, bounds: Bounds) -> Option<&GroupPart> {
-        self.parts.find(bounds).ok().map(|place| &self.parts[place])
+        self.parts.find(bounds).ok().map(|position| &self.parts[position])
     }
 
     /// The parts that end in a range of times.
