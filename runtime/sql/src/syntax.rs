@@ -62,7 +62,7 @@ use crate::error::{Span, SqlError};
 use crate::types::Type;
 
 /// The place of a statement in a text with several statements.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StatementText {
     /// The statement's position, as in [`Statement::span`].
     pub span: Span,
@@ -142,14 +142,12 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
 
 /// Whether a text has this name, in any case, outside its strings and comments.
 pub fn has_name(text: &str, name: &str) -> bool {
-    tokens(text).iter().any(|token| token.text.trim_matches(['"', '`']).eq_ignore_ascii_case(name))
+    tokens(text).iter().any(|token| token.is_name(name))
 }
 
 /// Whether a text has this name before a parenthesis, as the call of a function has.
 pub fn has_call(text: &str, name: &str) -> bool {
-    tokens(text)
-        .windows(2)
-        .any(|pair| pair[0].text.trim_matches(['"', '`']).eq_ignore_ascii_case(name) && pair[1].is("("))
+    tokens(text).windows(2).any(|pair| pair[0].is_name(name) && pair[1].is("("))
 }
 
 /// Whether two `CREATE` statements differ at most in layout, comments, the case of reserved words, and the words before

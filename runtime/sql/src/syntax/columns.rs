@@ -62,26 +62,19 @@ const CONSTRAINTS: [(&str, (&str, &str)); 5] = [
 const DEFAULT_DECIMAL: Type = Type::Decimal { precision: 18, scale: 3 };
 
 /// An item in the parentheses of a declaration.
-enum Item {
-    Column(ColumnDefinition),
+pub(super) enum Item<T> {
+    Column(T),
     PrimaryKey(Vec<Name>),
 }
 
 impl Parser<'_> {
     /// The columns after a `(`, and its `)`.
     pub(super) fn declared_columns(&mut self) -> Result<Vec<ColumnDefinition>, SqlError> {
-        let mut columns = Vec::new();
-        let mut keys = Vec::new();
-        for item in self.in_parentheses(Self::declared_item)? {
-            match item {
-                Item::Column(column) => columns.push(column),
-                Item::PrimaryKey(names) => keys.push(names),
-            }
-        }
+        let (columns, keys) = columns_and_keys(self.in_parentheses(Self::declared_item)?);
         keys.iter().try_fold(checked(columns)?, |columns, key| with_primary_key(columns, key))
     }
 
-    fn declared_item(&mut self) -> Result<Item, SqlError> {
+    fn declared_item(&mut self) -> Result<Item<ColumnDefinition>, SqlError> {
         if self.is_at("CONSTRAINT") && self.ahead(2).is("PRIMARY") && self.ahead(4).is("(") {
             self.advance();
             self.name()?;
@@ -236,6 +229,18 @@ impl Parser<'_> {
         }
         Ok(found)
     }
+}
+
+pub(super) fn columns_and_keys<T>(items: Vec<Item<T>>) -> (Vec<T>, Vec<Vec<Name>>) {
+    let mut columns = Vec::new();
+    let mut keys = Vec::new();
+    for item in items {
+        match item {
+            Item::Column(column) => columns.push(column),
+            Item::PrimaryKey(names) => keys.push(names),
+        }
+    }
+    (columns, keys)
 }
 
 /// The words with which a type can begin.

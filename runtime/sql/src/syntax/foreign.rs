@@ -1,7 +1,6 @@
 //! What other dialects write around the sources of a query, and what to write instead. Few of these words are reserved
 //! here, so without this check most would become an alias, and the query would give other rows.
 
-use super::lexer::TokenKind;
 use super::parser::Parser;
 use crate::error::SqlError;
 
@@ -117,8 +116,6 @@ impl Parser<'_> {
     }
 
     fn is_qualifier(&self, word: &str) -> bool {
-        let mut qualifiers =
-            self.tokens_of_statement().windows(2).filter(|pair| pair[1].kind == TokenKind::Symbol("."));
-        qualifiers.any(|pair| pair[0].text.trim_matches(['`', '"']).eq_ignore_ascii_case(word))
+        self.tokens_of_statement().windows(2).any(|pair| pair[0].is_name(word) && pair[1].is("."))
     }
 }

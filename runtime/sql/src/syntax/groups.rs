@@ -42,6 +42,12 @@ pub(crate) struct Groups {
     pub(crate) sets: Vec<Vec<usize>>,
 }
 
+impl Window {
+    pub(super) fn new(kind: WindowKind, size_ms: u64, advance_ms: u64, span: Span) -> Self {
+        Self { span, kind, size_ms, advance_ms, offset_ms: 0, retention_ms: None, grace_ms: None }
+    }
+}
+
 impl Groups {
     /// Whether the word `ALL` is the only item. It can also be the name of a column.
     pub(crate) fn has_only_all(&self) -> bool {
@@ -104,22 +110,12 @@ impl Parser<'_> {
         ])?;
         self.expect(if kind == WindowKind::Session { "(" } else { "( SIZE" })?;
         let size_ms = self.duration()?;
-        let mut window = Window {
-            span: start,
-            kind,
-            size_ms,
-            advance_ms: size_ms,
-            offset_ms: 0,
-            retention_ms: None,
-            grace_ms: None,
+        let advance_ms = match kind {
+            WindowKind::Hopping if self.take(", ADVANCE BY") => self.duration()?,
+            WindowKind::Hopping => return Err(self.unexpected("a comma and ADVANCE BY")),
+            _ => size_ms,
         };
-        if kind == WindowKind::Hopping {
-            if !self.take(", ADVANCE BY") {
-                return Err(self.unexpected("a comma and ADVANCE BY"));
-            }
-            window.advance_ms = self.duration()?;
-        }
-        self.window_options(window)
+        self.window_options(Window::new(kind, size_ms, advance_ms, start))
     }
 
     /// The rest of a window after its durations, with the `)`.

@@ -56,6 +56,11 @@ impl Token<'_> {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(text)
     }
 
+    /// Whether it is this name, in any case, and with or without quotes.
+    pub(super) fn is_name(&self, name: &str) -> bool {
+        self.text.trim_matches(['"', '`']).eq_ignore_ascii_case(name)
+    }
+
     /// Returns the token's span, including its [`hash`](Self::hash).
     pub(super) fn with_hash(&self) -> Span {
         Span { end: self.span.end + self.hash.len() as u32, ..self.span }

@@ -1,22 +1,12 @@
 //! The grammar of `CREATE MATERIALIZED VIEW`. Its tree is that of a table with a query.
 
-use std::sync::Arc;
-
 use levada_api::EmitWord;
 
-use super::columns::check_unique;
+use super::columns::{Item, check_unique, columns_and_keys};
 use super::name::Name;
 use super::parser::Parser;
-use super::queries::Query;
-use super::sources::{Source, SourceInput};
 use super::statements::{Create, IfExists, Statement, StatementKind};
 use crate::error::SqlError;
-
-/// An item in the parentheses after the name.
-enum Item {
-    Column(Name),
-    PrimaryKey(Vec<Name>),
-}
 
 impl Statement {
     /// The `LIVE` query of a `CREATE MATERIALIZED VIEW`. Its places are those in the text of this statement.
@@ -30,14 +20,8 @@ impl Statement {
 impl Parser<'_> {
     /// What follows the name.
     pub(super) fn materialized_view(&mut self, name: Name, if_exists: IfExists) -> Result<Create, SqlError> {
-        let mut columns = Vec::new();
-        let mut keys = Vec::new();
-        for item in self.after("(", |parser| parser.in_parentheses(Self::view_item))?.unwrap_or_default() {
-            match item {
-                Item::Column(column) => columns.push(column),
-                Item::PrimaryKey(key) => keys.push(key),
-            }
-        }
+        let items = self.after("(", |parser| parser.in_parentheses(Self::view_item))?;
+        let (columns, mut keys) = columns_and_keys(items.unwrap_or_default());
         keys.extend(self.after("PRIMARY KEY", Self::names_in_parentheses)?);
         if let Some(second) = keys.get(1) {
             return Err(SqlError::invalid(second[0].span, "the key is declared twice: remove one PRIMARY KEY"));
@@ -53,8 +37,7 @@ impl Parser<'_> {
             return Err(SqlError::syntax(span, detail));
         }
         if !columns.is_empty() {
-            let span = query.span;
-            query = Query::all_of(Source { columns, ..Source::new(SourceInput::Query(Arc::new(query)), span) });
+            query = query.with_column_names(columns);
         }
         Ok(Create {
             name,
@@ -68,7 +51,7 @@ impl Parser<'_> {
         })
     }
 
-    fn view_item(&mut self) -> Result<Item, SqlError> {
+    fn view_item(&mut self) -> Result<Item<Name>, SqlError> {
         match self.after("PRIMARY KEY", Self::names_in_parentheses)? {
             Some(key) => Ok(Item::PrimaryKey(key)),
             None => self.name().map(Item::Column),

@@ -66,6 +66,11 @@ impl Name {
         !self.is_quoted && self.text.eq_ignore_ascii_case(word)
     }
 
+    /// Whether it [finds](Self::find) this name.
+    pub fn means(&self, name: &str) -> bool {
+        name == self.text || (!self.is_quoted && differs_only_by_case(name, &self.text))
+    }
+
     /// The index of the equal name. Without one, a name that is not quoted matches the only one that differs by case.
     pub fn find<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Result<Option<usize>, SqlError> {
         self.find_in(&mut names.into_iter())

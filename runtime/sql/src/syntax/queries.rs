@@ -190,9 +190,10 @@ impl Query {
         1 + self.inner_queries().into_iter().map(Self::depth).max().unwrap_or(0)
     }
 
-    /// `SELECT *` of another query, or of a set operation.
-    fn around(input: SourceInput, span: Span) -> Self {
-        Self::all_of(Source::new(input, span))
+    /// `SELECT *` of this query, with new names for its first columns.
+    pub(super) fn with_column_names(self, columns: Vec<Name>) -> Self {
+        let span = self.span;
+        Self::all_of(Source { columns, ..Source::new(SourceInput::Query(Arc::new(self)), span) })
     }
 
     /// `SELECT *` of a source.
@@ -316,7 +317,7 @@ impl Parser<'_> {
                 _ => vec![Arc::new(query)],
             };
             let set = SetOperation { kind: *kind, is_all, span, operands: [earlier, vec![Arc::new(next)]].concat() };
-            query = Query { emit, ..Query::around(SourceInput::Set(set), self.since(start)) }.checked()?;
+            query = Query { emit, ..Query::all_of(Source::new(SourceInput::Set(set), self.since(start))) }.checked()?;
             last = Some((*kind, is_all));
         }
         Ok(query)
@@ -333,7 +334,7 @@ impl Parser<'_> {
         // A second ORDER BY or LIMIT applies to the result of the first.
         let span = query.span;
         Ok(if query.has_ending() || !query.distinct_on.is_empty() {
-            Query { emit: query.emit, ..Query::around(SourceInput::Query(query), span) }
+            Query { emit: query.emit, ..Query::all_of(Source::new(SourceInput::Query(query), span)) }
         } else {
             Arc::unwrap_or_clone(query)
         })

@@ -86,6 +86,14 @@ impl Source {
         Self::new(SourceInput::Stored(name), span)
     }
 
+    /// The name that qualifies its columns.
+    pub(crate) fn name(&self) -> Option<&Name> {
+        match &self.input {
+            SourceInput::Stored(name) => self.alias.as_ref().or(Some(name)),
+            SourceInput::Query(_) | SourceInput::Set(_) => self.alias.as_ref(),
+        }
+    }
+
     pub(crate) fn queries_mut(&mut self) -> impl Iterator<Item = &mut Query> {
         let queries = match &mut self.input {
             SourceInput::Stored(_) => &mut [],
@@ -171,25 +179,16 @@ impl Parser<'_> {
         if self.take("FOR CURRENT") {
             self.expect("ROWS")?;
             source.current_rows = Some(self.since(start));
-        } else {
-            source.as_of = self.system_time()?;
+        } else if self.take("FOR SYSTEM_TIME") {
+            self.expect("AS OF")?;
+            let time = self.compared()?;
+            if time.parts().iter().any(|part| matches!(part.kind, ExprKind::Query(_))) {
+                let detail = "FOR SYSTEM_TIME AS OF takes no query: name the time of the stream";
+                return Err(SqlError::invalid(time.span, detail));
+            }
+            source.as_of = Some(time);
         }
         Ok(())
-    }
-
-    fn system_time(&mut self) -> Result<Option<Box<Expr>>, SqlError> {
-        if !self.take("FOR SYSTEM_TIME") {
-            return Ok(None);
-        }
-        self.expect("AS OF")?;
-        let time = self.compared()?;
-        if time.parts().iter().any(|part| matches!(part.kind, ExprKind::Query(_))) {
-            return Err(SqlError::invalid(
-                time.span,
-                "FOR SYSTEM_TIME AS OF takes no query: name the time of the stream",
-            ));
-        }
-        Ok(Some(time))
     }
 
     /// A name, or a query in parentheses.
@@ -218,7 +217,7 @@ impl Parser<'_> {
         if alias.is_some() {
             return Ok(Source { alias, ..Source::stored(name) });
         }
-        Ok(match self.named.iter().rev().find(|named| name.find([&*named.name.text]) == Ok(Some(0))) {
+        Ok(match self.named.iter().rev().find(|named| name.means(&named.name.text)) {
             Some(named) => Source {
                 alias: Some(name),
                 columns: named.columns.clone(),

@@ -3,7 +3,6 @@
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
-use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
 use super::printer::List;
@@ -11,8 +10,6 @@ use super::queries::Query;
 use super::tree::{Expr, ExprKind, Operator};
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_TEXT_BYTES_MAX;
-
-const SET_WORDS: [&str; 3] = ["UNION", "EXCEPT", "INTERSECT"];
 
 /// A query in an expression.
 #[derive(Clone, Debug)]
@@ -43,16 +40,13 @@ impl Parser<'_> {
 
     /// Tells `((SELECT 1) UNION …)` from `((SELECT 1) + 1)`.
     fn is_at_enclosed_set(&self) -> bool {
-        if !self.is_at("( (") || !self.is_at_query() {
-            return false;
-        }
-        let mut count = 2;
-        let mut open = 1;
-        while open > 0 && self.ahead(count).kind != TokenKind::End {
-            open += i32::from(self.ahead(count).is("(")) - i32::from(self.ahead(count).is(")"));
-            count += 1;
-        }
-        SET_WORDS.iter().any(|word| self.ahead(count).is(word))
+        self.is_at("( (") && self.is_at_query() && self.is_operand_of_set(1)
+    }
+
+    /// Whether a set operation follows the parentheses that open `count` tokens ahead.
+    fn is_operand_of_set(&self, count: usize) -> bool {
+        let next = self.ahead(self.closing_ahead(count) + 1);
+        ["UNION", "EXCEPT", "INTERSECT"].iter().any(|word| next.is(word))
     }
 
     /// `(SELECT …)` or `EXISTS (SELECT …)`.
@@ -72,7 +66,7 @@ impl Parser<'_> {
     pub(super) fn is_at_quantifier(&self) -> bool {
         let has_query = self.ahead(2).is("SELECT")
             || (self.ahead(2).is("WITH") && self.is_name_ahead(3))
-            || (self.ahead(2).is("(") && SET_WORDS.iter().any(|word| self.ahead(self.closing_ahead(2) + 1).is(word)));
+            || (self.ahead(2).is("(") && self.is_operand_of_set(2));
         ["ANY (", "SOME (", "ALL ("].iter().any(|start| self.is_at(start)) && has_query
     }
 

@@ -59,15 +59,8 @@ impl Window {
             if advance_ms > size_ms {
                 return Err(SqlError::invalid(span, "HOP takes the slide first, and then the larger size: swap them"));
             }
-            Ok(Self {
-                span,
-                kind,
-                size_ms: size_ms.cast_unsigned(),
-                advance_ms: advance_ms.cast_unsigned(),
-                offset_ms: offset_ms.rem_euclid(advance_ms),
-                retention_ms: None,
-                grace_ms: None,
-            })
+            let window = Self::new(kind, size_ms.cast_unsigned(), advance_ms.cast_unsigned(), span);
+            Ok(Self { offset_ms: offset_ms.rem_euclid(advance_ms), ..window })
         }))
     }
 }
@@ -129,19 +122,12 @@ impl Parser<'_> {
         if !self.ahead(1).is("=>") {
             return Ok(());
         }
-        if !self.advance_if_named(name) {
+        // `OFFSET` is reserved in Flink, so it has quotes there.
+        if !self.peek().is_name(name) {
             return Err(self.unexpected(&format!("the argument {name} in this place")));
         }
+        self.advance();
         self.expect("=>")
-    }
-
-    /// `OFFSET` is reserved in Flink, so it has quotes there.
-    fn advance_if_named(&mut self, name: &str) -> bool {
-        let is_there = self.peek().text.trim_matches(['`', '"']).eq_ignore_ascii_case(name);
-        if is_there {
-            self.advance();
-        }
-        is_there
     }
 
     /// A column, perhaps after the name of the function's source.
@@ -154,7 +140,7 @@ impl Parser<'_> {
             SourceInput::Stored(name) => Some(name),
             SourceInput::Query(_) | SourceInput::Set(_) => source.alias.as_ref(),
         };
-        if own.is_none_or(|own| first.find([own.text.as_str()]) != Ok(Some(0))) {
+        if own.is_none_or(|own| !first.means(&own.text)) {
             let detail = format!("{first} is not the source of this window: write the column without it");
             return Err(SqlError::syntax(first.span, detail));
         }

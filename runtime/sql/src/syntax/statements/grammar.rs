@@ -1,7 +1,5 @@
 //! The grammar of statements. Not here: `SELECT` (`queries`), and those that change rows (`changes`).
 
-use std::sync::Arc;
-
 use levada_model::{Feature, Needs};
 
 use super::{
@@ -12,8 +10,6 @@ use crate::error::{Span, SqlError};
 use crate::syntax::lexer::TokenKind;
 use crate::syntax::name::Name;
 use crate::syntax::parser::{Parser, Rule};
-use crate::syntax::queries::Query;
-use crate::syntax::sources::{Source, SourceInput};
 use crate::syntax::tree::Expr;
 
 const CONNECTORS: (&str, &str) = ("connectors are", "run Kafka Connect against the broker");
@@ -188,10 +184,7 @@ impl<'a> Parser<'a> {
         if let Some(placeholder) = self.tokens_of_statement().iter().find(|token| token.is("?")) {
             return Err(SqlError::invalid(placeholder.span, "a view has no parameters: write the value in place of ?"));
         }
-        let query = self.query()?;
-        let span = query.span;
-        let source = Source { columns, ..Source::new(SourceInput::Query(Arc::new(query)), span) };
-        Ok(CreateView { name, if_exists, query: Query::all_of(source) })
+        Ok(CreateView { name, if_exists, query: self.query()?.with_column_names(columns) })
     }
 
     /// The list after a `(`, and its `)`.
