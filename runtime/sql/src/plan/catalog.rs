@@ -8,7 +8,7 @@ use serde_json::json;
 use super::expressions::meanings::{ColumnMeanings, Meaning, PostgresType};
 use super::statements::schemas;
 use crate::error::{Span, SqlError};
-use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns, parse_type};
+use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, Source, SourceInput, parse_columns, parse_type};
 use crate::types::Type;
 
 /// What exists. Each name is exact: the planner matches case and makes suggestions, from the lists.
@@ -325,6 +325,12 @@ pub(super) fn column_index(name: &Name, columns: &[Column]) -> Result<usize, Sql
 pub(super) fn source(name: &Name, catalog: &dyn Catalog) -> Result<(Declaration, bool), SqlError> {
     find_source(name, catalog)?
         .ok_or_else(|| name.unknown("stream, table or topic", source_names(catalog).iter().map(String::as_str)))
+}
+
+/// The declaration of a source that is no inner query, if it has one.
+pub(super) fn stored(written: &Source, catalog: &dyn Catalog) -> Option<Declaration> {
+    let SourceInput::Stored(name) = &written.input else { return None };
+    source(name, catalog).ok().map(|found| found.0)
 }
 
 /// A declaration wins over a topic, also if only the topic has the case of the name.

@@ -29,8 +29,9 @@ pub(super) enum Mode {
 }
 
 /// What the reader of some rows would like them to be. A few queries have the same rows as a stream and as a table.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Wish {
+    #[default]
     Any,
     /// The reader can read only a stream.
     Stream,

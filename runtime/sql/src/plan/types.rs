@@ -355,7 +355,7 @@ pub struct OpenFields {
 }
 
 /// A stored topic that a stage reads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct TopicRead {
     /// The topic's name.
     pub topic: String,
@@ -376,7 +376,7 @@ pub struct TopicRead {
 }
 
 /// A stream or table that a query reads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct QuerySource {
     /// The declared name, or else the topic's name.
     pub name: String,

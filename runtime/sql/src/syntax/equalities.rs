@@ -2,7 +2,7 @@
 //! read.
 
 use super::name::Name;
-use super::tree::{Expr, ExprKind, Operator};
+use super::tree::{Expr, ExprKind};
 
 /// The field that marks a [join key](Expr::into_join_key).
 const JOIN_KEY: &str = "join key";
@@ -47,11 +47,8 @@ impl Expr {
 
 fn is_equality(term: &Expr) -> bool {
     match &term.kind {
-        ExprKind::Binary { operator: Operator::Equal, left, right } => {
-            (left.is_plain_read() && is_value(right)) || (is_value(left) && right.is_plain_read())
-        }
         ExprKind::In { value, list, is_negated: false } => value.is_plain_read() && list.iter().all(is_value),
-        _ => false,
+        _ => term.equal_operands(|read, value| read.is_plain_read() && is_value(value)).is_some(),
     }
 }
 

@@ -198,6 +198,12 @@ impl Expr {
         }
     }
 
+    /// The operands of an equality, in the first of their two orders that passes the test.
+    pub(crate) fn equal_operands(&self, test: impl Fn(&Self, &Self) -> bool) -> Option<[&Self; 2]> {
+        let ExprKind::Binary { operator: Operator::Equal, left, right } = &self.kind else { return None };
+        [[&**left, &**right], [&**right, &**left]].into_iter().find(|[first, second]| test(first, second))
+    }
+
     /// Splits a comparison or `BETWEEN` into inequalities: the smaller value, the larger one, and whether it is strict.
     pub(crate) fn orders(&self) -> Vec<(&Self, &Self, bool)> {
         match &self.kind {
@@ -235,6 +241,12 @@ impl SelectItem {
             Self::Value { value, .. } | Self::Fields { value, .. } => Some(value),
             Self::All { .. } => None,
         }
+    }
+
+    /// The name and the expression of an item that has an alias, or is a column.
+    pub(crate) fn named(&self) -> Option<(&Name, &Expr)> {
+        let Self::Value { value, alias } = self else { return None };
+        Some((alias.as_ref().or(value.as_column())?, value))
     }
 }
 

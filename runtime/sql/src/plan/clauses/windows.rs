@@ -10,7 +10,7 @@ use levada_api::JoinKindWord;
 use super::grouping::check_window;
 use crate::error::{Span, SqlError};
 use crate::functions::is_aggregate;
-use crate::plan::catalog::{self, Catalog, Declaration};
+use crate::plan::catalog::{self, Catalog, stored};
 use crate::plan::expressions::trees::{self, binary, rewrite};
 use crate::syntax::{
     Expr, ExprKind, Name, Operator, Provenance, Query, SelectItem, Source, SourceInput, SourceWindow, Window,
@@ -42,7 +42,7 @@ pub(in crate::plan) fn write_out(query: &mut Query, catalog: &dyn Catalog) -> Re
         && has_stream_rows(query, catalog)
         && let Some(function) = &from.window
     {
-        let columns = BoundColumns { source: own_name(from).cloned() };
+        let columns = BoundColumns { source: from.name().cloned() };
         let time = time_of(from, function, catalog);
         if let Some(grouped) = columns.group(query, function, time)? {
             *query = grouped;
@@ -78,8 +78,8 @@ impl BoundColumns {
     fn find(&self, value: &Expr) -> Option<Bound> {
         let ExprKind::Column { source, name } = &value.kind else { return None };
         let is_own =
-            source.as_ref().is_none_or(|written| self.source.as_ref().is_some_and(|own| means(written, &own.text)));
-        BOUNDS.iter().find(|(_, column, _)| is_own && means(name, column)).map(|found| found.0)
+            source.as_ref().is_none_or(|written| self.source.as_ref().is_some_and(|own| written.means(&own.text)));
+        BOUNDS.iter().find(|(_, column, _)| is_own && name.means(column)).map(|found| found.0)
     }
 
     fn are_in(&self, value: &Expr) -> bool {
@@ -241,7 +241,7 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
         ..Query::default()
     };
     *source = Source {
-        alias: own_name(source).cloned(),
+        alias: source.name().cloned(),
         as_of: source.as_of.take(),
         current_rows: source.current_rows,
         ..Source::new(SourceInput::Query(Arc::new(query)), span)
@@ -252,10 +252,10 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
 /// The time of the rows of a function's source. Only the declaration knows the pattern of a time in text.
 fn time_of(source: &Source, function: &SourceWindow, catalog: &dyn Catalog) -> Expr {
     let row = stored(source, catalog).map(|declaration| declaration.row).filter(|row| row.timestamp_format.is_some());
-    let has_pattern = row.and_then(|row| row.timestamp).is_some_and(|column| means(&function.time, &column));
+    let has_pattern = row.and_then(|row| row.timestamp).is_some_and(|column| function.time.means(&column));
     let span = function.time.span;
     let name = if has_pattern { Name { span, ..Name::exact("ROWTIME") } } else { function.time.clone() };
-    Expr::new(ExprKind::Column { source: own_name(source).cloned(), name }, span)
+    Expr::new(ExprKind::Column { source: source.name().cloned(), name }, span)
 }
 
 /// Whether the joined rows of a query are a stream, or closed windows. Where the text does not show that, it says yes,
@@ -278,25 +278,13 @@ fn is_stream(source: &Source, catalog: &dyn Catalog) -> bool {
         })
 }
 
-fn stored(source: &Source, catalog: &dyn Catalog) -> Option<Declaration> {
-    let SourceInput::Stored(name) = &source.input else { return None };
-    catalog::source(name, catalog).ok().map(|found| found.0)
-}
-
-fn own_name(source: &Source) -> Option<&Name> {
-    match &source.input {
-        SourceInput::Stored(name) => source.alias.as_ref().or(Some(name)),
-        SourceInput::Query(_) | SourceInput::Set(_) => source.alias.as_ref(),
-    }
-}
-
 /// The selected value for an alias or a position in `GROUP BY`, and otherwise the item itself.
 fn selected<'a>(query: &'a Query, item: &'a Expr) -> &'a Expr {
     let mut items = query.items.iter().zip(1_usize..);
     let found = items.find_map(|(selected, position)| {
         let SelectItem::Value { value, alias } = selected else { return None };
         let has_position = matches!(&item.kind, ExprKind::Number(digits) if digits.parse() == Ok(position));
-        let has_alias = item.as_column().zip(alias.as_ref()).is_some_and(|(name, alias)| means(name, &alias.text));
+        let has_alias = item.as_column().zip(alias.as_ref()).is_some_and(|(name, alias)| name.means(&alias.text));
         (has_position || has_alias).then_some(value)
     });
     found.unwrap_or(item)
@@ -313,10 +301,6 @@ fn is_key(value: &Expr) -> bool {
 
 fn is_aggregate_call(value: &Expr) -> bool {
     matches!(&value.kind, ExprKind::Call { name, .. } if is_aggregate(name))
-}
-
-fn means(name: &Name, text: &str) -> bool {
-    name.find([text]) == Ok(Some(0))
 }
 
 fn without_source(value: &Expr) -> String {

@@ -48,7 +48,7 @@ pub fn groups_by_key(row: &ProcessorRow, steps: &[ProcessorStep], aggregate: &Sq
 fn has_whole_key(row: &ProcessorRow, names: &[Name]) -> bool {
     let columns = row.columns.as_deref().and_then(|text| parse_columns(text).ok()).unwrap_or_default();
     let mut key = columns.iter().filter(|column| column.role.is_key()).peekable();
-    key.peek().is_some() && key.all(|column| names.iter().any(|name| name.find([&*column.name.text]) == Ok(Some(0))))
+    key.peek().is_some() && key.all(|column| names.iter().any(|name| name.means(&column.name.text)))
 }
 
 /// Returns a column's name in the source of a stage. It is the same column only if it has the same type.
@@ -76,7 +76,7 @@ fn name_at_source(mut name: Name, stage: &ProcessorDocument) -> Option<Name> {
 fn before_steps(name: Name, steps: &[ProcessorStep]) -> Option<Name> {
     steps.iter().try_rfold(name, |name, step| match step {
         ProcessorStep::Select(select) => input_column(&name, select.columns.as_deref()),
-        ProcessorStep::Call(call) if name.find([&*call.column]) == Ok(None) => Some(name),
+        ProcessorStep::Call(call) if !name.means(&call.column) => Some(name),
         _ => None,
     })
 }

@@ -146,7 +146,7 @@ impl<'a> Names<'a> {
 
     /// Lets a name without a source mean this value, as `USING` does.
     pub(in crate::plan) fn merge(&mut self, name: &Name, value: Expr) {
-        self.merged.retain(|(known, _)| name.find([known.as_str()]) != Ok(Some(0)));
+        self.merged.retain(|(known, _)| !name.means(known));
         self.merged.push((name.text.clone(), value));
     }
 
@@ -231,13 +231,11 @@ impl<'a> Names<'a> {
     }
 
     pub(in crate::plan) fn check_no_window(&self, expr: &Expr) -> Result<(), SqlError> {
-        match trees::columns(expr).into_iter().find(|name| self.is_window_bound(name)) {
-            Some(name) => {
-                let detail = format!("{name} is known only for a whole window: select it, or use it in HAVING");
-                Err(SqlError::invalid(name.span, detail))
-            }
-            None => Ok(()),
-        }
+        let Some(name) = trees::columns(expr).into_iter().find(|name| self.is_window_bound(name)) else {
+            return Ok(());
+        };
+        let detail = format!("{name} is known only for a whole window: select it, or use it in HAVING");
+        Err(SqlError::invalid(name.span, detail))
     }
 
     fn own_column(&mut self, name: &str, sql_type: Type, span: Span) -> Expr {

@@ -189,5 +189,5 @@ fn rewrite_within(expr: &mut Expr, variables: &mut Vec<Name>, visitor: &mut Visi
 }
 
 fn variable<'a>(name: &Name, variables: &'a [Name]) -> Option<&'a Name> {
-    variables.iter().find(|variable| matches!(name.find([variable.text.as_str()]), Ok(Some(_))))
+    variables.iter().find(|variable| name.means(&variable.text))
 }

@@ -78,7 +78,7 @@ impl FunctionDeclaration {
             ));
         }
         if let Some((name, _)) = self.find_parameter(|part| *part == Type::BigInt)
-            && parse_type(&self.returns).is_ok_and(|returns| has_part(&returns, |part| *part == Type::BigInt))
+            && parse_type(&self.returns).is_ok_and(|returns| returns.contains(|part| *part == Type::BigInt))
             && self.script.as_ref().is_some_and(|script| script.body.contains('*') && !script.body.contains("BigInt"))
         {
             warnings.push(format!(
@@ -93,7 +93,7 @@ impl FunctionDeclaration {
     fn find_parameter(&self, is_wanted: fn(&Type) -> bool) -> Option<(&str, Type)> {
         let parameters = self.script.as_ref()?.names.iter().zip(&self.parameters);
         let mut parameters = parameters.filter_map(|(name, text)| Some((name.as_str(), parse_type(text).ok()?)));
-        parameters.find(|(_, sql_type)| has_part(sql_type, is_wanted))
+        parameters.find(|(_, sql_type)| sql_type.contains(is_wanted))
     }
 }
 
@@ -193,13 +193,5 @@ impl Scope for Typing<'_> {
             _ => None,
         };
         Ok(sql_type.map(|sql_type| (0, sql_type)))
-    }
-}
-
-fn has_part(sql_type: &Type, is_wanted: fn(&Type) -> bool) -> bool {
-    match sql_type {
-        Type::Array(inner) | Type::Map(inner) => has_part(inner, is_wanted),
-        Type::Struct(fields) => fields.iter().any(|(_, field)| has_part(field, is_wanted)),
-        other => is_wanted(other),
     }
 }

@@ -110,10 +110,7 @@ fn items_of(step: &SelectStep) -> Option<Vec<SelectItem>> {
 
 /// The expression of the item with this name.
 pub(in crate::plan) fn named_item<'a>(items: &'a [SelectItem], name: &Name) -> Option<&'a Expr> {
-    let named = items.iter().filter_map(|item| match item {
-        SelectItem::Value { value, alias } => Some((&*alias.as_ref().or(value.as_column())?.text, value)),
-        SelectItem::All { .. } | SelectItem::Fields { .. } => None,
-    });
+    let named = items.iter().filter_map(SelectItem::named).map(|(name, value)| (name.text.as_str(), value));
     let (names, values): (Vec<&str>, Vec<&Expr>) = named.unzip();
     // Beside a `*`, a name that differs in case may be that of another column.
     let has_all_names = names.len() == items.len();

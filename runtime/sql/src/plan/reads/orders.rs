@@ -17,7 +17,7 @@ use crate::expression::{Bound, Node};
 use crate::faults::Faults;
 use crate::once::{JoinResult, OnceJoin, OnceOperation, Operation};
 use crate::plan::expressions::trees;
-use crate::plan::tickets::selectors::keeps_unmatched;
+use crate::plan::relations::relation::keeps_unmatched;
 use crate::plan::types::{QueryPlan, Stage};
 use crate::rows::{Rank, RoutingColumn, RowChain, source_rows};
 use crate::syntax::{Expr, ExprKind, Operator, parse_select_list};

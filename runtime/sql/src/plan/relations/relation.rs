@@ -285,10 +285,8 @@ impl Relation {
             Operation::Rank((name, _), top) if name == column => Some(top.limit),
             Operation::Filter(_) => self.inputs[0].largest_rank(column),
             Operation::Project(items) => items.iter().find_map(|item| {
-                let SelectItem::Value { value, alias } = item else { return None };
-                let own = value.as_column()?;
-                let name = alias.as_ref().unwrap_or(own);
-                if name.text == column { self.inputs[0].largest_rank(&own.text) } else { None }
+                let (_, value) = item.named().filter(|(name, _)| name.text == column)?;
+                self.inputs[0].largest_rank(&value.as_column()?.text)
             }),
             _ => None,
         }
@@ -385,6 +383,11 @@ impl Relation {
         }
         Ok(rows)
     }
+}
+
+/// Whether the rows of a join's side stay without a partner.
+pub(in crate::plan) fn keeps_unmatched(kind: JoinKindWord, side: usize) -> bool {
+    matches!((kind, side), (JoinKindWord::Full, _) | (JoinKindWord::Left, 0) | (JoinKindWord::Right, 1))
 }
 
 pub(in crate::plan) fn too_many_stages(span: Span) -> SqlError {

@@ -407,13 +407,8 @@ fn merged_having(calls: &SqlAggregate, conditions: &[Expr]) -> Option<String> {
     for mut condition in conditions.iter().cloned() {
         let replaced = rewrite(&mut condition, &mut |expr, _| {
             let Some(name) = expr.as_column() else { return Ok(false) };
-            let found = items.iter().find_map(|item| match item {
-                SelectItem::Value { value, alias } => {
-                    let own = alias.as_ref().or(value.as_column())?;
-                    if own.text == name.text { Some(value) } else { None }
-                }
-                _ => None,
-            });
+            let mut named = items.iter().filter_map(SelectItem::named);
+            let found = named.find(|(own, _)| own.text == name.text).map(|(_, value)| value);
             bytes += found.map_or(0, |value| value.to_string().len());
             *expr = match found {
                 Some(value) if bytes <= MERGED_HAVING_BYTES_MAX => value.clone(),
@@ -432,7 +427,7 @@ fn calls_text<'a>(calls: impl IntoIterator<Item = &'a (String, Expr)>) -> String
     List(&items.collect::<Vec<_>>()).to_string()
 }
 
-fn source(topic: &str, start: &str) -> ProcessorSource {
+pub(in crate::plan) fn source(topic: &str, start: &str) -> ProcessorSource {
     ProcessorSource { topic: topic.to_owned(), start: start.to_owned(), ..ProcessorSource::default() }
 }
 

@@ -2,8 +2,7 @@
 //! records (`formats::view_layout`).
 
 use levada_api::{
-    OnError, ProcessorDocument, ProcessorRow, ProcessorSink, ProcessorSource, RowFormat, RowKindWord, SinkRow,
-    ThenWord, ValueFormatWord,
+    OnError, ProcessorDocument, ProcessorRow, ProcessorSink, RowFormat, RowKindWord, SinkRow, ThenWord, ValueFormatWord,
 };
 
 use super::declarations::new_topic;
@@ -14,6 +13,7 @@ use crate::plan::catalog::{Catalog, Column, Declaration, Selected, columns_text,
 use crate::plan::narrow_reads;
 use crate::plan::planner::{Mode, Planner, Tree, Wish};
 use crate::plan::relations::relation::{Operation, Relation};
+use crate::plan::relations::stages;
 use crate::plan::tickets::memberships;
 use crate::plan::types::{
     CreatePlan, MaterializedPlan, PersistentQuery, QueryPlan, QuerySource, Settings, WrittenSchemas,
@@ -81,7 +81,7 @@ pub(in crate::plan) fn create(
         document: document(&plan.sources, &declaration, &schemas),
         columns: declaration.row.columns.clone(),
         key,
-        refresh_ms: refresh_ms(properties)?,
+        refresh_ms: properties.duration_ms("REFRESH")?,
     };
     let view = Some(Box::new(view));
     let QueryPlan { stages, sources, needs, views, .. } = plan;
@@ -108,14 +108,6 @@ fn view_properties(create: &Create) -> Result<Properties<'_>, SqlError> {
         return Err(SqlError::invalid(query.span, detail));
     }
     Properties::new(&create.properties, &PROPERTIES)
-}
-
-fn refresh_ms(properties: Properties<'_>) -> Result<Option<u64>, SqlError> {
-    let Some(property) = properties.get("REFRESH") else { return Ok(None) };
-    match property.duration_ms()? {
-        0 => Err(properties::invalid(property, "expected at least 1 MILLISECOND")),
-        ms => Ok(Some(ms)),
-    }
 }
 
 /// Reads `VALUE_FORMAT`, and accepts only formats that can hold any row.
@@ -182,18 +174,13 @@ fn document(sources: &[QuerySource], view: &Declaration, schemas: &WrittenSchema
     let mut topics: Vec<_> = sources.iter().map(|source| source.topic.clone()).collect();
     topics.sort_unstable();
     topics.dedup();
-    let sources = topics.into_iter().map(|topic| ProcessorSource {
-        topic,
-        start: "earliest".to_owned(),
-        ..ProcessorSource::default()
-    });
     let row = view.schemas.is_some().then(|| {
         let mut row = SinkRow { format: view.row.format, ..SinkRow::default() };
         schemas::add_to_sink(&mut row, schemas);
         row
     });
     ProcessorDocument {
-        sources: sources.collect(),
+        sources: topics.iter().map(|topic| stages::source(topic, "earliest")).collect(),
         sink: ProcessorSink { topic: view.topic.clone(), key: None, row, format: None },
         on_error: Some(OnError { attempts: None, then: ThenWord::Pause, topic: None }),
         ..ProcessorDocument::default()

@@ -88,6 +88,15 @@ impl<'a> Properties<'a> {
         }
     }
 
+    /// Reads a duration that must not be 0.
+    pub(in crate::plan) fn duration_ms(self, name: &str) -> Result<Option<u64>, SqlError> {
+        let Some(property) = self.get(name) else { return Ok(None) };
+        match property.duration_ms()? {
+            0 => Err(invalid(property, "expected at least 1 MILLISECOND")),
+            ms => Ok(Some(ms)),
+        }
+    }
+
     pub(in crate::plan) fn is_true(self, name: &str) -> Result<bool, SqlError> {
         self.get(name).map_or(Ok(false), |property| word(property, &[("true", true), ("false", false)]))
     }
@@ -202,20 +211,13 @@ pub(in crate::plan) fn topic_name(text: &str, span: Span) -> Result<String, SqlE
 }
 
 fn word<T: Copy>(property: &Property, words: &[(&str, T)]) -> Result<T, SqlError> {
-    let names: Vec<_> = words.iter().map(|word| word.0).collect();
-    word_index(property, &names).map(|index| words[index].1)
-}
-
-fn word_index(property: &Property, words: &[&str]) -> Result<usize, SqlError> {
     if property.value.eq_ignore_ascii_case("PROTOBUF_NOSR") {
-        return Err(SqlError::unsupported(
-            property.span,
-            "PROTOBUF_NOSR is",
-            "use PROTOBUF, whose records name their schema",
-        ));
+        let remedy = "use PROTOBUF, whose records name their schema";
+        return Err(SqlError::unsupported(property.span, "PROTOBUF_NOSR is", remedy));
     }
-    let found = words.iter().position(|word| word.eq_ignore_ascii_case(&property.value));
-    found.ok_or_else(|| invalid(property, &format!("expected one of {}", words.join(", "))))
+    let names: Vec<_> = words.iter().map(|word| word.0).collect();
+    let found = words.iter().find(|word| word.0.eq_ignore_ascii_case(&property.value));
+    found.map(|word| word.1).ok_or_else(|| invalid(property, &format!("expected one of {}", names.join(", "))))
 }
 
 fn delimiter(property: &Property) -> Result<char, SqlError> {

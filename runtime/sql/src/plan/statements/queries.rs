@@ -199,10 +199,7 @@ fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage])
     {
         return Err(properties::invalid(property, "it needs a join of a stream with a table"));
     }
-    let idle_ms = match (idle, idle.map(Property::duration_ms).transpose()?) {
-        (Some(property), Some(0)) => return Err(properties::invalid(property, "expected at least 1 MILLISECOND")),
-        (_, ms) => ms.or(idle_ms),
-    };
+    let idle_ms = properties.duration_ms("IDLE")?.or(idle_ms);
     let history_ms = history.map(Property::duration_ms).transpose()?;
     let late_topic = properties.topic("LATE_TOPIC")?;
     let on_error = properties.on_error()?;

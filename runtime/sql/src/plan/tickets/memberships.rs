@@ -20,9 +20,7 @@ use crate::plan::planner::{Mode, Planner, Wish};
 use crate::plan::reads::equalities::moved_equality;
 use crate::plan::statements::queries;
 use crate::plan::types::{QueryPlan, Settings};
-use crate::syntax::{
-    Expr, ExprKind, Name, Operator, Provenance, Query, SelectItem, Source, SourceInput, Subquery, SubqueryKind,
-};
+use crate::syntax::{Expr, ExprKind, Name, Provenance, Query, SelectItem, Source, SourceInput, Subquery, SubqueryKind};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -245,30 +243,22 @@ fn exists_as_in(exists: &Subquery) -> Option<Subquery> {
         return None;
     };
     // An aggregate would give a row in each case.
-    let has_call = query.items.iter().any(|item| match item {
-        SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => {
-            trees::find_call(value, &|_| true).is_some()
-        }
-        SelectItem::All { .. } => false,
-    });
+    let mut values = query.items.iter().filter_map(SelectItem::value);
+    let has_call = values.any(|value| trees::find_call(value, &|_| true).is_some());
     let is_grouped = has_call || !group_by.values.is_empty() || !group_by.sets.is_empty();
     let is_ordered = !query.order_by.is_empty() || !query.distinct_on.is_empty();
     if exists.kind != SubqueryKind::Exists || !joins.is_empty() || is_grouped || is_ordered {
         return None;
     }
-    let own_name = match query.from.as_ref()? {
-        Source { alias: Some(name), .. } | Source { input: SourceInput::Stored(name), .. } => name,
-        Source { .. } => return None,
-    };
+    let own_name = query.from.as_ref()?.name()?;
     let mut terms = trees::conjuncts(query.condition.clone()?);
     let (index, [outer, inner]) = terms.iter().enumerate().find_map(|(index, term)| {
-        let ExprKind::Binary { operator: Operator::Equal, left, right } = &term.kind else { return None };
-        let pair = [[left, right], [right, left]].into_iter().find(|[outer, inner]| {
+        let pair = term.equal_operands(|outer, inner| {
             let is_outer = matches!(&outer.kind, ExprKind::Column { source: Some(source), .. }
                 if !source.text.eq_ignore_ascii_case(&own_name.text));
             is_outer && matches!(inner.kind, ExprKind::Column { .. })
         })?;
-        Some((index, pair.map(|operand| (**operand).clone())))
+        Some((index, pair.map(Expr::clone)))
     })?;
     terms.remove(index);
     let items = vec![SelectItem::Value { value: inner, alias: None }];

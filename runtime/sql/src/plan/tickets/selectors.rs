@@ -20,7 +20,7 @@ use crate::plan::catalog::Column;
 use crate::plan::expressions::trees::{self, rewrite};
 use crate::plan::planner::Planner;
 use crate::plan::reads::equalities::{is_plain_equality, named_item};
-use crate::plan::relations::relation::{Operation, Relation};
+use crate::plan::relations::relation::{Operation, Relation, keeps_unmatched};
 use crate::plan::types::QuerySource;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance, Query, SelectItem};
 use crate::types::Type;
@@ -317,11 +317,6 @@ impl Relation {
     fn has_columns_of(&self, term: &Expr) -> bool {
         trees::columns(term).iter().all(|name| self.columns.iter().any(|column| column.name == name.text))
     }
-}
-
-/// Whether the rows of a join's side stay without a partner.
-pub(in crate::plan) fn keeps_unmatched(kind: JoinKindWord, side: usize) -> bool {
-    matches!((kind, side), (JoinKindWord::Full, _) | (JoinKindWord::Left, 0) | (JoinKindWord::Right, 1))
 }
 
 /// Whether a term uses one of these columns that has the type `JSON`.

@@ -4,7 +4,7 @@ use levada_api::EmitWord;
 
 use crate::functions::{self, is_aggregate};
 use crate::plan::expressions::{clock, trees};
-use crate::syntax::{Expr, ExprKind, List, Name, Operator, Query, SelectItem, SourceInput, parse_statements};
+use crate::syntax::{Expr, ExprKind, List, Name, Query, SelectItem, SourceInput, parse_statements};
 
 /// Follows a warning or an error of a push query that a live query does not have.
 pub(in crate::plan) const OR_LIVE: &str =
@@ -26,26 +26,26 @@ pub fn table_for_parameters(text: &str) -> Option<String> {
     }
     let SourceInput::Stored(source) = &query.from.as_ref()?.input else { return None };
     let condition = query.condition.as_ref()?;
-    let (of_viewer, fixed): (Vec<_>, _) =
+    let (of_subscriber, fixed): (Vec<_>, _) =
         trees::conjuncts(condition.clone()).into_iter().partition(|term| parameter_count(term) > 0);
-    if !is_plain_aggregate(query) || of_viewer.iter().map(parameter_count).sum::<usize>() != statement.parameters {
+    if !is_plain_aggregate(query) || of_subscriber.iter().map(parameter_count).sum::<usize>() != statement.parameters {
         return None;
     }
-    let first = column_name(of_viewer.iter().find_map(equal_column)?)?;
+    let first = column_name(of_subscriber.iter().find_map(equal_column)?)?;
     let mut groups = Vec::<Expr>::new();
-    for column in of_viewer.iter().filter_map(equal_column) {
+    for column in of_subscriber.iter().filter_map(equal_column) {
         if !has_column(groups.iter().chain(&query.group_by.values), column) {
             groups.push(column.clone());
         }
     }
     groups.extend(query.group_by.values.iter().cloned());
     // Any other term with a parameter must select whole groups.
-    let mut used = of_viewer.iter().flat_map(Expr::parts).filter(|part| column_name(part).is_some());
+    let mut used = of_subscriber.iter().flat_map(Expr::parts).filter(|part| column_name(part).is_some());
     if !used.all(|column| has_column(&groups, column)) {
         return None;
     }
     let mut items = query.items.clone();
-    for column in groups.iter().filter(|group| has_column(of_viewer.iter().flat_map(Expr::parts), group)) {
+    for column in groups.iter().filter(|group| has_column(of_subscriber.iter().flat_map(Expr::parts), group)) {
         if !has_column(items.iter().filter_map(unnamed_value), column) {
             items.push(SelectItem::Value { value: column.clone(), alias: None });
         }
@@ -62,7 +62,7 @@ pub fn table_for_parameters(text: &str) -> Option<String> {
     ];
     let mut advice = clauses.into_iter().flatten().collect::<Vec<_>>().join(" ") + ";";
     if query.order_by.is_empty() && query.limit.is_none() {
-        let mut wanted = trees::all(of_viewer)?;
+        let mut wanted = trees::all(of_subscriber)?;
         drop_sources(&mut wanted);
         let emit = if query.emit.is_some() { " EMIT CHANGES" } else { "" };
         let live = if statement.is_live { "LIVE " } else { "" };
@@ -95,12 +95,10 @@ fn parameter_count(term: &Expr) -> usize {
 
 /// The column of `column = ?`.
 fn equal_column(term: &Expr) -> Option<&Expr> {
-    let ExprKind::Binary { operator: Operator::Equal, left, right } = &term.kind else { return None };
-    match (&left.kind, &right.kind) {
-        (ExprKind::Column { .. }, ExprKind::Parameter(_)) => Some(left),
-        (ExprKind::Parameter(_), ExprKind::Column { .. }) => Some(right),
-        _ => None,
-    }
+    let [column, _] = term.equal_operands(|column, value| {
+        column_name(column).is_some() && matches!(value.kind, ExprKind::Parameter(_))
+    })?;
+    Some(column)
 }
 
 fn column_name(value: &Expr) -> Option<&Name> {

@@ -179,8 +179,7 @@ impl PathFinder<'_> {
     }
 
     fn column(&self, name: &Name) -> Option<FieldPath> {
-        let mut variables = self.variables.iter().rev();
-        if let Some((_, path)) = variables.find(|(variable, _)| name.find([variable.text.as_str()]) == Ok(Some(0))) {
+        if let Some((_, path)) = self.variables.iter().rfind(|(variable, _)| name.means(&variable.text)) {
             return path.clone();
         }
         let origin = self

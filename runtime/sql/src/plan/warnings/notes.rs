@@ -230,7 +230,7 @@ impl Notes {
     /// Rejects a column that belongs to a query further out than the one directly around its own.
     pub(in crate::plan) fn check_not_far(&self, source: Option<&Name>, name: &Name) -> Result<(), SqlError> {
         let is_far = self.enclosing.borrow().iter().any(|outer| match source {
-            Some(alias) => alias.find([&*outer.alias]) == Ok(Some(0)),
+            Some(alias) => alias.means(&outer.alias),
             None => outer.has_column(&name.text),
         });
         if !is_far {

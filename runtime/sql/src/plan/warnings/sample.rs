@@ -84,8 +84,7 @@ impl Sample {
         if is_replacement {
             // A new column is a misspelling only if it resembles a field that no column reads.
             let names = self.names.iter().map(String::as_str);
-            let unread: Vec<_> =
-                names.filter(|name| columns.iter().all(|column| column.name.find([*name]) == Ok(None))).collect();
+            let unread: Vec<_> = names.filter(|name| columns.iter().all(|column| !column.name.means(name))).collect();
             fields.retain(|field| closest(&field.text, &unread).is_some());
         }
         if columns.is_empty() {

@@ -59,8 +59,7 @@ impl SourceSet {
         });
         let columns: Vec<_> = trees::columns(condition).into_iter().filter_map(|name| names.origin(name)).collect();
         self.can_compute(condition, names)
-            && !variables
-                .any(|variable| columns.iter().any(|column| column.name.find([&*variable.text]) == Ok(Some(0))))
+            && !variables.any(|variable| columns.iter().any(|column| column.name.means(&variable.text)))
     }
 
     /// A filter for these sources that follows from a condition with `OR`, if each of its branches has one.

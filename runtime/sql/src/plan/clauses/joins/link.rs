@@ -19,9 +19,9 @@ use crate::once::JoinKey;
 use crate::plan::clauses::outputs::Outputs;
 use crate::plan::expressions::names::Names;
 use crate::plan::planner::{Mode, Wish};
-use crate::plan::relations::relation::{ENDLESS_MS, Relation};
+use crate::plan::relations::relation::{ENDLESS_MS, Relation, keeps_unmatched};
 use crate::plan::relations::shape::{KeyPart, Kind, Shape, has_value};
-use crate::syntax::{self, Expr, ExprKind, Operator};
+use crate::syntax::{self, Expr};
 
 /// What a grace that the planner sets allows for the disorder of the records themselves, as the default grace does.
 const DISORDER_MS: u64 = 60_000;
@@ -146,8 +146,9 @@ impl Link {
         }
         let mut conditions = Vec::new();
         for condition in all {
-            match equality(&condition, &sides, names) {
-                Some(values) => pairs.push(Pair { values, condition }),
+            let [earlier, next] = &sides;
+            match condition.equal_operands(|a, b| earlier.can_have_key(a, names) && next.can_have_key(b, names)) {
+                Some(values) => pairs.push(Pair { values: values.map(Expr::clone), condition }),
                 None => conditions.push(condition),
             }
         }
@@ -393,7 +394,7 @@ impl Link {
 
     /// Whether the rows of a side stay without a partner.
     pub(super) fn keeps(&self, side: usize) -> bool {
-        matches!((self.clause.kind, side), (JoinKindWord::Full, _) | (JoinKindWord::Left, 0) | (JoinKindWord::Right, 1))
+        keeps_unmatched(self.clause.kind, side)
     }
 
     /// The values that it needs of its sides.
@@ -403,12 +404,4 @@ impl Link {
         let arrays = self.elements.iter().flat_map(Outputs::values);
         keys.chain(&self.conditions).chain(arrays).chain(self.sides.iter().filter_map(|side| side.new_time.as_ref()))
     }
-}
-
-/// The value of the earlier sources, and that of the next one, if a condition says that they are equal.
-fn equality(condition: &Expr, [earlier, next]: &[Side; 2], names: &Names<'_>) -> Option<[Expr; 2]> {
-    let ExprKind::Binary { operator: Operator::Equal, left, right } = &condition.kind else { return None };
-    let mut orders = [[left, right], [right, left]].into_iter();
-    let pair = orders.find(|[a, b]| earlier.can_have_key(a, names) && next.can_have_key(b, names))?;
-    Some(pair.map(|value| (**value).clone()))
 }

@@ -104,13 +104,20 @@ impl Select<'_> {
             .and(Ok(rows))
     }
 
-    /// Whether a result calls a module outside its aggregates and its keys. Such a call is a step after the aggregate.
-    pub(super) fn has_later_call(&self, value: &Expr) -> bool {
-        self.names.find_module_call(value).is_some()
+    /// Whether a result has a wanted part outside its aggregates and its keys. Such a part follows the aggregate.
+    pub(super) fn has_later_part(&self, value: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
+        value.parts().into_iter().any(is_wanted)
             && !self.names.is_aggregate_call(value)
             && !has_value(self.groups.as_deref().unwrap_or_default(), value)
-            && (matches!(&value.kind, ExprKind::Call { name, .. } if self.names.module(name).is_some())
-                || value.children().into_iter().any(|child| self.has_later_call(child)))
+            && (is_wanted(value) || value.children().into_iter().any(|child| self.has_later_part(child, is_wanted)))
+    }
+
+    /// Whether a result calls a module in such a part. That call is a step after the aggregate.
+    pub(super) fn has_later_call(&self, value: &Expr) -> bool {
+        self.has_later_part(
+            value,
+            &|part| matches!(&part.kind, ExprKind::Call { name, .. } if self.names.module(name).is_some()),
+        )
     }
 
     /// The values of the groups, and the time that the window names.

@@ -186,10 +186,10 @@ impl Select<'_> {
             || !self.distinct_on.is_empty()
             || !self.sets.is_empty()
             || !self.qualify.is_empty()
-            || self
-                .results()
-                .into_iter()
-                .any(|value| value.parts().iter().any(is_later) || self.has_later_subquery(value))
+            || self.results().into_iter().any(|value| {
+                value.parts().iter().any(is_later)
+                    || self.has_later_part(value, &|part| matches!(part.kind, ExprKind::Query(_)))
+            })
     }
 
     /// Rejects the clauses that do not fit each other, or the kind of query.
@@ -345,9 +345,7 @@ impl Select<'_> {
 
 /// The error of the first clause that the query has and must not have. A rule has the place of a clause, whether that
 /// clause is forbidden, and the text of its error.
-pub(super) fn first_error<T: Into<String>>(
-    rules: impl IntoIterator<Item = (Option<Span>, bool, T)>,
-) -> Result<(), SqlError> {
+fn first_error<T: Into<String>>(rules: impl IntoIterator<Item = (Option<Span>, bool, T)>) -> Result<(), SqlError> {
     for (clause, is_forbidden, detail) in rules {
         if is_forbidden && let Some(span) = clause {
             return Err(SqlError::invalid(span, detail));

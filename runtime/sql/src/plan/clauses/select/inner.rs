@@ -36,7 +36,7 @@ pub(in crate::plan) struct Heading {
 }
 
 /// What an outer query needs of an inner one.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Wanted {
     /// For each column of the heading: its name, or none if it is not used.
     pub(super) names: Vec<Option<String>>,

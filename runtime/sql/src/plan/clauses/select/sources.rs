@@ -226,11 +226,8 @@ impl Select<'_> {
             topic: declaration.topic.clone(),
             is_table: declaration.is_table(),
             source: Some(stored.index),
-            range: None,
-            order: None,
-            union: Vec::new(),
-            term: None,
             key_columns: KeyColumns::with_spellings(&row),
+            ..TopicRead::default()
         };
         let is_current = planner.selected_tables.borrow().contains(&stored.index)
             || (planner.mode == Mode::Bounded && temporal::implies_current_rows(written, declaration));

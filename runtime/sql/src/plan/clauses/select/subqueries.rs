@@ -6,7 +6,6 @@
 use levada_api::JoinKindWord;
 
 use super::Select;
-use super::build::first_error;
 use super::inner::Wanted;
 use super::over::{rank, row_number};
 use crate::coercion::comparison_type;
@@ -70,15 +69,6 @@ impl Select<'_> {
         Ok(())
     }
 
-    /// Whether a result has a query outside its aggregates and its keys.
-    pub(super) fn has_later_subquery(&self, value: &Expr) -> bool {
-        trees::has_subquery(value)
-            && !self.names.is_aggregate_call(value)
-            && !has_value(self.groups.as_deref().unwrap_or_default(), value)
-            && (matches!(value.kind, ExprKind::Query(_))
-                || value.children().into_iter().any(|child| self.has_later_subquery(child)))
-    }
-
     pub(super) fn add_subqueries(&mut self, mut rows: Relation, wish: Wish) -> Result<Relation, SqlError> {
         while self.find_subquery(false).is_some() {
             rows = self.narrow_for_subquery(rows)?;
@@ -138,8 +128,8 @@ impl Select<'_> {
         let mut keys = Vec::new();
         let mut conditions = Vec::new();
         for condition in std::mem::take(&mut partners.conditions) {
-            match equality(&condition, &columns) {
-                Some(pair) => keys.push(pair),
+            match condition.equal_operands(|one, other| uses_only(one, &columns[0]) && uses_only(other, &columns[1])) {
+                Some(pair) => keys.push(pair.map(Expr::clone)),
                 None => conditions.push(condition),
             }
         }
@@ -310,13 +300,7 @@ impl Select<'_> {
         let planner = self.names.planner;
         let names = names.collect::<Vec<_>>();
         let count = names.iter().flatten().count();
-        let rows = self.into_inner(&Wanted {
-            names,
-            fields: Vec::new(),
-            has_spreads: false,
-            maximums: Vec::new(),
-            wish: Wish::Any,
-        })?;
+        let rows = self.into_inner(&Wanted { names, ..Wanted::default() })?;
         let names = Names::of_columns(&rows.columns, planner);
         let outputs = Outputs::of_columns(&rows.columns[..count])?;
         rows.select(Vec::new(), outputs, &names)
@@ -340,13 +324,9 @@ impl Select<'_> {
             (of_joins.any(|name| outer_index(name).is_some()), "outer column in ON"),
             (self.values().iter().any(|value| self.names.find_module_call(value).is_some()), "module"),
         ];
-        first_error(features.map(|(is_used, feature)| {
-            (
-                Some(query.span),
-                is_used,
-                format!("a query that uses outer columns can have no {feature}: join it in FROM instead"),
-            )
-        }))
+        let Some((_, feature)) = features.into_iter().find(|(is_used, _)| *is_used) else { return Ok(()) };
+        let detail = format!("a query that uses outer columns can have no {feature}: join it in FROM instead");
+        Err(SqlError::invalid(query.span, detail))
     }
 
     /// The same as [`join_once`](Self::join_once) for a query that continues.
@@ -457,15 +437,6 @@ fn is_stored_key(members: &Relation) -> bool {
 /// Whether these rows of a bounded query would change in a query that continues.
 fn can_lose_rows(rows: &Relation) -> bool {
     rows.shape.kind == Kind::Table || (rows.shape.kind == Kind::Rows && rows.inputs.iter().any(can_lose_rows))
-}
-
-/// The outer and the inner value of an equality between both.
-fn equality(condition: &Expr, [outer, inner]: &[Vec<(String, Type)>; 2]) -> Option<[Expr; 2]> {
-    let ExprKind::Binary { operator: Operator::Equal, left, right } = &condition.kind else { return None };
-    let pair = [[left, right], [right, left]]
-        .into_iter()
-        .find(|[one, other]| uses_only(one, outer) && uses_only(other, inner))?;
-    Some(pair.map(|value| (**value).clone()))
 }
 
 fn uses_only(value: &Expr, columns: &[(String, Type)]) -> bool {

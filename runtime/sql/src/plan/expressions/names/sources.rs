@@ -15,7 +15,7 @@ use crate::plan::expressions::meanings::Meaning;
 use crate::plan::planner::Planner;
 use crate::plan::types::{OpenFields, QuerySource};
 use crate::rows::pseudo_column;
-use crate::syntax::{Expr, ExprKind, Name, Query, Source, SourceInput, Statement};
+use crate::syntax::{Expr, ExprKind, Name, Query, Source, Statement};
 use crate::types::Type;
 
 /// A stream, a table, a topic or an inner query.
@@ -49,12 +49,7 @@ impl Names<'_> {
             span: source.span,
             is_table: declaration.is_table(),
             is_declared,
-            time_from: None,
-            keys: None,
-            records: None,
-            fields: Vec::new(),
-            paths: Vec::new(),
-            compared_key: None,
+            ..QuerySource::default()
         });
         if declaration.selected.as_ref().is_some_and(|selected| selected.meanings.has_database_types()) {
             self.planner.notes.has_database_types.set(true);
@@ -215,10 +210,8 @@ pub(in crate::plan) fn topics_to_sample(statement: &Statement, catalog: &dyn Cat
     if queries.iter().all(|query| query.joins.is_empty()) && !statement.parts().iter().any(is_doubtful) {
         return Vec::new();
     }
-    let declarations = queries.into_iter().flat_map(Query::sources).filter_map(|source| match &source.input {
-        SourceInput::Stored(name) => Some(catalog::source(name, catalog).ok()?.0),
-        SourceInput::Query(_) | SourceInput::Set(_) => None,
-    });
+    let declarations =
+        queries.into_iter().flat_map(Query::sources).filter_map(|source| catalog::stored(source, catalog));
     let topics: BTreeSet<_> =
         declarations.filter(|source| source.row.columns.is_none()).map(|source| source.topic).collect();
     topics.into_iter().collect()

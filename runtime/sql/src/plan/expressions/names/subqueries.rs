@@ -67,9 +67,7 @@ impl<'a> Names<'a> {
     /// Resolves a column of the outer query. Returns `None` if none of its sources has it.
     pub(super) fn outer_column(&mut self, source: Option<&Name>, name: &Name) -> Result<Option<Expr>, SqlError> {
         let mut found = None;
-        for outer in
-            self.outer.iter_mut().filter(|outer| source.is_none_or(|alias| alias.find([&*outer.alias]) == Ok(Some(0))))
-        {
+        for outer in self.outer.iter_mut().filter(|outer| source.is_none_or(|alias| alias.means(&outer.alias))) {
             let column =
                 if source.is_some() || outer.is_open() { Some(outer.column(name)?) } else { outer.find(name)? };
             // A declared column wins over a field.

@@ -1,11 +1,11 @@
 //! Rejects the query of a ticket that would work on the rows of other customers before it excludes them.
 
-use super::{Selection, Strength, keeps_unmatched};
+use super::{Selection, Strength};
 use crate::error::{Span, SqlError};
 use crate::once::JoinResult;
 use crate::plan::expressions::trees;
 use crate::plan::planner::Mode;
-use crate::plan::relations::relation::{Operation, Relation};
+use crate::plan::relations::relation::{Operation, Relation, keeps_unmatched};
 use crate::syntax::{Expr, Name, SelectItem, parse_expression};
 
 const TOO_LATE: &str = "the query works on the rows of all customers before it tests this value, so the bearer of the ticket \
@@ -63,7 +63,9 @@ impl Selection<'_> {
 
     /// Each source needs a selector like the strongest one, unless the selected rows only look it up.
     pub(super) fn check_sources(&self, rows: &Relation, needed: Strength) -> Result<(), SqlError> {
-        if let Some(index) = source_of(rows).filter(|index| self.strengths[*index] < needed) {
+        if let Operation::Scan(scan) = &rows.operation
+            && let Some(index) = scan.read.source.filter(|index| self.strengths[*index] < needed)
+        {
             let source = &self.sources[index];
             let value = if needed.has_ticket_value { "?" } else { "value" };
             let by_join = self.or_by_membership();
@@ -113,20 +115,9 @@ impl Selection<'_> {
                     && sources.all(|(source, own)| source.topic != scan.read.topic || *own < needed);
             }
             Operation::Filter(conditions) => conditions.iter().collect(),
-            Operation::Project(items) => items.iter().filter_map(value_of).collect(),
+            Operation::Project(items) => items.iter().filter_map(SelectItem::value).collect(),
             _ => return false,
         };
         !values.iter().any(|value| self.values.has_page_value(value)) && self.is_common_table(&rows.inputs[0], needed)
-    }
-}
-
-fn source_of(rows: &Relation) -> Option<usize> {
-    if let Operation::Scan(scan) = &rows.operation { scan.read.source } else { None }
-}
-
-pub(super) fn value_of(item: &SelectItem) -> Option<&Expr> {
-    match item {
-        SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
-        SelectItem::All { .. } => None,
     }
 }

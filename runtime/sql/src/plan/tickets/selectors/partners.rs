@@ -7,7 +7,6 @@
 
 use levada_model::Feature;
 
-use super::check::value_of;
 use super::{Selection, Strength, rename_to_input};
 use crate::error::{Span, SqlError};
 use crate::once::{JoinResult, OnceJoin};
@@ -18,7 +17,7 @@ use crate::plan::reads::equalities::{is_plain_equality, moved_equality};
 use crate::plan::reads::look_ups::deciding_equalities;
 use crate::plan::relations::relation::{Operation, Relation};
 use crate::plan::tickets::memberships::{Members, can_list};
-use crate::syntax::{Expr, ExprKind, Operator, Provenance};
+use crate::syntax::{Expr, ExprKind, Operator, Provenance, SelectItem};
 use crate::types::Type;
 
 /// One side of a join, in each copy of the tree.
@@ -194,8 +193,8 @@ impl Selection<'_> {
             let values: Vec<&Expr> = match &rows.operation {
                 Operation::Scan(_) | Operation::OneRow | Operation::Union { .. } => Vec::new(),
                 Operation::Filter(_) | Operation::Sort(_) => Vec::new(),
-                Operation::Project(items) => items.iter().filter_map(value_of).collect(),
-                Operation::Aggregate(aggregate) => aggregate.items.iter().filter_map(value_of).collect(),
+                Operation::Project(items) => items.iter().filter_map(SelectItem::value).collect(),
+                Operation::Aggregate(aggregate) => aggregate.items.iter().filter_map(SelectItem::value).collect(),
                 Operation::Rank((_, call), _) => vec![call],
                 Operation::Over { calls, .. } => calls.iter().map(|(_, call)| call).collect(),
                 Operation::Join(join) => join.on.iter().flatten().flatten().collect(),
@@ -252,16 +251,15 @@ impl Selection<'_> {
 
 /// Returns the outer and the inner value of a term such as `room = (SELECT room …)`.
 fn equality_with_value(term: &Expr, join: &OnceJoin, outer: &Relation) -> Option<[Expr; 2]> {
-    let ExprKind::Binary { operator: Operator::Equal, left, right } = &term.kind else { return None };
     let JoinResult::Aggregates { calls, .. } = &join.result else { return None };
-    let [own, result] = [[left, right], [right, left]].into_iter().find(|[own, _]| outer.has_columns_of(own))?;
+    let [own, result] = term.equal_operands(|own, _| outer.has_columns_of(own))?;
     let result = result.as_column()?;
     let (_, call) = calls.iter().find(|(column, _)| *column == result.text)?;
     let ExprKind::Call { name, arguments, .. } = &call.kind else { return None };
     // The value of a query without an aggregate is that of its first row.
     let value = if name.text == "EARLIEST_BY_OFFSET" { arguments.first()? } else { return None };
     let is_inner = trees::columns(value).iter().all(|used| join.columns[1].iter().any(|(name, _)| *name == used.text));
-    is_inner.then(|| [(**own).clone(), value.clone()])
+    is_inner.then(|| [own.clone(), value.clone()])
 }
 
 /// Whether a term is sure to drop a row for which the inner query with these calls has no rows, as

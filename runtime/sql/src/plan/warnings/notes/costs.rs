@@ -34,12 +34,10 @@ fn hidden_positions(relation: &Relation, shown: Option<&[&str]>) -> Option<u64> 
         }
         Operation::Filter(_) | Operation::Rank(..) => hidden_positions(&relation.inputs[0], shown),
         Operation::Project(items) => {
-            let values = items.iter().filter_map(|item| {
-                let SelectItem::Value { value, alias } = item else { return None };
-                let name = alias.as_ref().or(value.as_column())?;
-                shown.is_none_or(|shown| shown.contains(&name.text.as_str())).then_some(value)
-            });
-            let used: Vec<_> = values.flat_map(trees::columns).map(|name| name.text.as_str()).collect();
+            let named = items.iter().filter_map(SelectItem::named);
+            let kept = named.filter(|(name, _)| shown.is_none_or(|shown| shown.contains(&name.text.as_str())));
+            let used: Vec<_> =
+                kept.flat_map(|(_, value)| trees::columns(value)).map(|name| name.text.as_str()).collect();
             hidden_positions(&relation.inputs[0], Some(&used))
         }
         _ => relation.inputs.iter().find_map(|input| hidden_positions(input, None)),
