@@ -49,7 +49,7 @@ use levada_api::EmitWord;
 
 use self::expressions::names;
 use self::planner::{Mode, Planner, Wish};
-use self::reads::{equalities, look_ups, orders, ranges, terms};
+use self::reads::{equalities, look_ups, orders, ranges};
 use self::statements::views::Expansion;
 use self::statements::{declarations, materialized, queries, views, writes};
 use self::tickets::memberships;
@@ -74,12 +74,6 @@ pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<Str
 }
 
 fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
-    if let StatementKind::InsertQuery { name, .. }
-    | StatementKind::InsertValues { name, .. }
-    | StatementKind::Upsert { name, .. } = &statement.kind
-    {
-        views::reject_as_target(name, catalog)?;
-    }
     Ok(match &statement.kind {
         StatementKind::Select(query) => {
             let plan = memberships::plan(query, catalog, settings);
@@ -107,6 +101,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
         },
         StatementKind::CreateView(view) => views::create(view, catalog, settings)?,
         StatementKind::InsertQuery { name, properties, query } => {
+            views::reject_as_target(name, catalog)?;
             let plan = queries::insert(name, properties, query, catalog, settings);
             plan.map_err(|error| suggest_view(error, Some(&**query), catalog, settings))?
         }
@@ -125,10 +120,7 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
         }
         StatementKind::Show(kind) => Plan::Show(*kind),
         StatementKind::ShowCreate(kind, name) => Plan::ShowCreate(*kind, name.clone()),
-        StatementKind::Describe(name) => {
-            let (declaration, is_declared) = catalog::source(name, catalog)?;
-            Plan::Describe { declaration, is_declared }
-        }
+        StatementKind::Describe(name) => Plan::Describe(catalog::source(name, catalog)?.0),
         StatementKind::DescribeView(query) => Plan::DescribeView(queries::transient(query, catalog, settings)?.into()),
         StatementKind::Explain(inner) => Plan::Explain(explain(inner, catalog, settings)?),
         StatementKind::Control { action, name } => Plan::Control { action: *action, name: name.clone() },
@@ -169,7 +161,7 @@ fn narrow_reads(plan: &mut QueryPlan) {
     ranges::add_ranges(plan);
     orders::add_orders(plan);
     plan.look_ups = look_ups::find_look_ups(plan);
-    terms::add_terms(plan);
+    look_ups::add_terms(plan);
     orders::add_column_ranges(plan);
     plan.memberships.iter_mut().for_each(narrow_reads);
 }

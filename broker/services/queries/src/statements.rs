@@ -148,7 +148,7 @@ impl Attempt<'_> {
             Plan::AcceptWarnings(declaration) => self.accept_warnings(&declaration).await,
             Plan::Show(kind) => self.show(kind).await.map(Some),
             Plan::ShowCreate(kind, name) => self.show_create(kind, name).await.map(Some),
-            Plan::Describe { declaration, .. } => self.describe(&declaration).await.map(Some),
+            Plan::Describe(declaration) => self.describe(&declaration).await.map(Some),
             Plan::DescribeView(query) => Ok(Some(self.describe_view(&query).await)),
             Plan::Query(_) | Plan::Change(_) | Plan::Explain(_) | Plan::Set { .. } => {
                 unreachable!("the service runs these itself")

@@ -6,12 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
-use levada_model::{Feature, Needs, Timestamp};
+use levada_model::{Feature, Needs};
 
 use super::catalog::{Catalog, Column};
 use super::clauses::temporal;
 use super::expressions::meanings::ColumnMeanings;
-use super::reads::clock_uses::LivePlan;
 use super::relations::relation::{Operation, Relation};
 use super::relations::shape::Kind;
 use super::relations::stages::Stages;
@@ -283,15 +282,6 @@ impl<'a> Planner<'a> {
 }
 
 impl Tree {
-    /// Whether a run can continue at any offsets of its streams.
-    pub(super) fn allows_cursor(&self) -> bool {
-        !self.is_table && self.relation.follows_single_records()
-    }
-
-    pub(super) fn live_plan(&self, now: Timestamp) -> LivePlan {
-        LivePlan::new(&self.relation, now)
-    }
-
     /// Whether only operations that keep the order of the rows follow a sort.
     pub(super) fn is_sorted(&self) -> bool {
         let mut rows = &self.relation;

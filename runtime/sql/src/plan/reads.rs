@@ -7,4 +7,3 @@ pub(super) mod equalities;
 pub(super) mod look_ups;
 pub(super) mod orders;
 pub(super) mod ranges;
-pub(super) mod terms;

@@ -111,12 +111,8 @@ pub enum Plan {
     Show(ShowKind),
     /// `SHOW CREATE`. Without a name, it shows all definitions.
     ShowCreate(Option<ObjectKind>, Option<Name>),
-    Describe {
-        /// The declaration. For an undeclared topic, it says how queries read the topic.
-        declaration: Declaration,
-        /// Whether the catalog has it.
-        is_declared: bool,
-    },
+    /// `DESCRIBE`, with the declaration. For an undeclared topic, it says how queries read the topic.
+    Describe(Declaration),
     /// `DESCRIBE` of a view, with the query that selects all its columns.
     DescribeView(Box<QueryPlan>),
     Explain(Vec<Stage>),

@@ -444,9 +444,7 @@ fn drop_and_describe_find_the_name_as_queries_do() {
     );
     assert!(matches!(plan("DROP FUNCTION Energy"), Plan::Drop { name, exists: true, .. } if name == "energy"));
     assert!(matches!(plan("DROP STREAM IF EXISTS quakes DELETE TOPIC"), Plan::Drop { exists: false, .. }));
-    assert!(
-        matches!(plan("DESCRIBE SETTINGS"), Plan::Describe { declaration, is_declared: false } if declaration.is_table())
-    );
+    assert!(matches!(plan("DESCRIBE SETTINGS"), Plan::Describe(declaration) if declaration.is_table()));
 }
 
 #[test]

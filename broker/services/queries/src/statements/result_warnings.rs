@@ -21,7 +21,7 @@ impl Attempt<'_> {
                 None => self.topic_warnings(&plan.declaration.topic, plan.declaration.is_table()).await,
             },
             Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
-            Plan::Describe { declaration, .. } => self.topic_warnings(&declaration.topic, declaration.is_table()).await,
+            Plan::Describe(declaration) => self.topic_warnings(&declaration.topic, declaration.is_table()).await,
             Plan::Control { action: ControlAction::Resume, name } => {
                 let query = self.find_query(name, None).ok().map(QuerySpec::name);
                 let warning = query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?)));

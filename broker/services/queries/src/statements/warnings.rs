@@ -49,7 +49,7 @@ impl Attempt<'_> {
             }
             Plan::Change(change) => self.overwritten(&change.name).into_iter().collect(),
             Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),
-            Plan::Describe { declaration, .. } => {
+            Plan::Describe(declaration) => {
                 other_key_order(declaration, &declaration.selected_columns().unwrap_or_default()).into_iter().collect()
             }
             _ => Vec::new(),

@@ -23,7 +23,7 @@ use crate::plan::expressions::names::Names;
 use crate::plan::expressions::trees::{self, rewrite};
 use crate::plan::relations::relation::{Aggregate, Operation, Relation};
 use crate::plan::relations::shape::Shape;
-use crate::syntax::{Expr, ExprKind, SelectItem, Window, WindowKind};
+use crate::syntax::{Expr, ExprKind, Window, WindowKind};
 use crate::types::Type;
 
 /// The time after its start for which a window without `GRACE PERIOD` accepts records, as in ksqlDB.
@@ -33,12 +33,9 @@ const DEFAULT_OPEN_MS: u64 = 24 * 60 * 60 * 1000;
 pub(in crate::plan) struct Grouping {
     /// What the steps must compute.
     input: Outputs,
-    group_by: GroupBy,
-    aggregate: SqlAggregate,
+    aggregate: Aggregate,
     /// The columns of the result.
     columns: Vec<Column>,
-    /// The select list, as in [`Aggregate::items`].
-    items: Vec<SelectItem>,
 }
 
 /// The resolved clauses of a query that aggregates.
@@ -76,12 +73,13 @@ impl Grouping {
         input_columns[..key_count].iter_mut().for_each(|column| column.is_key = true);
 
         let columns = clauses.check(&input_columns, &calls, names)?;
-        let aggregate =
-            SqlAggregate { input: columns_text(&input_columns, false), ..clauses.split(calls, &input, names)? };
+        let calls = SqlAggregate { input: columns_text(&input_columns, false), ..clauses.split(calls, &input, names)? };
         let mut pointers: Vec<_> =
             input.named[..key_count].iter().map(|key| format!("/{}", pointer_token(&key.name))).collect();
         let json = if key_count == 1 { Pointers::One(pointers.remove(0)) } else { Pointers::Several(pointers) };
-        Ok(Self { input, group_by: GroupBy::Json(JsonKey { json, of: None }), aggregate, columns, items })
+        let group_by = GroupBy::Json(JsonKey { json, of: None });
+        let aggregate = Aggregate { group_by, calls, window: None, emit: None, items, has_one_row: false };
+        Ok(Self { input, aggregate, columns })
     }
 
     /// Lets the steps also compute a time, and returns the name of its column.
@@ -98,10 +96,8 @@ impl Grouping {
         shape: Shape,
         names: &Names<'_>,
     ) -> Result<Relation, SqlError> {
-        let Self { group_by, aggregate: calls, items, .. } = self;
-        let aggregate = Aggregate { group_by, calls, window: None, emit: None, items, has_one_row: false };
         let inputs = vec![rows.select(conditions, self.input, names)?];
-        Ok(Relation { operation: Operation::Aggregate(Box::new(aggregate)), inputs, columns: self.columns, shape })
+        Ok(Relation { operation: Operation::Aggregate(Box::new(self.aggregate)), inputs, columns: self.columns, shape })
     }
 }
 

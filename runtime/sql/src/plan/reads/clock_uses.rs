@@ -219,7 +219,10 @@ fn comparison(column: &Expr, value: &Expr, inputs: &[Relation], effect: GroupEff
 fn stored_column<'a>(column: &'a Expr, inputs: &'a [Relation]) -> Option<(&'a Scan, &'a Expr)> {
     let rows = match inputs {
         [only] => only,
-        _ => input_with(column, inputs)?,
+        _ => {
+            let name = column.as_column()?;
+            inputs.iter().find(|rows| rows.columns.iter().any(|column| column.name == name.text))?
+        }
     };
     match &rows.operation {
         Operation::Scan(scan) => Some((scan, column)),
@@ -227,11 +230,6 @@ fn stored_column<'a>(column: &'a Expr, inputs: &'a [Relation]) -> Option<(&'a Sc
         Operation::Project(items) => stored_column(named_item(items, column.as_column()?)?, &rows.inputs),
         _ => None,
     }
-}
-
-fn input_with<'a>(column: &Expr, inputs: &'a [Relation]) -> Option<&'a Relation> {
-    let name = column.as_column()?;
-    inputs.iter().find(|rows| rows.columns.iter().any(|column| column.name == name.text))
 }
 
 /// Binds a scalar that needs no row, or returns `None`. A series is cheaper to watch through its ends.

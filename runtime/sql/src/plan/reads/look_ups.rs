@@ -1,6 +1,7 @@
 //! The joins and inner queries of a bounded query that need only some keys of a stored table, because conditions leave
 //! few rows on the other side. That side is the *driver*. The join itself stays as it is. A source with `a = 1 OR b =
-//! 2` is the union of two look-ups. Not here: how the keys are collected and found (`levada_queries`).
+//! 2` is the union of two look-ups, and one with `a = 1 AND b = 2` is one look-up of both values. Not here: how the keys
+//! are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
 use levada_model::Needs;
@@ -72,6 +73,20 @@ pub(in crate::plan) fn add_unions(Stage { document, reads, .. }: &mut Stage, set
     }
 }
 
+/// Gives each source all its equalities as one [term](TopicRead::term), so that an index finds only the rows that meet
+/// them together. The conditions themselves still apply. New records are routed only by the first equality.
+pub(in crate::plan) fn add_terms(plan: &mut QueryPlan) {
+    for Stage { document, reads, .. } in &mut plan.stages {
+        for read in reads {
+            let has_keys = read.source.is_some_and(|source| plan.sources[source].keys.is_some());
+            // A push query has no index of a stream.
+            if !has_keys && (read.is_table || !plan.is_push) {
+                read.term = combined_term(document, &read.topic);
+            }
+        }
+    }
+}
+
 /// The equalities that a row of this side must meet with some row of the other one, to count for the result.
 pub(in crate::plan) fn deciding_equalities(join: &OnceJoin, side: usize) -> Vec<&[Expr; 2]> {
     match &join.result {
@@ -83,8 +98,27 @@ pub(in crate::plan) fn deciding_equalities(join: &OnceJoin, side: usize) -> Vec<
     }
 }
 
+fn combined_term(document: &ProcessorDocument, topic: &str) -> Option<RoutingTerm> {
+    let [(row, steps)] = source_rows(document, topic)[..] else { return None };
+    let conditions = source_conditions(steps);
+    if conditions.len() < 2 {
+        return None;
+    }
+    let first = RoutingTerm::of(document, topic)?;
+    Some(first.and_all(conditions.iter().filter_map(|condition| term_of(condition, row)).collect()))
+}
+
+/// Returns the term of an equality, an `OR` of equalities on one column, or a flag.
+fn term_of(condition: &Expr, row: &ProcessorRow) -> Option<RoutingTerm> {
+    match union_of(condition, row) {
+        Some(mut union) if union.len() == 1 => union.pop(),
+        Some(_) => None,
+        None => RoutingTerm::of_flag(condition, row),
+    }
+}
+
 /// A term for each column of an `OR`. None unless each branch has one.
-pub(super) fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<RoutingTerm>> {
+fn union_of(condition: &Expr, row: &ProcessorRow) -> Option<Vec<RoutingTerm>> {
     let ExprKind::Or(branches) = &condition.kind else {
         return Some(vec![RoutingTerm::in_condition(condition, row)?]);
     };

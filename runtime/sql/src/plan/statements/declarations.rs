@@ -198,7 +198,9 @@ fn with_query(
     }
     let wish = if create.is_table { Wish::Table } else { Wish::Stream };
     let older = catalog::older_query(&declaration.name, catalog);
-    let tree = Planner::new(catalog, settings, Mode::Persistent).continuing_older(older).tree(query, wish, None)?;
+    let mut planner = Planner::new(catalog, settings, Mode::Persistent);
+    planner.notes.continues_older = older.is_some();
+    let tree = planner.tree(query, wish, None)?;
     declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), older));
     if tree.is_table != create.is_table {
         let detail = match create.is_table {

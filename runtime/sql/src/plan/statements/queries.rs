@@ -40,8 +40,10 @@ pub(in crate::plan) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_
     if !is_push {
         stages.iter_mut().for_each(|stage| look_ups::add_unions(stage, settings));
     }
-    let allows_cursor = is_push && tree.allows_cursor();
-    let live = if settings.is_live { tree.live_plan(Timestamp(settings.now_ms)) } else { LivePlan::default() };
+    // Such a run can continue at any offsets of its streams.
+    let allows_cursor = is_push && !tree.is_table && tree.relation.follows_single_records();
+    let now = Timestamp(settings.now_ms);
+    let live = if settings.is_live { LivePlan::new(&tree.relation, now) } else { LivePlan::default() };
     let is_sorted = tree.is_sorted();
     let Tree { sources, columns, open_fields, is_table, limit, memberships, views, warnings, .. } = tree;
     let memberships = memberships.into_iter().map(|inner| of_tree(inner, query, settings));
@@ -57,7 +59,7 @@ pub(in crate::plan) fn of_tree(tree: Tree, query: &Query, settings: &Settings<'_
         allows_cursor,
         memberships: memberships.collect::<Result<_, _>>()?,
         needs: tree.needs,
-        now: Timestamp(settings.now_ms),
+        now,
         live,
         is_sorted,
         views,

@@ -3,20 +3,19 @@
 
 mod changes;
 mod edit;
-mod returning;
 mod upserts;
 
 use levada_api::SinkSchema;
 use levada_model::{Timestamp, WarningCode};
 
 pub use self::changes::ChangePlan;
-pub(in crate::plan) use self::changes::{delete, update};
+pub(in crate::plan) use self::changes::{check_returning, delete, update};
 pub use self::edit::RowEdit;
 use self::edit::RowTime;
-pub(in crate::plan) use self::returning::check_returning;
 pub use self::upserts::ProposedRows;
 pub(in crate::plan) use self::upserts::upsert;
 use super::schemas::{self, Choice};
+use super::views;
 use crate::binder::bind_as;
 use crate::error::{Span, SqlError};
 use crate::faults::Faults;
@@ -155,6 +154,7 @@ fn layout_of(target: &Declaration, catalog: &dyn Catalog, span: Span) -> Result<
 
 impl Inserter {
     fn new(name: &Name, names: &[Name], catalog: &dyn Catalog) -> Result<Self, SqlError> {
+        views::reject_as_target(name, catalog)?;
         let target = catalog::target(name, catalog)?;
         let (layout, schemas) = layout_of(&target, catalog, name.span)?;
         let columns = target.columns()?;

@@ -14,7 +14,6 @@ use levada_model::Needs;
 use super::advice::OR_LIVE;
 use crate::error::SqlError;
 use crate::functions::reads_clock;
-use crate::plan::catalog::OlderQuery;
 use crate::plan::clauses::select::{Heading, Select};
 use crate::plan::expressions::meanings::{ColumnMeanings, DatabaseMeaning, Meaning, PostgresType, Rewrite};
 use crate::plan::expressions::names::{NamedSource, Names};
@@ -74,12 +73,6 @@ pub(in crate::plan) struct Correction {
 }
 
 impl<'a> Planner<'a> {
-    /// Notes whether the query of a declaration continues an older one.
-    pub(in crate::plan) fn continuing_older(mut self, older: Option<OlderQuery>) -> Self {
-        self.notes.continues_older = older.is_some();
-        self
-    }
-
     /// The first pass of the outermost query. Only an outer query shows that a subtraction in an inner one is that of
     /// two times. So if there is such a subtraction, the pass runs again.
     pub(in crate::plan) fn resolve(&'a self, query: &Arc<Query>) -> Result<Select<'a>, SqlError> {

@@ -12,6 +12,7 @@ use crate::formats::ValueLayout;
 use crate::functions::is_aggregate;
 use crate::plan::catalog::{self, Catalog, Declaration};
 use crate::plan::expressions::assigned_json::{self, JsonTarget};
+use crate::plan::expressions::module_calls::is_explode;
 use crate::plan::plan_expanded;
 use crate::plan::planner::{Mode, Planner};
 use crate::plan::statements::views;
@@ -115,6 +116,30 @@ pub(in crate::plan) fn delete(
     }
     let plan = select(statement, &target, query.clone(), catalog, settings)?;
     Ok(change(target, plan, None))
+}
+
+/// Checks that the list after `RETURNING` gives one row for each changed row. Its plan is that of a `SELECT`.
+pub(in crate::plan) fn check_returning(statement: &Statement, catalog: &dyn Catalog) -> Result<(), SqlError> {
+    let Some(query) = &statement.returning else { return Ok(()) };
+    for part in query.expressions().into_iter().flat_map(Expr::parts) {
+        let changes_rows = match &part.kind {
+            ExprKind::Call { name, .. } => match catalog::find_function(name, catalog)? {
+                Some(declared) => declared.is_aggregate,
+                None => is_aggregate(name) || is_explode(part),
+            },
+            ExprKind::Over(_) => true,
+            _ => false,
+        };
+        if changes_rows {
+            let detail = format!(
+                "RETURNING computes one row from each changed row, so it cannot have {}: return the columns that \
+                 it reads",
+                excerpt(part)
+            );
+            return Err(SqlError::invalid(part.span, detail));
+        }
+    }
+    Ok(())
 }
 
 fn change(target: Declaration, query: QueryPlan, edit: Option<RowEdit>) -> Plan {
