@@ -176,18 +176,21 @@ impl<'a> Catalog<'a> {
         names.filter_map(|name| Some((name, self.visible_entry(name)?.into_view()?)))
     }
 
-    /// The names of the entries that the lists of streams, tables and views leave out.
-    pub(crate) fn unreadable_sources(&self) -> Vec<&str> {
-        let names = self.image.declarations.keys();
-        let unreadable = names.filter(|name| matches!(self.visible_entry(name), Some(CatalogEntry::Unreadable)));
-        unreadable.map(TopicName::as_str).collect()
-    }
-
-    /// The names of the entries that the list of functions leaves out.
-    pub(crate) fn unreadable_functions(&self) -> Vec<&str> {
-        let names = self.image.functions.keys();
-        let unreadable = names.filter(|name| matches!(self.visible_function(name), Some(CatalogEntry::Unreadable)));
-        unreadable.map(ModuleName::as_str).collect()
+    /// The names of the entries that the lists leave out: those that may be of this kind, or all of them.
+    pub(crate) fn unreadable_names(&self, kind: Option<ObjectKind>) -> Vec<&str> {
+        let mut names = Vec::new();
+        if kind != Some(ObjectKind::Function) {
+            let sources = self.image.declarations.keys();
+            let unreadable = sources.filter(|name| matches!(self.visible_entry(name), Some(CatalogEntry::Unreadable)));
+            names.extend(unreadable.map(TopicName::as_str));
+        }
+        if matches!(kind, None | Some(ObjectKind::Function)) {
+            let functions = self.image.functions.keys();
+            let unreadable =
+                functions.filter(|name| matches!(self.visible_function(name), Some(CatalogEntry::Unreadable)));
+            names.extend(unreadable.map(ModuleName::as_str));
+        }
+        names
     }
 
     /// Whether it has a stream, a table or a view of this name.

@@ -103,13 +103,10 @@ impl Trial {
             self.report.read += 1;
             let decoded_before = decoder.as_ref().map_or(0, Decoder::work_bytes);
             if let Err(reason) = self.try_record(&record, decoder.as_mut()) {
-                let topic = topic.to_string();
-                let partition = record.partition.0;
-                let offset = record.offset.0;
                 self.report.failed.push(DryRunFailure {
-                    topic,
-                    partition,
-                    offset,
+                    topic: topic.to_string(),
+                    partition: record.partition.0,
+                    offset: record.offset.0,
                     key: None,
                     timer: None,
                     reason,

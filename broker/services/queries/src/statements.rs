@@ -18,7 +18,6 @@ mod rebuilds;
 mod result_warnings;
 mod retention;
 mod schemas;
-mod spellings;
 mod texts;
 mod views;
 mod warnings;
@@ -67,6 +66,7 @@ pub(crate) enum Answer {
 type Attempted = Result<Option<Answer>, QueryCause>;
 
 /// One attempt to run a statement.
+#[derive(Clone)]
 struct Attempt<'a> {
     service: &'a QueryService,
     who: &'a Principal,
@@ -115,9 +115,6 @@ impl<'a> Attempt<'a> {
     fn new(service: &'a QueryService, who: &'a Principal, image: Arc<Image>, text: &'a str, span: Span) -> Self {
         Self { service, who, image, used_names: BTreeSet::new(), text, span, has_planned_dependents: false }
     }
-}
-
-impl Attempt<'_> {
     async fn run(&self, plan: Plan, options: &SqlWriteOptions) -> Result<Option<(Answer, Vec<Warning>)>, QueryCause> {
         let mut warnings: Vec<_> = self.warnings(&plan).await.into_iter().map(Warning::advice).collect();
         warnings.extend(self.result_warnings(&plan).await);
@@ -177,10 +174,10 @@ impl Attempt<'_> {
 
     /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as
     /// the first member. `all` has the stored ones of its kind, which `what` names.
-    fn to_stored<'a>(
+    fn to_stored<'s>(
         &self,
         declaration: serde_json::Result<String>,
-        (all, what): (impl Iterator<Item = &'a Arc<String>>, &'static str),
+        (all, what): (impl Iterator<Item = &'s Arc<String>>, &'static str),
         replaces: bool,
         span: Span,
     ) -> Result<Arc<String>, SqlError> {

@@ -113,7 +113,7 @@ impl Change {
 
     fn is_in_part(&self, column: &ColumnDefinition) -> bool {
         match self.part {
-            RecordPart::Key => matches!(column.role, ColumnRole::Key | ColumnRole::PrimaryKey),
+            RecordPart::Key => column.role.is_key(),
             RecordPart::Value => column.role == ColumnRole::Value,
         }
     }

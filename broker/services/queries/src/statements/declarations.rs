@@ -13,6 +13,7 @@ use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
 use serde_json::Value;
 
+use super::texts::kind_word;
 use super::{Answer, Attempt, Attempted, checked_name, done, kept};
 use crate::catalog::stored_kind;
 use crate::error::QueryCause;
@@ -119,12 +120,11 @@ impl Attempt<'_> {
                 .into());
             }
         }
-        let readers = match scope {
-            DropScope::Declaration => dependants(&self.image, &[Dependency::Reads(name.as_str())]),
-            DropScope::WithTopic => {
-                dependants(&self.image, &[Dependency::Reads(name.as_str()), Dependency::ReadsTopic(&old.topic)])
-            }
-        };
+        let mut dependencies = vec![Dependency::Reads(name.as_str())];
+        if scope == DropScope::WithTopic {
+            dependencies.push(Dependency::ReadsTopic(&old.topic));
+        }
+        let readers = dependants(&self.image, &dependencies);
         let reader = readers
             .into_iter()
             .find(|query| query.writes != name && self.may_still(query, Operation::Read, &old_topic));
@@ -256,7 +256,7 @@ pub(super) fn check_existing(
         IfExists::Fail => "use another name, OR REPLACE, or IF NOT EXISTS",
         IfExists::Replace | IfExists::Keep => return Ok(()),
     };
-    Err(SqlError::name_conflict(span, format!("the {} {name} exists: {remedy}", old.to_string().to_lowercase())))
+    Err(SqlError::name_conflict(span, format!("the {} {name} exists: {remedy}", kind_word(Some(old)))))
 }
 
 /// Whether a query is the one after `AS` in the declaration, and not an `INSERT`.

@@ -51,17 +51,17 @@ impl Attempt<'_> {
             _ => {}
         }
         // Before a script is stored, so that a function beyond a limit leaves no module.
-        let mut declaration = self.to_stored_function(function, exists, span)?;
+        let mut command = self.function_command(function, span)?;
         let mut function = function.clone();
         match function.module_text() {
             Some(text) => {
                 function.module = self.store_script(&name, text, span).await?.to_string();
-                declaration = self.to_stored_function(&function, exists, span)?;
+                command = self.function_command(&function, span)?;
             }
             None => self.check_module_of(&function, module).await?,
         }
         let warning = self.earlier_code_warning(&name, &function);
-        let declaration = Some(Command::DeclareFunction { name, declaration: Some(declaration) });
+        let declaration = Some(command);
         let mut answer = self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await?;
         if let Some(Answer::Warned(_, warnings)) = &mut answer {
             warnings.extend(warning.map(Warning::advice));
@@ -154,13 +154,13 @@ impl Attempt<'_> {
         }
     }
 
-    pub(super) fn to_stored_function(
-        &self,
-        function: &FunctionDeclaration,
-        exists: bool,
-        span: Span,
-    ) -> Result<Arc<String>, SqlError> {
-        self.to_stored(serde_json::to_string(function), (self.image.functions.values(), "functions"), exists, span)
+    /// The command that stores a function, if it is within the limits.
+    pub(super) fn function_command(&self, function: &FunctionDeclaration, span: Span) -> Result<Command, SqlError> {
+        let name = checked_name(ModuleName::new(&function.name), span)?;
+        let all = (self.image.functions.values(), "functions");
+        let exists = self.image.functions.contains_key(&name);
+        let declaration = Some(self.to_stored(serde_json::to_string(function), all, exists, span)?);
+        Ok(Command::DeclareFunction { name, declaration })
     }
 
     /// Checks that a module has the extension point and accepts the config.

@@ -8,6 +8,8 @@ use levada_metadata::Image;
 use levada_model::TopicName;
 use levada_sql::plan::{Plan, Stage};
 
+use super::query_of;
+
 const LATE_ROWS: &str = "so a record that arrives before the mirror has its row is joined with the older row or with \
     none, and stays so: for the current rows, use LIVE or CREATE MATERIALIZED VIEW, or CREATE TABLE with FOR \
     CURRENT ROWS after the joined table";
@@ -29,11 +31,11 @@ pub(crate) fn mirrored_join_warnings(
 fn continuous_stages(plan: &Plan) -> &[Stage] {
     match plan {
         Plan::Query(query) if query.is_push => &query.stages,
-        Plan::Create(create) => match &create.query {
-            Some(query) if query.view.is_none() => &query.stages,
-            _ => &[],
-        },
-        Plan::InsertQuery { query, .. } => &query.stages,
+        _ if let Some(query) = query_of(plan)
+            && query.view.is_none() =>
+        {
+            &query.stages
+        }
         _ => &[],
     }
 }

@@ -4,7 +4,6 @@
 //! needs no rebuild then runs as an ordinary statement. The others become one rebuild, and what only follows that waits
 //! for the next request.
 
-mod aggregates;
 mod assumed;
 mod comparison;
 mod definitions;
@@ -18,7 +17,6 @@ mod processors;
 mod pruning;
 mod report;
 mod step;
-mod streams;
 
 use std::collections::BTreeSet;
 
@@ -246,12 +244,7 @@ impl Comparison<'_> {
         if !step.definition.is_function() && self.converted.contains(step.definition.name()) {
             self.real.convert(&step.definition).await
         } else {
-            let real = Attempt {
-                image: self.real.image.clone(),
-                used_names: BTreeSet::new(),
-                has_planned_dependents: true,
-                ..*self.real
-            };
+            let real = Attempt { has_planned_dependents: true, ..self.real.clone() };
             real.run_definition(&step.definition).await
         }
     }

@@ -31,7 +31,8 @@ impl Attempt<'_> {
             let of_kind = texts.iter().filter(|text| kind.is_none() || text.kind == kind);
             let names: Vec<_> = of_kind.map(|text| text.name.as_str()).collect();
             let Some(index) = name.find(names.iter().copied())? else {
-                return Err(name.unknown(if kind.is_some() { kind_word(kind) } else { "definition" }, names).into());
+                let what = if kind.is_some() { kind_word(kind) } else { "definition".to_owned() };
+                return Err(name.unknown(&what, names).into());
             };
             let name = names[index].to_owned();
             texts.retain(|text| match &text.query {
@@ -56,12 +57,12 @@ impl Attempt<'_> {
             Plan::ShowCreate(kind, None) => *kind,
             _ => return Vec::new(),
         };
-        unreadable_names(&self.catalog(), kind).into_iter().map(describe_unreadable).collect()
+        self.catalog().unreadable_names(kind).into_iter().map(describe_unreadable).collect()
     }
 
     fn check_readable(&self, kind: Option<ObjectKind>, name: &Name) -> Result<(), SqlError> {
         let catalog = self.catalog();
-        let names = unreadable_names(&catalog, kind);
+        let names = catalog.unreadable_names(kind);
         match name.find(names.iter().copied())? {
             Some(index) => Err(SqlError::invalid(name.span, describe_unreadable(names[index]))),
             None => Ok(()),
@@ -74,24 +75,9 @@ impl Attempt<'_> {
     }
 }
 
-pub(super) fn kind_word(kind: Option<ObjectKind>) -> &'static str {
-    match kind {
-        Some(ObjectKind::Stream) => "stream",
-        Some(ObjectKind::Table) => "table",
-        Some(ObjectKind::View) => "view",
-        Some(ObjectKind::MaterializedView) => "materialized view",
-        Some(ObjectKind::Function) => "function",
-        None => "query",
-    }
-}
-
-/// The unreadable entries that may be of this kind, or all of them.
-fn unreadable_names<'a>(catalog: &'a Catalog<'_>, kind: Option<ObjectKind>) -> Vec<&'a str> {
-    match kind {
-        Some(ObjectKind::Function) => catalog.unreadable_functions(),
-        Some(_) => catalog.unreadable_sources(),
-        None => [catalog.unreadable_sources(), catalog.unreadable_functions()].concat(),
-    }
+/// `kind` is `None` for an `INSERT`.
+pub(super) fn kind_word(kind: Option<ObjectKind>) -> String {
+    kind.map_or_else(|| "query".to_owned(), |kind| kind.to_string().to_lowercase())
 }
 
 fn list(catalog: &Catalog<'_>) -> Vec<StoredText> {

@@ -2,7 +2,7 @@
 
 use levada_model::{TopicConfig, TopicName};
 use levada_processors::stored_declaration;
-use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan, Sample};
+use levada_sql::plan::{Catalog as _, Column, CreatePlan, Declaration, IfExists, PersistentQuery, Plan};
 use levada_sql::syntax::{closest, differs_only_by_case};
 use levada_threads::boxed;
 
@@ -20,29 +20,23 @@ impl Attempt<'_> {
             {
                 Vec::new()
             }
-            Plan::Create(plan) => match (&plan.query, self.unexpected_topic(plan)) {
-                (Some(query), _) => {
-                    let declaration = &plan.declaration;
-                    let about_sink = [
-                        self.hidden_topic(declaration),
-                        self.used_sink(declaration).await,
-                        self.deleting_topic(plan),
-                        self.lost_column_warning(declaration),
-                    ];
-                    let of_placement = self.placement_warnings(query, &declaration.topic, plan.topic.partitions).await;
-                    let of_sources = self.check_sources(query).await;
-                    about_sink.into_iter().flatten().chain(of_placement).chain(of_sources).collect()
+            Plan::Create(plan) if let Some(warning) = self.unexpected_topic(plan) => vec![warning],
+            Plan::Create(plan) => {
+                let declaration = &plan.declaration;
+                let mut warnings: Vec<_> = self.hidden_topic(declaration).into_iter().collect();
+                if plan.query.is_some() {
+                    warnings.extend(self.used_sink(declaration).await);
                 }
-                (None, Some(warning)) => vec![warning],
-                (None, None) => {
-                    let about_topic = [
-                        self.hidden_topic(&plan.declaration),
-                        self.deleting_topic(plan),
-                        self.lost_column_warning(&plan.declaration),
-                    ];
-                    about_topic.into_iter().flatten().chain(self.check_declaration(&plan.declaration).await).collect()
+                warnings.extend(self.deleting_topic(plan));
+                warnings.extend(self.lost_column_warning(declaration));
+                if let Some(query) = &plan.query {
+                    warnings.extend(self.placement_warnings(query, &declaration.topic, plan.topic.partitions).await);
+                    warnings.extend(self.check_sources(query).await);
+                } else {
+                    warnings.extend(self.check_declaration(declaration).await);
                 }
-            },
+                warnings
+            }
             Plan::CreateFunction { declaration, .. } => declaration.parameter_warnings(),
             Plan::InsertQuery { query, topic, .. } => {
                 [self.placement_warnings(query, topic, 1).await, self.check_sources(query).await].concat()
@@ -84,7 +78,7 @@ impl Attempt<'_> {
     /// Warns of other writers' records in the sink. An earlier query's records are a flaw, which has its own warning.
     async fn used_sink(&self, Declaration { name, topic, .. }: &Declaration) -> Option<String> {
         let is_first = self.declared(name).is_none() && !self.image.results.contains_key(&TopicName::new(topic).ok()?);
-        (is_first && !self.sample(topic).await?.names.is_empty()).then(|| {
+        (is_first && !sample_if_readable(self.service, self.who, topic).await?.names.is_empty()).then(|| {
             format!(
                 "the topic {topic} already has records, and the query adds its rows to them: for an empty one, DROP {name} \
                  with DELETE TOPIC and create it again"
@@ -115,7 +109,7 @@ impl Attempt<'_> {
             return vec![warning];
         }
         let of_versions = schema_versions::check_declaration(self.service, self.who, declaration).await;
-        let sample = self.sample(&declaration.topic).await.unwrap_or_default();
+        let sample = sample_if_readable(self.service, self.who, &declaration.topic).await.unwrap_or_default();
         let is_replacement = self.declared(&declaration.name).is_some_and(|old| old.topic == declaration.topic);
         let declaration = declaration.clone();
         let check = move || sample.check_declaration(&declaration, is_replacement);
@@ -144,13 +138,8 @@ impl Attempt<'_> {
         ))
     }
 
-    fn declared(&self, name: &str) -> Option<Declaration> {
+    pub(super) fn declared(&self, name: &str) -> Option<Declaration> {
         stored_declaration(&self.image, &TopicName::new(name).ok()?)
-    }
-
-    /// Samples a topic, or returns `None` if it cannot be read.
-    async fn sample(&self, topic: &str) -> Option<Sample> {
-        sample_if_readable(self.service, self.who, topic).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_api::{ApplySql, Fate, ProcessorDocument, Projects, SqlChange};
-use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec};
+use levada_metadata::{Command, Image, OutdatedAggregate, ProcessorSpec, QuerySpec};
 use levada_model::{DefinitionKind, ModuleName, ModuleRef, Operation, Resource, TopicName};
 use levada_processors::{
     StatementChange, declared_by, gives_same_rows, is_same_definition, is_same_plan, migrated_source,
@@ -185,6 +185,25 @@ impl<'a> Comparison<'a> {
             self.check(image, &mut step).await?;
         }
         Ok(step)
+    }
+
+    /// The aggregate of a step that an earlier change of its module has left behind.
+    fn outdated_aggregate(&self, step: &Step) -> Option<OutdatedAggregate> {
+        let image = &self.real.image;
+        step.draft.change.stages.iter().find_map(|(name, _)| image.outdated_aggregate(name, image))
+    }
+
+    /// Whether the stored rows of a step were added by another version than the one that the step needs.
+    /// A query that subtracts the old rows of a table is tied to one version of its module, and only a rebuild gives it
+    /// another one.
+    fn needs_other_aggregator(&self, step: &Step) -> bool {
+        let is_changed = step.draft.change.stages.iter().any(|(name, spec)| {
+            let Some(module) = spec.subtracting_module() else { return false };
+            let stored = self.real.image.states.get(name).and_then(|state| state.spec.subtracting_module());
+            stored != Some(module)
+                || (module.version.is_none() && self.request.assume.modules.contains(&module.name.to_string()))
+        });
+        is_changed || self.outdated_aggregate(step).is_some()
     }
 
     /// The stored view that a stream or table replaces, or the pruned stream or table that a view replaces.
@@ -378,7 +397,7 @@ impl<'a> Comparison<'a> {
             None if self.request.assume.modules.contains(&module.name.to_string()) => {}
             None => attempt.check_module_of(&function, module).await?,
         }
-        Ok(attempt.function_command(&function)?)
+        Ok(attempt.function_command(&function, attempt.span)?)
     }
 
     /// The statement of such an `INSERT` would start no query, so the difference would stay.

@@ -63,11 +63,11 @@ impl Attempt<'_> {
                 .all(|definition| !definition.name().eq_ignore_ascii_case(name) || definition.is_function())
         });
         let needs: Vec<_> = (0..definitions.len()).map(|index| needs_of(index, definitions, &aliases)).collect();
-        let mut places = vec![None; definitions.len()];
+        let mut positions = vec![None; definitions.len()];
         let mut ordered = Vec::new();
-        while let Some(mut next) = places.iter().position(Option::is_none) {
+        while let Some(mut next) = positions.iter().position(Option::is_none) {
             let mut path = BTreeSet::new();
-            while let Some(needed) = needs[next].iter().find(|needed| places[**needed].is_none()) {
+            while let Some(needed) = needs[next].iter().find(|needed| positions[**needed].is_none()) {
                 if !path.insert(next) {
                     let [own, other] = [next, *needed].map(|index| definitions[index].name());
                     let detail = format!("{own} needs {other}, which is made from {own}: remove this cycle");
@@ -75,9 +75,11 @@ impl Attempt<'_> {
                 }
                 next = *needed;
             }
-            places[next] = Some(ordered.len());
-            ordered
-                .push((definitions[next].clone(), needs[next].iter().filter_map(|needed| places[*needed]).collect()));
+            positions[next] = Some(ordered.len());
+            ordered.push((
+                definitions[next].clone(),
+                needs[next].iter().filter_map(|needed| positions[*needed]).collect(),
+            ));
         }
         Ok(ordered)
     }
@@ -204,12 +206,14 @@ impl Definition {
 
     fn repetition_of(&self, first: &Self, files: &[SqlFile]) -> ApplyError {
         let line = first.statement.span.position(&first.text).map_or(1, |at| at.line);
-        let place = format!("line {line} of {}", files[first.file.unwrap_or_default()].name);
+        let location = format!("line {line} of {}", files[first.file.unwrap_or_default()].name);
         let detail = match self.is_unnamed {
             true => {
-                format!("the INSERT in {place} has the same target and sources: name each, as in WITH (QUERY_ID='a')")
+                format!(
+                    "the INSERT in {location} has the same target and sources: name each, as in WITH (QUERY_ID='a')"
+                )
             }
-            false => format!("{place} defines {} too: remove one", self.name()),
+            false => format!("{location} defines {} too: remove one", self.name()),
         };
         self.failure(SqlError::name_conflict(Span::default(), detail).into())
     }

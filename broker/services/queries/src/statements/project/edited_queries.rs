@@ -39,7 +39,7 @@ impl Comparison<'_> {
             let Some(new) = step.query().filter(|new| !self.real.image.processors.contains_key(new.name())) else {
                 continue;
             };
-            let is_insert = definition.outline.kind.is_none();
+            let is_insert = step.is_insert();
             for (text, old) in &surplus {
                 // An `INSERT` adds to the query after `AS`, and never replaces it.
                 if self.sink_of(old) != step.sink() || (is_insert && text.kind.is_some()) {
@@ -65,7 +65,7 @@ impl Comparison<'_> {
                     return Err(definition.failure(SqlError::name_conflict(Span::default(), detail).into()));
                 }
                 if shares_origin {
-                    change_of(plan, kind_word(None), definition.name()).repeats.push(format!(
+                    change_of(plan, &kind_word(None), definition.name()).repeats.push(format!(
                         "the query {name} is in no file, and also writes records of the same origin to {sink}, so a record that both \
                          select is doubled (--prune {name} ends it)"
                     ));

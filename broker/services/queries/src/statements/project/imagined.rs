@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image};
-use levada_model::{Feature, ModuleName, ProcessorName, Resource, TopicName};
+use levada_model::{Feature, ProcessorName, Resource, TopicName};
 use levada_processors::{StatementChange, create_command, stored_declaration};
 use levada_sql::plan::{FunctionDeclaration, ObjectKind, Plan, Settings};
 use levada_sql::{Span, SqlError};
@@ -17,7 +17,7 @@ use crate::catalog::{self, Planned, stored_kind};
 use crate::error::QueryCause;
 use crate::statements::declarations::{to_create, user_topic};
 use crate::statements::texts::kind_word;
-use crate::statements::{Attempt, checked_name, mirrored_join_warnings};
+use crate::statements::{Attempt, mirrored_join_warnings};
 
 /// What a definition would store.
 #[derive(Default)]
@@ -81,7 +81,7 @@ impl Attempt<'_> {
                     Some(attempt.view_command(user_topic(&view.name, view.span)?, view.query, view.span)?);
             }
             Plan::CreateFunction { declaration, .. } => {
-                draft.change.declaration = Some(attempt.function_command(&declaration)?);
+                draft.change.declaration = Some(attempt.function_command(&declaration, attempt.span)?);
                 draft.function = Some(declaration);
             }
             _ => unreachable!("a definition has one of these plans"),
@@ -102,13 +102,6 @@ impl Attempt<'_> {
         } else {
             stored_declaration(imagined, table).is_some_and(|declaration| declaration.is_mirrored())
         }
-    }
-
-    pub(super) fn function_command(&self, function: &FunctionDeclaration) -> Result<Command, SqlError> {
-        let name = checked_name(ModuleName::new(&function.name), self.span)?;
-        let declaration =
-            Some(self.to_stored_function(function, self.image.functions.contains_key(&name), self.span)?);
-        Ok(Command::DeclareFunction { name, declaration })
     }
 
     /// Checks that a stream, a table or a view may get this name.

@@ -47,7 +47,7 @@ impl Comparison<'_> {
         for step in steps.iter().filter(|step| step.definition.file.is_some()) {
             let definition = &step.definition;
             let member = member_of(definition.outline.kind, definition.name());
-            let change = change_of(plan, kind_word(definition.outline.kind), definition.name());
+            let change = change_of(plan, &kind_word(definition.outline.kind), definition.name());
             let checked = request.check_owner(projects, &member, change);
             checked.map_err(|detail| definition.failure(SqlError::name_conflict(Span::default(), detail).into()))?;
             wanted.insert(member);

@@ -26,7 +26,7 @@ impl Attempt<'_> {
             return Ok(());
         }
         let catalog = self.catalog();
-        let visible = [catalog.unreadable_sources(), catalog.unreadable_functions()].concat();
+        let visible = catalog.unreadable_names(None);
         let cause = describe_unreadable(visible.first().copied().unwrap_or("an object that you may not see"));
         Err(SqlError::invalid(self.span, format!("cannot tell what is unused and may be pruned, because {cause}")))
     }

@@ -129,7 +129,7 @@ impl Comparison<'_> {
 
     fn describe(&self, step: &Step) -> PlannedChange {
         let mut change =
-            PlannedChange::new(step.outcome.action(), kind_word(step.definition.outline.kind), step.definition.name());
+            PlannedChange::new(step.outcome.action(), &kind_word(step.definition.outline.kind), step.definition.name());
         if step.outcome == Outcome::Kept {
             return change;
         }
@@ -159,7 +159,7 @@ impl Comparison<'_> {
         for text in self.stored.iter().filter(|text| self.fate_of(text) == Fate::Unresolved && !self.is_converted(text))
         {
             if !own.clone().any(|definition| definition.replaces(text)) {
-                let removed = PlannedChange::removed(kind_word(text.kind), &text.name);
+                let removed = PlannedChange::removed(&kind_word(text.kind), &text.name);
                 change_of(plan, &removed.kind, &removed.name).unresolved = removed.unresolved;
             }
         }
@@ -176,7 +176,7 @@ impl Comparison<'_> {
             }
         }
         for text in self.pruned.iter().filter(|text| text.kind != Some(ObjectKind::View) || !self.is_converted(text)) {
-            let mut change = PlannedChange::new(ChangeAction::Delete, kind_word(text.kind), &text.name);
+            let mut change = PlannedChange::new(ChangeAction::Delete, &kind_word(text.kind), &text.name);
             if let Some(query) = &text.query
                 && self.sink_of(query).is_some_and(|sink| !self.rebuilt.contains(sink))
                 && self.pruned.iter().all(|pruned| pruned.name != query.writes.as_str())
@@ -241,12 +241,11 @@ pub(super) fn names_in(spec: &ProcessorSpec) -> Vec<String> {
 
 /// The change of a definition. One that keeps it is added if there is none.
 pub(super) fn change_of<'a>(plan: &'a mut SqlPlan, kind: &str, name: &str) -> &'a mut PlannedChange {
-    let index =
-        plan.changes.iter().position(|change| change.kind == kind && change.name == name).unwrap_or(plan.changes.len());
-    if index == plan.changes.len() {
-        plan.changes.push(PlannedChange::new(ChangeAction::Keep, kind, name));
+    let index = plan.changes.iter().position(|change| change.kind == kind && change.name == name);
+    match index {
+        Some(index) => &mut plan.changes[index],
+        None => plan.changes.push_mut(PlannedChange::new(ChangeAction::Keep, kind, name)),
     }
-    &mut plan.changes[index]
 }
 
 fn time_dependencies(image: &Image, spec: &ProcessorSpec) -> Vec<&'static str> {
