@@ -5,7 +5,6 @@
 pub(crate) mod caret;
 mod grid;
 mod live;
-mod plan;
 mod progress;
 mod results;
 mod runner;

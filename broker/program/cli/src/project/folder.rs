@@ -29,8 +29,8 @@ impl TextFile {
     }
 
     pub(super) fn position(&self, byte: usize) -> Position {
-        let place = Span { start: byte as u32, end: byte as u32 };
-        place.position(&self.text).unwrap_or(Position { line: 1, column: 1, length: 0 })
+        let span = Span { start: byte as u32, end: byte as u32 };
+        span.position(&self.text).unwrap_or(Position { line: 1, column: 1, length: 0 })
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
     let wanted = read(context.manifest)?;
     let mut members = context.options.project.iter().filter_map(|name| sql.projects.get(name)).flatten();
     let stored = match wanted.first() {
-        Some((_, first)) => client.grants(None).await.map_err(|error| first.rejection(error))?,
+        Some((_, first)) => first.send(client.grants(None)).await?,
         None if members.any(|member| member.kind == DefinitionKind::Grant) => client.grants(None).await?,
         None => return Ok(()),
     };

@@ -20,20 +20,16 @@ pub(super) async fn plan<'a>(context: &Context<'a>, sql: &SqlPlan, plan: &mut Pl
         let old = inlets.iter().find(|inlet| inlet.name == entry.name).map(|inlet| json!(inlet.document));
         let mut change = PlannedChange::between("inlet", entry.name, old.as_ref(), &json!(put.without_secret()));
         if change.action == ChangeAction::Keep {
-            if put.secret.is_some()
-                && client.would_change_inlet(entry.name, &put).await.map_err(|error| entry.rejection(error))?
-            {
+            if put.secret.is_some() && entry.send(client.would_change_inlet(entry.name, &put)).await? {
                 change.action = ChangeAction::Replace;
                 change.notes.push("changes secret".to_owned());
             }
         } else if context.needs_secrets {
             // This checks the document. The module of its decoder may come with the plan.
             let checked = PutInlet { decoder: None, ..put.clone() };
-            client.would_change_inlet(entry.name, &checked).await.map_err(|error| entry.rejection(error))?;
+            entry.send(client.would_change_inlet(entry.name, &checked)).await?;
         }
-        plan.add(change, async move {
-            client.put_inlet(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
-        });
+        plan.add(change, async move { entry.send(client.put_inlet(entry.name, &put)).await.map(drop) });
     }
     for Inlet { name, .. } in inlets {
         let fate = context.fate_of(sql, "inlets", &name);

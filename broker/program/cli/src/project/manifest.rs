@@ -35,7 +35,7 @@ pub(super) struct Manifest {
     file: TextFile,
     root: Value,
     /// The byte at which each member begins, by its JSON pointer.
-    places: BTreeMap<String, usize>,
+    offsets: BTreeMap<String, usize>,
 }
 
 /// One table of a section.
@@ -102,10 +102,10 @@ impl Manifest {
     /// An error at a member, or at the nearest one above it that the file has.
     pub(super) fn error(&self, pointer: &str, detail: impl Display) -> anyhow::Error {
         let mut known = pointer;
-        while !self.places.contains_key(known) && !known.is_empty() {
+        while !self.offsets.contains_key(known) && !known.is_empty() {
             known = known.rsplit_once('/').unwrap_or_default().0;
         }
-        let at = self.file.position(self.places.get(known).copied().unwrap_or_default());
+        let at = self.file.position(self.offsets.get(known).copied().unwrap_or_default());
         self.file.error(at, format_args!("{}: {detail}", pointer.trim_start_matches('/').replace('/', ".")))
     }
 
@@ -120,7 +120,7 @@ impl Manifest {
                 let mut values = Vec::new();
                 for (index, item) in items.iter().enumerate() {
                     let pointer = format!("{pointer}/{index}");
-                    self.places.insert(pointer.clone(), item.span().start);
+                    self.offsets.insert(pointer.clone(), item.span().start);
                     values.push(self.convert(item.get_ref(), &pointer)?);
                 }
                 return Ok(values.into());
@@ -147,7 +147,7 @@ impl Manifest {
         for (key, value) in table {
             let name = format!("{prefix}{}", key.get_ref());
             let inner = format!("{pointer}/{}", pointer_token(&name));
-            self.places.insert(inner.clone(), key.span().start);
+            self.offsets.insert(inner.clone(), key.span().start);
             match value.get_ref() {
                 DeValue::Table(table) if has_settings && !ConfigKey::is_known(&name) => {
                     self.add_members(table, pointer, &format!("{name}."), members)?;
@@ -225,6 +225,11 @@ impl Entry<'_> {
             Some(field) => self.error(&field.pointer, &field.detail),
             None => anyhow::Error::new(error).context(self.error("", "the request failed")),
         }
+    }
+
+    /// Sends a request whose body is this entry.
+    pub(super) async fn send<T>(&self, request: impl Future<Output = Result<T, ClientError>>) -> anyhow::Result<T> {
+        request.await.map_err(|error| self.rejection(error))
     }
 
     /// A path that begins at the folder.

@@ -42,7 +42,7 @@ pub(super) async fn check<'a>(
         let mut change = PlannedChange::new(ChangeAction::Create, "mirror", entry.name);
         let mut new_tables = Vec::new();
         if let Some(document) = &document {
-            let new = client.check_mirror(entry.name, document).await.map_err(|error| entry.rejection(error))?;
+            let new = entry.send(client.check_mirror(entry.name, document)).await?;
             change = compare(old, &new);
             if change.action != ChangeAction::Keep || report::has_error(&new.status) {
                 report::note_findings(&report::all_findings(&new.status));
@@ -66,7 +66,7 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
     for CheckedMirror { entry, change, document, new_tables } in &context.mirrors {
         plan.add(change.clone(), async move {
             let document = document.as_ref().expect("only --check lacks it, and that does no work");
-            client.put_mirror(entry.name, document).await.map(drop).map_err(|error| entry.rejection(error))
+            entry.send(client.put_mirror(entry.name, document)).await.map(drop)
         });
         // The later steps may read these tables.
         if !new_tables.is_empty() {

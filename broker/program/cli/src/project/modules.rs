@@ -134,9 +134,7 @@ fn plan_limits<'a>(
         change.notes.extend(limits.notes);
     }
     if alter.record_ms.or(alter.start_ms).is_some() {
-        plan.add_work(async move {
-            client.alter_module(entry.name, &alter).await.map(drop).map_err(|error| entry.rejection(error))
-        });
+        plan.add_work(async move { entry.send(client.alter_module(entry.name, &alter)).await.map(drop) });
     }
 }
 
@@ -164,10 +162,10 @@ async fn read_checked(client: &Client, entry: &Entry<'_>, path: &str) -> anyhow:
         Some(problem) if problem.code == ErrorCode::InvalidModuleConfig => Ok(file),
         Some(problem) if problem.code == ErrorCode::InvalidModule => {
             // The interpreter names only the line.
-            let place = problem.detail.rsplit_once("(script.js:");
-            let place =
-                place.and_then(|(detail, line)| Some((detail.trim_end(), line.strip_suffix(')')?.parse().ok()?)));
-            let (detail, line) = place.unwrap_or((&problem.detail, 1));
+            let located = problem.detail.rsplit_once("(script.js:");
+            let located =
+                located.and_then(|(detail, line)| Some((detail.trim_end(), line.strip_suffix(')')?.parse().ok()?)));
+            let (detail, line) = located.unwrap_or((&problem.detail, 1));
             Err(TextFile { path: entry.path(path), text }.error(Position { line, column: 1, length: 0 }, detail))
         }
         _ => Err(entry.rejection(error)),

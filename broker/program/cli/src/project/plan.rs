@@ -121,8 +121,7 @@ impl<'a> Plan<'a> {
                 let failure = format!("cannot delete the {kind} {name}");
                 self.deletions
                     .push(Box::pin(async { delete.await.map_err(|error| anyhow::Error::new(error).context(failure)) }));
-                self.changes.push(PlannedChange::new(ChangeAction::Delete, kind, name));
-                self.changes.last_mut()
+                Some(self.changes.push_mut(PlannedChange::new(ChangeAction::Delete, kind, name)))
             }
         }
     }

@@ -49,7 +49,7 @@ pub(super) fn plan<'a>(
             if loses_state {
                 client.delete_processor(entry.name, false).await?;
             }
-            client.put_processor(entry.name, document).await.map(drop).map_err(|error| entry.rejection(error))
+            entry.send(client.put_processor(entry.name, document)).await.map(drop)
         });
     }
     for processor in stored {

@@ -101,9 +101,7 @@ fn plan_queue<'a>(
     if old.is_some_and(|old| old.paused) {
         change.notes.push(format!("it is paused, and stays so: use `levada queue resume {}`", entry.name));
     }
-    plan.add(change, async move {
-        client.put_queue(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
-    });
+    plan.add(change, async move { entry.send(client.put_queue(entry.name, &put)).await.map(drop) });
     Ok(())
 }
 
@@ -150,9 +148,7 @@ fn plan_webhook<'a>(
     // No response shows secrets, so each run sends them.
     if change.action != ChangeAction::Keep || put.secret.is_some() || has_headers {
         let client = context.client;
-        plan.add_work(async move {
-            client.put_webhook(entry.name, &put).await.map(drop).map_err(|error| entry.rejection(error))
-        });
+        plan.add_work(async move { entry.send(client.put_webhook(entry.name, &put)).await.map(drop) });
     }
     plan.changes.push(change);
     Ok(())

@@ -127,8 +127,8 @@ impl<'a> Statements<'a> {
         match tokens[1..] {
             ["files", index, "sql"] => {
                 let file = self.files.get(index.parse::<usize>().ok()?)?;
-                let place = [problem.members.line, problem.members.column, problem.members.length];
-                let [line, column, length] = place.map(|number| number.unwrap_or(1) as u32);
+                let numbers = [problem.members.line, problem.members.column, problem.members.length];
+                let [line, column, length] = numbers.map(|number| number.unwrap_or(1) as u32);
                 let at = Position { line, column, length };
                 Some(file.error(at, format_args!("{detail}\n{}", caret::mark(&file.text, at))))
             }

@@ -39,34 +39,23 @@ pub(super) async fn plan<'a>(context: &'a Context<'a>, sql: &SqlPlan, plan: &mut
     for entry in context.manifest.entries("topics") {
         let AssumedTopic { partitions, config } = parse(&entry)?;
         let config = with_implied(sql, entry.name, config);
-        if context.mirrors_new_table(entry.name) {
+        let creation = PlannedChange::new(ChangeAction::Create, "topic", entry.name);
+        let (change, alter) = if context.mirrors_new_table(entry.name) {
             let config = config.into_iter().map(|(setting, value)| (setting, Some(value))).collect_tree();
-            let alter = AlterTopic { config, ..AlterTopic::default() };
-            plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
-                client
-                    .alter_topic(entry.name, &alter, None)
-                    .await
-                    .map(note_warning)
-                    .map_err(|error| entry.rejection(error))
-            });
-            continue;
-        }
-        let Some(old) = context.topics.iter().find(|topic| topic.name == entry.name) else {
+            (creation, AlterTopic { config, ..AlterTopic::default() })
+        } else if let Some(old) = context.topics.iter().find(|topic| topic.name == entry.name) {
+            compare(context, sql, old, partitions, config).await.map_err(|error| setting_error(&entry, &error))?
+        } else {
             let partitions = partitions.or(implied(sql, entry.name).map(|topic| topic.partitions)).unwrap_or(1);
-            plan.add(PlannedChange::new(ChangeAction::Create, "topic", entry.name), async move {
-                client
-                    .create_topic(entry.name, partitions, config)
-                    .await
-                    .map(note_warning)
-                    .map_err(|error| entry.rejection(error))
+            plan.add(creation, async move {
+                entry.send(client.create_topic(entry.name, partitions, config)).await.map(note_warning)
             });
             continue;
         };
-        let (change, alter) =
-            compare(context, sql, old, partitions, config).await.map_err(|error| setting_error(&entry, &error))?;
-        plan.add(change, async move {
-            client.alter_topic(entry.name, &alter, None).await.map(note_warning).map_err(|error| entry.rejection(error))
-        });
+        plan.add(
+            change,
+            async move { entry.send(client.alter_topic(entry.name, &alter, None)).await.map(note_warning) },
+        );
     }
     for old in context.topics.iter().filter(|topic| !topic.internal && !context.manifest.has("topics", &topic.name)) {
         if let Some(config) = settings_without_entry(context, sql, old) {

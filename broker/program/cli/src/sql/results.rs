@@ -4,11 +4,12 @@
 use std::io;
 
 use levada_api::{SqlDone, SqlKind, SqlLine, SqlVersion};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::grid::{Grid, Style};
 use super::live::LiveTable;
-use super::plan::print_stage;
 use super::progress::Progress;
 use crate::output::{Format, Output, Printer, counted, is_interactive, note, status, time_text};
 
@@ -25,6 +26,20 @@ pub(super) struct Results {
     started: Instant,
     /// Whether the current statement is `EXPLAIN`, and its rows are for people.
     is_plan: bool,
+}
+
+/// A row of `EXPLAIN`.
+#[derive(Deserialize)]
+struct Stage {
+    /// The tree of relations. A broker of an earlier release sends none.
+    plan: Option<String>,
+    processor: String,
+    /// The processor's definition; `None` for a stage that only a one-time query has.
+    document: Option<Box<RawValue>>,
+    /// Whether the query is routed, indexed and shared. Only the last stage of a `SELECT` has this.
+    cost: Option<String>,
+    /// Statements that make it cheaper.
+    advice: Option<String>,
 }
 
 /// A result that has begun.
@@ -215,6 +230,26 @@ impl Results {
     fn is_table(&self) -> bool {
         self.output == Output::Common(Format::Text)
     }
+}
+
+/// Prints the name of a stage, and below it the tree and the document. The costs of the query follow its last stage.
+/// A table would put each tree on one line.
+fn print_stage(row: &RawValue, printer: &mut Printer) -> io::Result<()> {
+    let stage: Stage = serde_json::from_str(row.get())?;
+    printer.line(format!("stage {}", stage.processor))?;
+    for line in stage.plan.unwrap_or_default().lines() {
+        printer.line(format!("  {line}"))?;
+    }
+    if let Some(document) = stage.document {
+        printer.line(format!("  definition: {}", document.get()))?;
+    }
+    for (title, text) in [("cost", stage.cost), ("to scan once for all values of the parameters", stage.advice)] {
+        if let Some(text) = text {
+            printer.line(title)?;
+            text.lines().try_for_each(|line| printer.line(format!("  {line}")))?;
+        }
+    }
+    Ok(())
 }
 
 /// Such as `CREATE TABLE totals (created, topic sums, processor totals)`.

@@ -61,9 +61,10 @@ pub(super) enum Ending {
 }
 
 /// A statement in its text.
+#[derive(Default)]
 struct Piece<'t> {
     whole: &'t str,
-    place: StatementText,
+    extent: StatementText,
     is_set: bool,
     /// Whether it is `UPDATE`, `DELETE` or an `INSERT` with `ON CONFLICT`.
     changes_rows: bool,
@@ -91,9 +92,9 @@ impl Runner {
             let mut details = Vec::new();
             let mut has_definitions = false;
             let mut params = self.fields.params.clone().into_iter();
-            for place in split_statements(text) {
-                let piece = Piece::parse(text, place)?;
-                let own_params = params.by_ref().take(piece.place.parameters).collect();
+            for extent in split_statements(text) {
+                let piece = Piece::parse(text, extent)?;
+                let own_params = params.by_ref().take(piece.extent.parameters).collect();
                 let losses = Box::pin(piece.losses(&self.client)).await;
                 let losses = losses.unwrap_or_else(|error| vec![format!("cannot check what is lost: {error}")]);
                 // An earlier statement can declare the name on a topic that already has records.
@@ -119,9 +120,9 @@ impl Runner {
 
     /// Runs the statements of a text until the first error, or until `stop` returns.
     pub(super) async fn run(&mut self, text: &str, stop: impl Future<Output = ()>) -> anyhow::Result<Ending> {
-        let pieces = split_statements(text).into_iter().map(|place| Piece::parse(text, place));
+        let pieces = split_statements(text).into_iter().map(|extent| Piece::parse(text, extent));
         let pieces = pieces.collect::<anyhow::Result<Vec<_>>>()?;
-        let needed = pieces.iter().map(|piece| piece.place.parameters).sum::<usize>();
+        let needed = pieces.iter().map(|piece| piece.extent.parameters).sum::<usize>();
         let given = self.fields.params.len();
         if needed != given {
             return Err(
@@ -132,7 +133,7 @@ impl Runner {
         let mut params = self.fields.params.clone().into_iter();
         for (index, piece) in pieces.iter().enumerate() {
             let is_last = index + 1 == pieces.len();
-            let mut request = self.request(piece, params.by_ref().take(piece.place.parameters).collect(), is_last);
+            let mut request = self.request(piece, params.by_ref().take(piece.extent.parameters).collect(), is_last);
             let mut result = self.send_until(piece, &request, stop.as_mut()).await;
             if let Some(Err(error)) = &result
                 && let Some(problem) = strict_refusal(error)
@@ -220,23 +221,15 @@ impl Runner {
 impl Preview {
     /// Whether a [`strict_refusal`] of this statement has nothing new for the user.
     fn covers(&self, piece: &Piece<'_>, problem: &Problem) -> bool {
-        self.start == piece.place.span.start
+        self.start == piece.extent.span.start
             && problem.members.rows.is_some_and(|rows| rows <= self.rows)
             && problem.members.warning_details.iter().all(|warning| self.warnings.contains(warning))
     }
 }
 
 impl<'t> Piece<'t> {
-    fn parse(whole: &'t str, place: StatementText) -> anyhow::Result<Self> {
-        let piece = Self {
-            whole,
-            place,
-            is_set: false,
-            changes_rows: false,
-            deletes_from: None,
-            removes: None,
-            is_definition: false,
-        };
+    fn parse(whole: &'t str, extent: StatementText) -> anyhow::Result<Self> {
+        let piece = Self { whole, extent, ..Self::default() };
         match parse_request(piece.text()) {
             Ok(statements) => Ok(Self {
                 is_set: statements.iter().any(Statement::is_set),
@@ -280,7 +273,7 @@ impl<'t> Piece<'t> {
     async fn preview(&self, client: &Client, params: Vec<Box<RawValue>>) -> Option<Preview> {
         let sql = format!("SELECT COUNT(*) AS n{}", self.after_keyword("DELETE")?);
         let mut response = client.sql(&SqlRequest { sql, params, ..SqlRequest::default() }).await.ok()?;
-        let mut preview = Preview { start: self.place.span.start, ..Preview::default() };
+        let mut preview = Preview { start: self.extent.span.start, ..Preview::default() };
         while let Some(line) = response.next().await.ok()? {
             match line {
                 SqlLine::Row { row, .. } => preview.rows = levada_model::json::member(row.get(), "n")?.parse().ok()?,
@@ -314,7 +307,7 @@ impl<'t> Piece<'t> {
     }
 
     fn text(&self) -> &'t str {
-        &self.whole[self.place.span.start as usize..self.place.span.end as usize]
+        &self.whole[self.extent.span.start as usize..self.extent.span.end as usize]
     }
 
     /// The rest of the statement, if it begins with this word.
@@ -324,7 +317,7 @@ impl<'t> Piece<'t> {
     }
 
     fn start(&self) -> Position {
-        self.place.span.position(self.whole).expect("a statement is a part of its text")
+        self.extent.span.position(self.whole).expect("a statement is a part of its text")
     }
 
     /// Adds the place in the whole text to the error of a request, which had other lines before this statement.
