@@ -3,7 +3,7 @@
 use levada_api::SqlColumn;
 use levada_model::{Resource, TopicName, Warning};
 use levada_processors::{ProcessorInfo, ProcessorState};
-use levada_sql::plan::{Declaration, QueryPlan, ShowKind, Stage};
+use levada_sql::plan::{Column, Declaration, QueryPlan, ShowKind, Stage};
 use levada_sql::{FunctionKind, functions};
 use serde_json::{Value, json};
 
@@ -56,9 +56,7 @@ impl Attempt<'_> {
         if declaration.is_table() && !columns.iter().any(|column| column.is_key) {
             list.add(&[json!("ROWKEY"), json!(STRING), json!(true)]);
         }
-        for column in columns {
-            list.add(&[json!(column.name), json!(column.sql_type.to_string()), json!(column.is_key)]);
-        }
+        columns.iter().for_each(|column| list.add(&describe_column(column)));
         if declaration.row.columns.is_none() {
             let topic = checked_name(TopicName::new(&declaration.topic), self.span)?;
             let topic = self.service.engine.readable_topic(self.who, &topic).await?;
@@ -71,11 +69,7 @@ impl Attempt<'_> {
 
     /// Lists a view's columns. For a `*` over undeclared fields, shows those of the last records, if they may be read.
     pub(super) async fn describe_view(&self, query: &QueryPlan) -> Answer {
-        let columns = query
-            .columns
-            .iter()
-            .map(|column| [json!(column.name), json!(column.sql_type.to_string()), json!(column.is_key)]);
-        let mut rows: Vec<_> = columns.collect();
+        let mut rows: Vec<_> = query.columns.iter().map(describe_column).collect();
         for open in query.open_fields.iter().rev() {
             let Some(source) = open.source else { continue };
             let sample = sample_if_readable(self.service, self.who, &query.sources[source].topic).await;
@@ -116,6 +110,10 @@ pub(crate) fn explain(mut stages: Vec<Stage>, costs: Option<QueryCosts>) -> Answ
         ]);
     }
     list.into()
+}
+
+fn describe_column(column: &Column) -> [Value; 3] {
+    [json!(column.name), json!(column.sql_type.to_string()), json!(column.is_key)]
 }
 
 fn list_declarations(catalog: &Catalog<'_>, tables: bool) -> List {

@@ -104,9 +104,9 @@ impl Attempt<'_> {
             let names = iter::once(own.as_str()).chain(processor.spec.sinks().map(TopicName::as_str));
             names.map(move |name| (own, name))
         });
-        let found = queries.chain(others).find(|(writer, written)| {
-            matches!(name.find([*written]), Ok(Some(_))) && catalog.sees(Resource::Processor(writer))
-        });
+        let found = queries
+            .chain(others)
+            .find(|(writer, written)| name.means(written) && catalog.sees(Resource::Processor(writer)));
         match found {
             Some((writer, _)) => Ok(writer),
             None => Ok(self.find_query(name, Some(Operation::Alter))?.name()),

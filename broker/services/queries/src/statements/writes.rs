@@ -35,9 +35,7 @@ impl QueryService {
         text: &str,
         span: Span,
     ) -> Vec<String> {
-        let image = planned.image.clone();
-        let attempt = Attempt { used_names: planned.used_names.clone(), ..Attempt::new(self, who, image, text, span) };
-        attempt.warnings(&planned.plan).await
+        Attempt::new(self, who, planned.image.clone(), text, span).warnings(&planned.plan).await
     }
 
     /// Registers the new schemas of such a statement, and returns how its records are encoded. None if it must be
@@ -166,8 +164,8 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Warns if the producers of a table spell keys in another way than SQL does. The identity of a key is its bytes, so
-    /// `["a","u"]` does not replace the row of `["a", "u"]`.
+    /// Warns if the producers of a table spell keys in another way than SQL does. The identity of a key is its bytes,
+    /// so `["a","u"]` does not replace the row of `["a", "u"]`.
     ///
     /// Returns `None` for a principal that may not read the table, and for a large table whose index is not ready.
     #[boxed]

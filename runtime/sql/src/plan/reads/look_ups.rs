@@ -1,7 +1,7 @@
 //! The joins and inner queries of a bounded query that need only some keys of a stored table, because conditions leave
 //! few rows on the other side. That side is the *driver*. The join itself stays as it is. A source with `a = 1 OR b =
-//! 2` is the union of two look-ups, and one with `a = 1 AND b = 2` is one look-up of both values. Not here: how the keys
-//! are collected and found (`levada_queries`).
+//! 2` is the union of two look-ups, and one with `a = 1 AND b = 2` is one look-up of both values. Not here: how the
+//! keys are collected and found (`levada_queries`).
 
 use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, RowKindWord};
 use levada_model::Needs;
