@@ -196,7 +196,8 @@ impl<'a> Planner<'a> {
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);
         self.warn_of_result(&relation, is_table);
         let key = shape.key_columns();
-        let mut format = relation.first_scan().map(|scan| scan.row.format).unwrap_or_default();
+        let first_scan = relation.scans().find(|scan| scan.read.source == Some(0));
+        let mut format = first_scan.map(|scan| scan.row.format).unwrap_or_default();
         if self.sources.borrow().first().is_some_and(|first| !first.is_declared) {
             format = RowFormat::default();
         }

@@ -34,7 +34,7 @@ pub(in crate::plan) fn apply_current_rows(
         return Err(SqlError::invalid(span, detail));
     }
     planner.need(Feature::CurrentRows);
-    rows.use_current_rows();
+    rows.change_scans(|scan| scan.is_current = scan.read.is_table);
     Ok(())
 }
 

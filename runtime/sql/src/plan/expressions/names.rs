@@ -257,24 +257,6 @@ impl<'a> Names<'a> {
     }
 }
 
-impl NamedSource {
-    /// A stored result keeps only the types that SQL lacks.
-    fn database_type_of(&self, name: &Name) -> Option<PostgresType> {
-        let column = self.columns.iter().find(|column| column.name == name.text)?;
-        let Some(stored) = &self.stored else { return column.database_type.clone() };
-        let meaning = stored.declaration.selected.as_ref()?.meanings.of(name);
-        let is_known = stored.declaration.is_mirrored() || meaning.as_ref().is_some_and(Meaning::is_of_database);
-        is_known.then(|| PostgresType::of_sql(&column.sql_type, meaning.as_ref()))
-    }
-
-    fn has_database_types(&self) -> bool {
-        match self.stored.as_ref().and_then(|stored| stored.declaration.selected.as_ref()) {
-            Some(selected) => selected.is_mirrored || selected.meanings.has_database_types(),
-            None => self.columns.iter().any(|column| column.database_type.is_some()),
-        }
-    }
-}
-
 impl Origin {
     fn is_same(&self, other: &Self) -> bool {
         self.source == other.source && self.name.to_string() == other.name.to_string()

@@ -241,25 +241,12 @@ impl Relation {
         }
     }
 
-    /// The scan of the source that the text names first. None without `FROM`.
-    pub(in crate::plan) fn first_scan(&self) -> Option<&Scan> {
-        self.scans().find(|scan| scan.read.source == Some(0))
-    }
-
-    /// Sets [`Scan::needs_history`] in all scans of the tree.
-    pub(in crate::plan) fn include_history(&mut self) {
+    /// Changes each scan of the tree.
+    pub(in crate::plan) fn change_scans(&mut self, change: fn(&mut Scan)) {
         if let Operation::Scan(scan) = &mut self.operation {
-            scan.needs_history = true;
+            change(scan);
         }
-        self.inputs.iter_mut().for_each(Self::include_history);
-    }
-
-    /// Sets [`Scan::is_current`] in all table scans of the tree.
-    pub(in crate::plan) fn use_current_rows(&mut self) {
-        if let Operation::Scan(scan) = &mut self.operation {
-            scan.is_current = scan.read.is_table;
-        }
-        self.inputs.iter_mut().for_each(Self::use_current_rows);
+        self.inputs.iter_mut().for_each(|input| input.change_scans(change));
     }
 
     /// Whether a stream that joins these rows on their key gets those of its own time.
@@ -272,7 +259,7 @@ impl Relation {
         self.scans().filter_map(|scan| scan.read.source)
     }
 
-    fn scans(&self) -> impl Iterator<Item = &Scan> {
+    pub(in crate::plan) fn scans(&self) -> impl Iterator<Item = &Scan> {
         self.inputs_first().into_iter().filter_map(|relation| match &relation.operation {
             Operation::Scan(scan) => Some(&**scan),
             _ => None,

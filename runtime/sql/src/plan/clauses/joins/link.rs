@@ -111,6 +111,18 @@ impl Side {
         (self.has_versions || self.is_current) && self.shape.is_table()
     }
 
+    /// Whether the value can be a part of this side's join key.
+    fn can_have_key(&self, value: &Expr, names: &Names<'_>) -> bool {
+        if self.may_call { self.sources.has_columns_of(value, names) } else { self.sources.can_compute(value, names) }
+    }
+
+    fn with_new_time(&self, rows: Relation) -> Relation {
+        match self.new_time.as_ref().and_then(Expr::as_column) {
+            Some(time) => rows.with_time(time.text.clone(), self.shape.kind),
+            None => rows,
+        }
+    }
+
     /// Returns `None` unless the pairs cover this side's whole table key. One bound tells the windows of a key apart.
     fn cover(&self, pairs: &[Pair], side: usize) -> Option<Cover> {
         let position = |values: &[Expr]| pairs.iter().position(|pair| has_value(values, &pair.values[side]));

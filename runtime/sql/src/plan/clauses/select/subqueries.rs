@@ -88,8 +88,8 @@ impl Select<'_> {
             };
             self.names.define(&rows.columns);
             let text = expr.to_string();
-            for place in self.values_mut() {
-                rewrite(place, &mut |part, _| {
+            for user in self.values_mut() {
+                rewrite(user, &mut |part, _| {
                     let is_same = matches!(part.kind, ExprKind::Query(_)) && part.to_string() == text;
                     if is_same {
                         *part = Expr { span: part.span, ..value.clone() };
@@ -365,7 +365,7 @@ impl Select<'_> {
             return Err(SqlError::invalid(span, format!("only a query that ends has {detail}")));
         }
         let mut members = inner.into_members(subquery.kind, prefix)?;
-        members.include_history();
+        members.change_scans(|scan| scan.needs_history = true);
         let is_keyed = is_stored_key(&members);
         let looks_up = is_keyed
             && rows.shape.kind.sees_own_time(wish == Wish::Stream)

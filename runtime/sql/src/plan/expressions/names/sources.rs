@@ -11,7 +11,7 @@ use crate::limits::SQL_COLUMNS_MAX;
 use crate::plan::catalog::{self, Catalog, Column, Declaration};
 use crate::plan::clauses::select::Heading;
 use crate::plan::expressions::clock;
-use crate::plan::expressions::meanings::Meaning;
+use crate::plan::expressions::meanings::{Meaning, PostgresType};
 use crate::plan::planner::Planner;
 use crate::plan::types::{OpenFields, QuerySource};
 use crate::rows::pseudo_column;
@@ -127,6 +127,22 @@ impl NamedSource {
         self.spreads
             .iter()
             .find_map(|spread| planner.stored_meanings(spread.source?).of(&without_prefix(name, &spread.prefix)?))
+    }
+
+    pub(super) fn has_database_types(&self) -> bool {
+        match self.stored.as_ref().and_then(|stored| stored.declaration.selected.as_ref()) {
+            Some(selected) => selected.is_mirrored || selected.meanings.has_database_types(),
+            None => self.columns.iter().any(|column| column.database_type.is_some()),
+        }
+    }
+
+    /// A stored result keeps only the types that SQL lacks.
+    pub(super) fn database_type_of(&self, name: &Name) -> Option<PostgresType> {
+        let column = self.columns.iter().find(|column| column.name == name.text)?;
+        let Some(stored) = &self.stored else { return column.database_type.clone() };
+        let meaning = stored.declaration.selected.as_ref()?.meanings.of(name);
+        let is_known = stored.declaration.is_mirrored() || meaning.as_ref().is_some_and(Meaning::is_of_database);
+        is_known.then(|| PostgresType::of_sql(&column.sql_type, meaning.as_ref()))
     }
 
     /// Whether every name is a field.

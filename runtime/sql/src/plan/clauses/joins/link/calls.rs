@@ -94,10 +94,3 @@ impl Link {
         rows.select(Vec::new(), outputs, names)
     }
 }
-
-impl Side {
-    /// Whether the value can be a part of this side's join key.
-    pub(super) fn can_have_key(&self, value: &Expr, names: &Names<'_>) -> bool {
-        if self.may_call { self.sources.has_columns_of(value, names) } else { self.sources.can_compute(value, names) }
-    }
-}

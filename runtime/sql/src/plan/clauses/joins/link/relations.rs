@@ -166,12 +166,3 @@ impl Link {
         Ok((Relation { shape: self.shape.clone(), ..rows.select(Vec::new(), outputs, names)? }, Vec::new()))
     }
 }
-
-impl Side {
-    fn with_new_time(&self, rows: Relation) -> Relation {
-        match self.new_time.as_ref().and_then(Expr::as_column) {
-            Some(time) => rows.with_time(time.text.clone(), self.shape.kind),
-            None => rows,
-        }
-    }
-}
