@@ -174,7 +174,7 @@ fn have_same_tokens_from(starts: &[&str], one: &str, other: &str) -> bool {
 }
 
 /// A `?` in a text.
-pub(crate) struct ParameterPlace {
+pub(crate) struct Placeholder {
     pub(crate) span: Span,
     /// Whether it is the only item after `IN`, `= ANY` or `<> ALL`.
     pub(crate) is_list: bool,
@@ -185,16 +185,16 @@ pub(crate) struct ParameterPlace {
 }
 
 /// Returns the position of each `?`, in the order of the text.
-pub(crate) fn parameter_places(text: &str) -> Vec<ParameterPlace> {
+pub(crate) fn placeholders_in(text: &str) -> Vec<Placeholder> {
     let tokens = tokens(text);
-    let places = tokens.iter().enumerate().filter(|(_, token)| token.is("?")).map(|(index, token)| {
+    let placeholders = tokens.iter().enumerate().filter(|(_, token)| token.is("?")).map(|(index, token)| {
         let (is_list, quantifier) = match &tokens[..index] {
             [.., sign, word, open] if open.is("(") && tokens[index + 1].is(")") => {
-                let place = sign.span.to(word.span);
+                let span = sign.span.to(word.span);
                 if sign.is("=") && (word.is("ANY") || word.is("SOME")) {
-                    (true, Some((place, " IN ")))
+                    (true, Some((span, " IN ")))
                 } else if (sign.is("<>") || sign.is("!=")) && word.is("ALL") {
-                    (true, Some((place, " NOT IN ")))
+                    (true, Some((span, " NOT IN ")))
                 } else {
                     (word.is("IN"), None)
                 }
@@ -202,9 +202,9 @@ pub(crate) fn parameter_places(text: &str) -> Vec<ParameterPlace> {
             _ => (false, None),
         };
         let follows_minus = tokens[..index].last().is_some_and(|before| before.is("-"));
-        ParameterPlace { span: token.span, is_list, quantifier, follows_minus }
+        Placeholder { span: token.span, is_list, quantifier, follows_minus }
     });
-    places.collect()
+    placeholders.collect()
 }
 
 /// The names in a text of a document, without aliases and fields.

@@ -42,8 +42,8 @@ impl Parser<'_> {
     pub(super) fn is_at_worded_call(&self) -> bool {
         self.ahead(1).is("(")
             && WORDED_CALLS.iter().filter(|(name, _)| self.is_at(name)).any(|(_, word)| {
-                let places = self.rest_of_arguments(2).take_while(|ahead| !self.ahead(*ahead).is(","));
-                places.skip(1).any(|ahead| self.ahead(ahead).is(word) && self.follows_value(ahead))
+                let distances = self.rest_of_arguments(2).take_while(|ahead| !self.ahead(*ahead).is(","));
+                distances.skip(1).any(|ahead| self.ahead(ahead).is(word) && self.follows_value(ahead))
             })
     }
 
@@ -70,8 +70,8 @@ impl Parser<'_> {
 
     /// Returns the lookahead distance of each token from `first` to the end of its list, skipping inner lists.
     pub(super) fn rest_of_arguments(&self, first: usize) -> impl Iterator<Item = usize> {
-        let places = std::iter::successors(Some(first), |ahead| Some(self.closing_ahead(*ahead) + 1));
-        places.take_while(|ahead| !self.ahead(*ahead).is(")") && self.ahead(*ahead).kind != TokenKind::End)
+        let distances = std::iter::successors(Some(first), |ahead| Some(self.closing_ahead(*ahead) + 1));
+        distances.take_while(|ahead| !self.ahead(*ahead).is(")") && self.ahead(*ahead).kind != TokenKind::End)
     }
 
     /// Returns the distance of the token that closes the one at `opening`. A token that opens nothing closes itself.

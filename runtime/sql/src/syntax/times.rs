@@ -171,11 +171,11 @@ impl Expr {
     /// call.
     pub(crate) fn convert_from_local(&mut self) -> bool {
         let ExprKind::Call { arguments, .. } = &mut self.kind else { return false };
-        let is_turned = matches!(&arguments[..], [_, from, _] if from.provenance == Provenance::ImpliedZone);
-        if is_turned {
+        let has_implied_zone = matches!(&arguments[..], [_, from, _] if from.provenance == Provenance::ImpliedZone);
+        if has_implied_zone {
             arguments.swap(1, 2);
         }
-        is_turned
+        has_implied_zone
     }
 
     /// Whether the expression is a time on the clocks of some zone: a literal without an offset, or what has been

@@ -82,14 +82,15 @@ pub(in crate::plan) fn join(
 ) -> Result<Relation, SqlError> {
     let sides = sources.iter().enumerate().map(|(index, rows)| Side::of_source(index, rows, names)).collect();
     let mut chain = Sources { sides, clauses, reader: &reader, names }.chain(conditions)?;
-    let filters: Vec<_> = (0..sources.len()).map(|place| take_filter(&mut chain, place, conditions, names)).collect();
+    let filters: Vec<_> =
+        (0..sources.len()).map(|position| take_filter(&mut chain, position, conditions, names)).collect();
     let used = [&reader.values[..], conditions].concat();
     let mut sources: Vec<_> = sources.into_iter().map(Some).collect();
     let mut sides = Vec::new();
-    for (place, filter) in filters.into_iter().enumerate() {
-        let index = chain.source_at(place);
-        let rows = sources[index].take().expect("each source has one place");
-        let wanted = needed(&chain.links[place.saturating_sub(1)..], &used);
+    for (position, filter) in filters.into_iter().enumerate() {
+        let index = chain.source_at(position);
+        let rows = sources[index].take().expect("each source has one position");
+        let wanted = needed(&chain.links[position.saturating_sub(1)..], &used);
         sides.push(side_rows(filter_source(rows, filter, names)?, index, &wanted, names)?);
     }
     let mut rows = sides.remove(0);
@@ -117,12 +118,12 @@ pub(in crate::plan) fn join(
     Ok(rows)
 }
 
-/// The conditions that the source at this place of the chain applies before the joins, so that these keep fewer rows. A
-/// stored query could then not change them. No operator may need the whole history of the source's table.
-fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, names: &Names<'_>) -> Vec<Expr> {
-    let own = SourceSet::only(chain.source_at(place));
-    let side = usize::from(place > 0);
-    let links = &mut chain.links[place.saturating_sub(1)..];
+/// The conditions that the source at this position of the chain applies before the joins, so that these keep fewer
+/// rows. A stored query could then not change them. No operator may need the whole history of the source's table.
+fn take_filter(chain: &mut Chain, position: usize, conditions: &mut Vec<Expr>, names: &Names<'_>) -> Vec<Expr> {
+    let own = SourceSet::only(chain.source_at(position));
+    let side = usize::from(position > 0);
+    let links = &mut chain.links[position.saturating_sub(1)..];
     let is_function = side == 1 && links[0].elements.is_some();
     if names.planner.mode != Mode::Bounded || links[0].needs_history(side) || is_function {
         return Vec::new();

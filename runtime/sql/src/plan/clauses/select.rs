@@ -206,10 +206,10 @@ impl<'a> Select<'a> {
 
     fn resolve_clauses(&mut self, query: &Query) -> Result<(), SqlError> {
         let is_all = self.groups_by_all();
-        let (mut groups, places) =
+        let (mut groups, indexes) =
             if is_all { (self.all_groups()?, Vec::new()) } else { self.resolve_key(&query.group_by.values)? };
         groups.extend(query.window_time.as_ref().map(|time| self.names.resolve(time)).transpose()?);
-        self.sets = query.group_by.sets.iter().map(|set| set.iter().map(|index| places[*index]).collect()).collect();
+        self.sets = query.group_by.sets.iter().map(|set| set.iter().map(|index| indexes[*index]).collect()).collect();
         let aliases = self.outputs.aliases();
         self.having = query.having.as_ref().map(|having| self.names.resolve_with(having, &aliases)).transpose()?;
         if let Some(qualify) = &query.qualify {
@@ -273,13 +273,13 @@ impl<'a> Select<'a> {
     /// The values of `GROUP BY` or `PARTITION BY`, each once, and the index of each item among them.
     fn resolve_key(&mut self, items: &[Expr]) -> Result<(Vec<Expr>, Vec<usize>), SqlError> {
         let mut key = Outputs::default();
-        let mut places = Vec::new();
+        let mut indexes = Vec::new();
         for item in items {
             let value = self.resolve_item(item)?;
             key.carry(&value)?;
-            places.extend(key.position(&value));
+            indexes.extend(key.position(&value));
         }
-        Ok((key.named.into_iter().map(|part| part.value).collect(), places))
+        Ok((key.named.into_iter().map(|part| part.value).collect(), indexes))
     }
 
     /// Resolves an item of `GROUP BY`, `PARTITION BY` or `ORDER BY`: an expression, or a position in the select list.

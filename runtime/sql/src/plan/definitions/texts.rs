@@ -12,15 +12,15 @@ use crate::error::SqlError;
 use crate::plan::catalog::{Declaration, FunctionDeclaration, FunctionScript};
 use crate::plan::expressions::{lists, trees};
 use crate::syntax::{
-    Expr, ExprKind, List, Name, ObjectKind, ParameterPlace, Query, parameter_places, parse_statements, string_literal,
+    Expr, ExprKind, List, Name, ObjectKind, Placeholder, Query, parse_statements, placeholders_in, string_literal,
 };
 
 /// A statement with a literal in place of each `?`. In a few places that has another meaning, as in `GROUP BY 1`, so
 /// compare the plans.
 pub fn with_values(statement: &str, params: &[Box<RawValue>]) -> Result<String, SqlError> {
     let mut edits = results_of_empty_lists(statement, params)?;
-    for (index, ParameterPlace { span, is_list, quantifier, follows_minus }) in
-        parameter_places(statement).into_iter().enumerate()
+    for (index, Placeholder { span, is_list, quantifier, follows_minus }) in
+        placeholders_in(statement).into_iter().enumerate()
     {
         let value = trees::parameter(index, params, span)?;
         let mut literal = match lists::elements(&value) {

@@ -54,15 +54,15 @@ pub(in crate::plan) fn calls_for_each_element(values: &[&Expr], names: &Names<'_
     false
 }
 
-/// Rejects module calls in a value that the planner computes itself, without a step. `place` names its clause.
-pub(in crate::plan) fn reject_calls(value: &Expr, place: &str, catalog: &dyn Catalog) -> Result<(), SqlError> {
+/// Rejects module calls in a value that the planner computes itself, without a step. `clause` is for the error.
+pub(in crate::plan) fn reject_calls(value: &Expr, clause: &str, catalog: &dyn Catalog) -> Result<(), SqlError> {
     for part in value.parts() {
         if let ExprKind::Call { name, .. } = &part.kind
             && !is_of_first_release(&name.text)
             && catalog::find_function(name, catalog)?.is_some()
         {
             let detail = format!(
-                "{place} can call only built-in functions, and {name} is a module: SELECT its result first, and pass that as a ?"
+                "{clause} can call only built-in functions, and {name} is a module: SELECT its result first, and pass that as a ?"
             );
             return Err(SqlError::invalid(part.span, detail));
         }
@@ -194,7 +194,7 @@ impl CallLifter<'_, '_> {
             Some(index)
                 if !condition.as_ref().is_some_and(|condition| uses_results(condition, &self.calls[index..])) =>
             {
-                self.calls[index].add_place(condition);
+                self.calls[index].add_occurrence(condition);
                 index
             }
             _ => {
@@ -229,7 +229,7 @@ impl LiftedCall {
         self.conditions.as_ref().is_none_or(|known| known.iter().any(|known| guards.starts_with(&guard_texts(known))))
     }
 
-    fn add_place(&mut self, condition: Option<Expr>) {
+    fn add_occurrence(&mut self, condition: Option<Expr>) {
         match (&mut self.conditions, condition) {
             (Some(known), Some(new)) if known.iter().flat_map(Expr::parts).count() < GUARD_PARTS_MAX => known.push(new),
             _ => self.conditions = None,

@@ -45,7 +45,7 @@ const LISTED_COLUMNS_MAX: usize = 5;
 
 /// Where a value of `INSERT` goes.
 #[derive(Clone, PartialEq)]
-enum InsertTarget {
+enum Destination {
     /// A declared column, by its index.
     Column(usize),
     /// A field of a row without declared columns.
@@ -63,7 +63,7 @@ struct Inserter {
     target: Declaration,
     columns: Vec<Column>,
     layout: Layout,
-    places: Vec<(InsertTarget, Type)>,
+    destinations: Vec<(Destination, Type)>,
     schemas: WrittenSchemas,
 }
 
@@ -165,47 +165,47 @@ impl Inserter {
                 format!("{name} has no declared columns: name the fields, as in INSERT INTO {name} (ROWKEY, a, b)");
             return Err(SqlError::invalid(name.span, detail));
         }
-        let mut inserter = Self { target, columns, layout, places: Vec::new(), schemas };
+        let mut inserter = Self { target, columns, layout, destinations: Vec::new(), schemas };
         for name in if names.is_empty() { &all } else { names } {
-            let place = inserter.place(name, &written)?;
-            if inserter.places.iter().any(|other| other.0.overlaps(&place.0)) {
+            let destination = inserter.destination(name, &written)?;
+            if inserter.destinations.iter().any(|other| other.0.overlaps(&destination.0)) {
                 return Err(SqlError::invalid(name.span, format!("{name} gets a second value here: remove one")));
             }
-            inserter.places.push(place);
+            inserter.destinations.push(destination);
         }
         Ok(inserter)
     }
 
-    fn place(&self, name: &Name, written: &[Column]) -> Result<(InsertTarget, Type), SqlError> {
+    fn destination(&self, name: &Name, written: &[Column]) -> Result<(Destination, Type), SqlError> {
         let is_open = self.target.row.columns.is_none();
         Ok(match column_index(name, written) {
             Ok(index) => {
                 let index = column_index(&Name::exact(&written[index].name), &self.columns)?;
-                (InsertTarget::Column(index), self.columns[index].sql_type.clone())
+                (Destination::Column(index), self.columns[index].sql_type.clone())
             }
-            Err(_) if name.is("ROWTIME") => (InsertTarget::Time, Type::Json),
+            Err(_) if name.is("ROWTIME") => (Destination::Time, Type::Json),
             Err(_) if name.is("ROWKEY") && !self.columns.iter().any(|column| column.is_key) => {
-                (InsertTarget::Key, Type::String)
+                (Destination::Key, Type::String)
             }
-            Err(_) if name.is("ROWVALUE") && is_open => (InsertTarget::Value, Type::Json),
-            Err(_) if is_open => (InsertTarget::Field(name.text.clone()), Type::Json),
+            Err(_) if name.is("ROWVALUE") && is_open => (Destination::Value, Type::Json),
+            Err(_) if is_open => (Destination::Field(name.text.clone()), Type::Json),
             Err(error) => return Err(error),
         })
     }
 
     /// The indexes of the declared columns that the statement names.
     fn named_indexes(&self) -> impl Iterator<Item = usize> {
-        self.places
-            .iter()
-            .filter_map(|(place, _)| if let InsertTarget::Column(index) = place { Some(*index) } else { None })
+        self.destinations.iter().filter_map(|(destination, _)| {
+            if let Destination::Column(index) = destination { Some(*index) } else { None }
+        })
     }
 
     /// A key has the rules of a query, so that the same expression finds its row again.
-    fn json_target(&self, place: &InsertTarget) -> Option<JsonTarget> {
-        match place {
-            InsertTarget::Column(index) => (!self.columns[*index].is_key).then_some(JsonTarget::Column),
-            InsertTarget::Field(_) | InsertTarget::Value => Some(JsonTarget::Field),
-            InsertTarget::Key | InsertTarget::Time => None,
+    fn json_target(&self, destination: &Destination) -> Option<JsonTarget> {
+        match destination {
+            Destination::Column(index) => (!self.columns[*index].is_key).then_some(JsonTarget::Column),
+            Destination::Field(_) | Destination::Value => Some(JsonTarget::Field),
+            Destination::Key | Destination::Time => None,
         }
     }
 
@@ -249,22 +249,23 @@ impl Inserter {
         let mut evaluator = Evaluator::new(&planner);
         let time_column = self.time_column()?;
         for (row, span) in rows {
-            if row.len() != self.places.len() {
-                let detail =
-                    format!("the row has {} values: expected {}, one for each column", row.len(), self.places.len());
+            let count = self.destinations.len();
+            if row.len() != count {
+                let detail = format!("the row has {} values: expected {count}, one for each column", row.len());
                 return Err(SqlError::invalid(*span, detail));
             }
             let mut values = Vec::new();
-            for (expr, (place, sql_type)) in row.iter().zip(&self.places) {
+            for (expr, (destination, sql_type)) in row.iter().zip(&self.destinations) {
                 reject_calls(expr, "INSERT … VALUES", catalog)?;
                 let mut expr = expr.clone();
-                if let Some(target) = self.json_target(place) {
+                if let Some(target) = self.json_target(destination) {
                     assigned_json::mark(&mut expr, sql_type, target);
                 }
                 values.push(evaluator.evaluate(&expr, sql_type)?);
             }
             if let Some((index, time)) = &time_column {
-                let given = self.places.iter().position(|(place, _)| *place == InsertTarget::Column(*index));
+                let given =
+                    self.destinations.iter().position(|(destination, _)| *destination == Destination::Column(*index));
                 // A schema may have a default for a column that is left out.
                 if given.map_or(self.schemas[1].is_none(), |given| !time.accepts(&values[given])) {
                     let column = Name::exact(&self.columns[*index].name);
@@ -289,14 +290,14 @@ impl Inserter {
         let mut record = NewRecord { key: None, value: None, timestamp: None };
         let mut row = vec![Value::Null; self.columns.len()];
         let mut fields = Vec::new();
-        for (value, (place, _)) in values.into_iter().zip(&self.places) {
-            match (place, value) {
-                (InsertTarget::Column(index), value) => row[*index] = value,
-                (InsertTarget::Field(name), value) => fields.push((name.as_str().into(), value)),
-                (InsertTarget::Value, value) => record.value = Some(value.to_json().into_bytes()),
-                (InsertTarget::Key, Value::String(text)) => record.key = Some(text.into_owned().into_bytes()),
-                (InsertTarget::Key | InsertTarget::Time, Value::Null) => {}
-                (InsertTarget::Key | InsertTarget::Time, value) => match value.change_type(
+        for (value, (destination, _)) in values.into_iter().zip(&self.destinations) {
+            match (destination, value) {
+                (Destination::Column(index), value) => row[*index] = value,
+                (Destination::Field(name), value) => fields.push((name.as_str().into(), value)),
+                (Destination::Value, value) => record.value = Some(value.to_json().into_bytes()),
+                (Destination::Key, Value::String(text)) => record.key = Some(text.into_owned().into_bytes()),
+                (Destination::Key | Destination::Time, Value::Null) => {}
+                (Destination::Key | Destination::Time, value) => match value.change_type(
                     &Type::Timestamp,
                     true,
                     &mut Doubts::counted(Role::Column, "ROWTIME", faults),
@@ -346,7 +347,7 @@ impl Inserter {
     }
 }
 
-impl InsertTarget {
+impl Destination {
     fn overlaps(&self, other: &Self) -> bool {
         self == other || matches!((self, other), (Self::Field(_), Self::Value) | (Self::Value, Self::Field(_)))
     }

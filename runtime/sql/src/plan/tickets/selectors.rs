@@ -230,8 +230,8 @@ impl Selection<'_> {
         {
             of_inner.extend(self.tested_members(&rows));
         }
-        for derived in self.derived.iter().filter(|derived| derived.place.is_in(&rows)) {
-            of_inputs[derived.place.side].extend_from_slice(&derived.terms);
+        for derived in self.derived.iter().filter(|derived| derived.id.is_in(&rows)) {
+            of_inputs[derived.id.side].extend_from_slice(&derived.terms);
         }
         let inputs = std::mem::take(&mut rows.inputs).into_iter().zip(of_inputs);
         rows.inputs = inputs.map(|(input, terms)| self.copy_to_sources(input, terms)).collect();

@@ -126,8 +126,8 @@ impl Sample {
         find_unknown(&values, &of_value, 1, &mut unknown);
         find_unknown(&values, &of_fields, 0, &mut unknown);
         let mut warnings = Vec::new();
-        for (place, detail) in unknown {
-            let warning = format!("{place}the last {SQL_SAMPLE_RECORDS} records of {source} have {detail}");
+        for (parent, detail) in unknown {
+            let warning = format!("{parent}the last {SQL_SAMPLE_RECORDS} records of {source} have {detail}");
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }

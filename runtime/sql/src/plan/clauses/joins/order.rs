@@ -48,9 +48,9 @@ enum Share {
 }
 
 impl Chain {
-    /// The index of the source at a place.
-    pub(super) fn source_at(&self, place: usize) -> usize {
-        place.checked_sub(1).map_or(self.first, |index| self.links[index].next)
+    /// The index of the source at a position of the chain.
+    pub(super) fn source_at(&self, position: usize) -> usize {
+        position.checked_sub(1).map_or(self.first, |index| self.links[index].next)
     }
 
     fn looks_up(&self) -> bool {

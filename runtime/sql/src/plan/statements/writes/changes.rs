@@ -178,11 +178,11 @@ fn select(
     // `ON CONFLICT` has a second source with these columns.
     let table =
         query.from.as_ref().and_then(|source| source.alias.clone()).unwrap_or_else(|| Name::exact(&target.name));
-    let place = PLACE.map(|(column, name)| {
+    let location = PLACE.map(|(column, name)| {
         let column = ExprKind::Column { source: Some(table.clone()), name: Name { span, ..Name::exact(column) } };
         SelectItem::Value { value: Expr::new(column, span), alias: Some(Name::exact(name)) }
     });
-    query.items.splice(..0, place);
+    query.items.splice(..0, location);
     let select = Statement { kind: StatementKind::Select(query.into()), ..statement.clone() };
     let Plan::Query(plan) = plan_expanded(&select, catalog, settings)? else { unreachable!("it is a SELECT") };
     Ok(*plan)

@@ -30,14 +30,14 @@ pub(super) struct JoinSideId {
 
 /// A side of a join whose rows count only if they have a partner.
 pub(super) struct Partners {
-    place: JoinSideId,
+    id: JoinSideId,
     /// The equalities, each with the side's own value first.
     pairs: Vec<[Expr; 2]>,
 }
 
 /// The terms that a side has got from its partners.
 pub(super) struct Derived {
-    pub(super) place: JoinSideId,
+    pub(super) id: JoinSideId,
     pub(super) terms: Vec<Expr>,
 }
 
@@ -69,7 +69,7 @@ impl Partners {
                 _ => deciding_equalities(join, side).into_iter().cloned().collect(),
             };
             let pairs = pairs.into_iter().map(|pair: [Expr; 2]| [pair[side].clone(), pair[1 - side].clone()]);
-            Self { place: JoinSideId { sources: sources.clone(), side }, pairs: pairs.collect() }
+            Self { id: JoinSideId { sources: sources.clone(), side }, pairs: pairs.collect() }
         });
         sides.collect()
     }
@@ -90,12 +90,12 @@ impl Selection<'_> {
                 self.planner.note_selected_table(table);
                 return Ok(None);
             }
-            for Partners { place, pairs } in self.partners.iter().filter(|partners| partners.place.is_in(rows)) {
-                let is_new = self.derived.iter().all(|derived| derived.place != *place);
-                if !is_new || !self.needs_selector(rows, place.side, needed) {
+            for Partners { id, pairs } in self.partners.iter().filter(|partners| partners.id.is_in(rows)) {
+                let is_new = self.derived.iter().all(|derived| derived.id != *id);
+                if !is_new || !self.needs_selector(rows, id.side, needed) {
                     continue;
                 }
-                let sides = [&rows.inputs[place.side], &rows.inputs[1 - place.side]];
+                let sides = [&rows.inputs[id.side], &rows.inputs[1 - id.side]];
                 // The lists of several columns also admit their other combinations, which the page must not examine.
                 if !self.page_only_narrows(sides[1]) || (pairs.len() > 1 && self.page_computes(sides[0])) {
                     continue;
@@ -106,7 +106,7 @@ impl Selection<'_> {
                 }
                 if !terms.is_empty() {
                     self.planner.need(Feature::CurrentRows);
-                    return Ok(Some(Derived { place: place.clone(), terms }));
+                    return Ok(Some(Derived { id: id.clone(), terms }));
                 }
             }
         }
@@ -128,7 +128,7 @@ impl Selection<'_> {
     /// Copies the page's equalities to the selected sides of a join, so that these find fewer partners. A page that
     /// shows one room then reads the posts of only that room.
     pub(super) fn narrow_by_page(&self, join: &mut Relation, sides: &[Partners], terms: &[Expr]) {
-        for Partners { place: JoinSideId { side, .. }, pairs } in sides {
+        for Partners { id: JoinSideId { side, .. }, pairs } in sides {
             let rows = &join.inputs[*side];
             let other = &join.inputs[1 - side];
             if !self.has_source(rows, Strength { is_equality: true, has_ticket_value: true }) {
