@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use levada_api::{MirrorState, MirrorStatus};
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle, PeerCall, PeerMessage, PeerRejection, Service};
 use levada_model::{MirrorName, NodeId};
 use levada_queries::{MirrorProgress, QueryService};
 use levada_tls::AllowList;
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -221,41 +221,35 @@ impl Service for MirrorService {
         true
     }
 
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
+    #[boxed]
+    async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
         let engine = &self.runners.engine;
-        Box::pin(async move {
-            match name {
-                ReadMirror::NAME => {
-                    engine.serve(message, |ReadMirror(mirror)| async move { self.status_here(&mirror) }).await
-                }
-                SettleMirror::NAME => {
-                    engine.serve(message, |SettleMirror(mirror)| async move { self.settle_here(&mirror).await }).await
-                }
-                ReachMirror::NAME => {
-                    engine
-                        .serve(message, |ReachMirror(mirror, wait)| async move { self.reach_here(&mirror, wait).await })
-                        .await
-                }
-                _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        match name {
+            ReadMirror::NAME => {
+                engine.serve(message, |ReadMirror(mirror)| async move { self.status_here(&mirror) }).await
             }
-        })
+            SettleMirror::NAME => {
+                engine.serve(message, |SettleMirror(mirror)| async move { self.settle_here(&mirror).await }).await
+            }
+            ReachMirror::NAME => {
+                engine
+                    .serve(message, |ReachMirror(mirror, wait)| async move { self.reach_here(&mirror, wait).await })
+                    .await
+            }
+            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        }
     }
 
-    fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let deadline = Instant::now() + STOP_WAIT_MAX;
-            for mut handle in self.close() {
-                if timeout_at(deadline, &mut handle).await.is_err() {
-                    handle.abort();
-                    // The result says that it was aborted.
-                    let _ = handle.await;
-                }
+    #[boxed]
+    async fn stop(&self) {
+        let deadline = Instant::now() + STOP_WAIT_MAX;
+        for mut handle in self.close() {
+            if timeout_at(deadline, &mut handle).await.is_err() {
+                handle.abort();
+                // The result says that it was aborted.
+                let _ = handle.await;
             }
-        })
+        }
     }
 
     fn abort(&self) {
@@ -264,21 +258,21 @@ impl Service for MirrorService {
 }
 
 impl MirrorProgress for MirrorService {
-    fn reach_present<'a>(&'a self, mirror: &'a MirrorName, wait: Duration) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(async move {
-            let engine = &self.runners.engine;
-            let node = self.node_of(mirror).ok_or(NO_NODE)?;
-            if node == engine.node() {
-                return self.reach_here(mirror, wait).await;
-            }
-            // The other node returns a little earlier, so that its cause arrives in time.
-            let call = ReachMirror(mirror.clone(), wait.mul_f64(0.9));
-            engine.ask(node, &call, wait).await.map_err(|error| error.to_string())?
-        })
+    #[boxed]
+    async fn reach_present(&self, mirror: &MirrorName, wait: Duration) -> Result<(), String> {
+        let engine = &self.runners.engine;
+        let node = self.node_of(mirror).ok_or(NO_NODE)?;
+        if node == engine.node() {
+            return self.reach_here(mirror, wait).await;
+        }
+        // The other node returns a little earlier, so that its cause arrives in time.
+        let call = ReachMirror(mirror.clone(), wait.mul_f64(0.9));
+        engine.ask(node, &call, wait).await.map_err(|error| error.to_string())?
     }
 
-    fn cause_of_delay<'a>(&'a self, mirror: &'a MirrorName) -> BoxFuture<'a, String> {
-        Box::pin(async move { cause_of(self.status(mirror).await) })
+    #[boxed]
+    async fn cause_of_delay(&self, mirror: &MirrorName) -> String {
+        cause_of(self.status(mirror).await)
     }
 }
 

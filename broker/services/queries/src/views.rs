@@ -12,10 +12,10 @@ use levada_api::{SinkRow, SqlRequest};
 use levada_engine::FetchError;
 use levada_metadata::ProcessorSpec;
 use levada_model::Principal;
-use levada_processors::{FlawedValues, RowHasher, ViewError, ViewFuture, ViewQueries, ViewVersion, ViewVersions};
+use levada_processors::{FlawedValues, RowHasher, ViewError, ViewQueries, ViewVersion, ViewVersions};
 use levada_sql::ViewLayout;
 use levada_sql::syntax::parse_statements;
-use levada_threads::{CpuWork, run_for};
+use levada_threads::{CpuWork, boxed, run_for};
 
 use self::keyed_rows::KeyedRows;
 use crate::error::QueryCause;
@@ -66,22 +66,8 @@ impl ViewQueries for QueryService {
 }
 
 impl ViewVersions for ViewQuery {
-    fn next(&mut self) -> ViewFuture<'_, Result<ViewVersion, ViewError>> {
-        Box::pin(self.next_version())
-    }
-
-    fn until_due(&mut self) -> ViewFuture<'_, ()> {
-        Box::pin(async {
-            match &mut self.open {
-                Some(open) => open.run.until_due().await,
-                None => pending().await,
-            }
-        })
-    }
-}
-
-impl ViewQuery {
-    async fn next_version(&mut self) -> Result<ViewVersion, ViewError> {
+    #[boxed]
+    async fn next(&mut self) -> Result<ViewVersion, ViewError> {
         let mut open = match self.open.take() {
             Some(open) => open,
             None => self.open_run().await.map_err(view_error)?,
@@ -117,6 +103,16 @@ impl ViewQuery {
         }
     }
 
+    #[boxed]
+    async fn until_due(&mut self) {
+        match &mut self.open {
+            Some(open) => open.run.until_due().await,
+            None => pending().await,
+        }
+    }
+}
+
+impl ViewQuery {
     /// Gives `next` the changes of a new computation.
     async fn find_changes(
         &self,

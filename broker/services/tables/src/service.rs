@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use levada_engine::{EngineHandle, Service};
 use levada_metadata::Topics;
 use levada_model::{CollectTree, TopicId, TopicName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -107,33 +107,27 @@ impl Service for TableService {
         true
     }
 
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move {
-            let engine = &self.engine;
-            match name {
-                ReadTableError::NAME => {
-                    engine.serve(message, |ReadTableError(id)| async move { self.shown(id).error }).await
-                }
-                ReadTableWarning::NAME => {
-                    engine.serve(message, |ReadTableWarning(id)| async move { self.shown(id).warning }).await
-                }
-                _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+    #[boxed]
+    async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        let engine = &self.engine;
+        match name {
+            ReadTableError::NAME => {
+                engine.serve(message, |ReadTableError(id)| async move { self.shown(id).error }).await
             }
-        })
+            ReadTableWarning::NAME => {
+                engine.serve(message, |ReadTableWarning(id)| async move { self.shown(id).warning }).await
+            }
+            _ => Err(PeerRejection::UnknownCall(name.to_owned())),
+        }
     }
 
     /// What is not committed is read again from the log.
-    fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            for task in self.close() {
-                // The result says that it was aborted.
-                let _ = task.await;
-            }
-        })
+    #[boxed]
+    async fn stop(&self) {
+        for task in self.close() {
+            // The result says that it was aborted.
+            let _ = task.await;
+        }
     }
 
     fn abort(&self) {

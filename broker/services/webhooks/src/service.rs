@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use levada_api::WebhookFailure;
 use levada_engine::{EngineHandle, Service};
 use levada_metadata::WebhookImage;
 use levada_model::{CollectTree, GroupName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -120,31 +120,25 @@ impl Service for WebhookService {
         true
     }
 
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move {
-            if name != ReadWebhookError::NAME {
-                return Err(PeerRejection::UnknownCall(name.to_owned()));
-            }
-            let engine = &self.senders.engine;
-            engine.serve(message, |ReadWebhookError(queue)| async move { self.last_error_here(&queue) }).await
-        })
+    #[boxed]
+    async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        if name != ReadWebhookError::NAME {
+            return Err(PeerRejection::UnknownCall(name.to_owned()));
+        }
+        let engine = &self.senders.engine;
+        engine.serve(message, |ReadWebhookError(queue)| async move { self.last_error_here(&queue) }).await
     }
 
-    fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let deadline = Instant::now() + STOP_WAIT_MAX;
-            for mut handle in self.close() {
-                if timeout_at(deadline, &mut handle).await.is_err() {
-                    handle.abort();
-                    // The result says that it was aborted.
-                    let _ = handle.await;
-                }
+    #[boxed]
+    async fn stop(&self) {
+        let deadline = Instant::now() + STOP_WAIT_MAX;
+        for mut handle in self.close() {
+            if timeout_at(deadline, &mut handle).await.is_err() {
+                handle.abort();
+                // The result says that it was aborted.
+                let _ = handle.await;
             }
-        })
+        }
     }
 
     fn abort(&self) {

@@ -11,7 +11,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use levada_access::Quota;
 use levada_api::{Effect, Problem};
 use levada_engine::{
@@ -21,7 +20,7 @@ use levada_engine::{
 use levada_inlets::{OpenInlet, RequestField};
 use levada_model::dead_letter::{InletOrigin, RefusedOrigin, RefusedRecord, count_header, part_key};
 use levada_model::{Feature, Record};
-use levada_threads::{CpuWork, run_for};
+use levada_threads::{CpuWork, boxed, run_for};
 use sha2::{Digest, Sha256};
 
 use super::contents::{Contents, EVENT_ID, label};
@@ -132,34 +131,28 @@ impl Storing<'_> {
 }
 
 impl StorePlanner for Planner<'_> {
-    fn plan<'a>(
-        &'a self,
-        pending: &'a [PendingRecord],
-        invalid: &'a [InvalidRecord],
-        _: &'a [InvalidRecord],
-    ) -> BoxFuture<'a, StorePlan> {
-        Box::pin(async move {
-            if self.contents.is_strict && !invalid.is_empty() {
-                return StorePlan::default();
-            }
-            let letters = self.letters(invalid);
-            let key = self.storing.key_of(self.contents);
-            let early = if key.is_some() { self.count_early(pending) } else { 0 };
-            let has_ids = key.is_some() || self.storing.has_value_ids();
-            let attempt = if has_ids && (early > 0 || !letters.is_empty()) {
-                self.attempt_key(pending, &letters).await
-            } else {
-                Idempotence::No
-            };
-            let stages = if self.storing.has_value_ids() {
-                self.append_each(pending)
-            } else {
-                let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
-                let appends = [(0..early, attempt.clone()), (early..pending.len(), once)];
-                appends.into_iter().filter(|(records, _)| !records.is_empty()).map(|append| vec![append]).collect()
-            };
-            StorePlan { letters, letters_once: attempt, stages }
-        })
+    #[boxed]
+    async fn plan(&self, pending: &[PendingRecord], invalid: &[InvalidRecord], _: &[InvalidRecord]) -> StorePlan {
+        if self.contents.is_strict && !invalid.is_empty() {
+            return StorePlan::default();
+        }
+        let letters = self.letters(invalid);
+        let key = self.storing.key_of(self.contents);
+        let early = if key.is_some() { self.count_early(pending) } else { 0 };
+        let has_ids = key.is_some() || self.storing.has_value_ids();
+        let attempt = if has_ids && (early > 0 || !letters.is_empty()) {
+            self.attempt_key(pending, &letters).await
+        } else {
+            Idempotence::No
+        };
+        let stages = if self.storing.has_value_ids() {
+            self.append_each(pending)
+        } else {
+            let once = key.map_or(Idempotence::No, Idempotence::lasting_key);
+            let appends = [(0..early, attempt.clone()), (early..pending.len(), once)];
+            appends.into_iter().filter(|(records, _)| !records.is_empty()).map(|append| vec![append]).collect()
+        };
+        StorePlan { letters, letters_once: attempt, stages }
     }
 }
 
