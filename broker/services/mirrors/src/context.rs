@@ -34,12 +34,9 @@ pub(crate) struct MirrorContext {
     pub(crate) queries: Arc<QueryService>,
     pub(crate) name: MirrorName,
     pub(crate) owner: Owner,
-    pub(crate) slot: String,
-    pub(crate) publication: String,
-    pub(crate) prefix: String,
     /// The internal topic.
     pub(crate) topic: TopicId,
-    database: Database,
+    pub(crate) database: Database,
 }
 
 impl Database {
@@ -110,26 +107,6 @@ impl Database {
 }
 
 impl MirrorContext {
-    pub(crate) fn new(
-        engine: &EngineHandle,
-        queries: &Arc<QueryService>,
-        database: Database,
-        owner: Owner,
-        topic: TopicId,
-    ) -> Self {
-        Self {
-            engine: engine.clone(),
-            queries: queries.clone(),
-            name: database.name.clone(),
-            owner,
-            slot: database.slot.clone(),
-            publication: database.document.publication.clone(),
-            prefix: database.document.prefix.clone(),
-            topic,
-            database,
-        }
-    }
-
     /// The mirror in this node's image; none after its deletion.
     pub(crate) fn mirror(&self) -> Option<Arc<MirrorImage>> {
         self.mirror_in(&self.engine.image()).cloned()
@@ -143,10 +120,6 @@ impl MirrorContext {
     /// Returns when users have requested more copies than `after`.
     pub(crate) async fn wait_for_copies(&self, after: u64) {
         self.engine.wait_for_image(|image| self.mirror_in(image).is_some_and(|mirror| mirror.copies > after)).await;
-    }
-
-    pub(crate) async fn connect(&self) -> Result<Connection, PostgresError> {
-        self.database.connect().await
     }
 
     /// Makes a name that of a published table, with a new topic if it is new. Without a declaration, it keeps its own.

@@ -87,10 +87,15 @@ impl Runners {
         };
         match &version.owner {
             Ok(owner) if !version.mirror.paused => {
-                let context =
-                    MirrorContext::new(&self.engine, &self.queries, database, owner.clone(), version.mirror.topic);
-                let task = Task::new(context);
-                current.send_replace(Some((version, Work::Task(task.handle()))));
+                let task = Task::new(MirrorContext {
+                    engine: self.engine.clone(),
+                    queries: self.queries.clone(),
+                    name: name.clone(),
+                    owner: owner.clone(),
+                    topic: version.mirror.topic,
+                    database,
+                });
+                current.send_replace(Some((version, Work::Task(task.progress.clone()))));
                 task.run(stop).await;
             }
             _ => {

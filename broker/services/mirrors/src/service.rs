@@ -145,7 +145,7 @@ impl MirrorService {
     async fn reach_here(&self, name: &MirrorName, wait: Duration) -> Result<(), String> {
         let reached = async {
             match self.wanted_work(name).await {
-                Some(Work::Task(progress)) => Some(progress.reach_present().await),
+                Some(Work::Task(progress)) => Some(progress.questions.reach_present().await),
                 Some(Work::Idle(_)) | None => None,
             }
         };

@@ -55,7 +55,7 @@ const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 /// The only task of a mirror.
 pub(crate) struct Task {
     context: MirrorContext,
-    progress: Arc<Progress>,
+    pub(crate) progress: Arc<Progress>,
     attempts: AttemptHistory,
     /// The running attempt's writer. It and `catalog` outlive the attempt's future, which may be dropped at any moment.
     writer: Option<Writer>,
@@ -66,10 +66,6 @@ impl Task {
     pub(crate) fn new(context: MirrorContext) -> Self {
         let progress = Arc::new(Progress::new(context.clone()));
         Self { context, progress, attempts: AttemptHistory::default(), writer: None, catalog: None }
-    }
-
-    pub(crate) fn handle(&self) -> Arc<Progress> {
-        self.progress.clone()
     }
 
     /// Runs until `stop` returns. Then it has no connection and no open transaction, but the slot stays.
@@ -167,7 +163,7 @@ async fn copy_and_follow(
 ) -> Result<Infallible, Halt> {
     let publication = catalog.publication(&[]).await?;
     let server = catalog.connection().await.server_state().await?;
-    let slot = catalog.take_slot(&context.slot).await?;
+    let slot = catalog.take_slot(&context.database.slot).await?;
     let mut source = Source {
         position: last.source.map(|source| source.position).unwrap_or_default(),
         server_started_us: server.started_us,

@@ -44,8 +44,8 @@ struct Described {
 impl Catalog {
     pub(super) async fn connect(context: &MirrorContext) -> Result<Self, Halt> {
         Ok(Self {
-            connection: Mutex::new(context.connect().await?),
-            publication: context.publication.clone(),
+            connection: Mutex::new(context.database.connect().await?),
+            publication: context.database.document.publication.clone(),
             described: Mutex::default(),
             copy_session: WatchedValue::new(None),
             has_early_locks: AtomicBool::new(false),

@@ -79,10 +79,10 @@ enum Pass {
 impl CopySession {
     /// Waits for the database's open transactions. With `replaces_slot`, it first makes a new slot.
     pub(super) async fn begin(context: &MirrorContext, catalog: &Catalog, replaces_slot: bool) -> Result<Self, Halt> {
-        let mut connection = context.connect().await?;
+        let mut connection = context.database.connect().await?;
         catalog.set_copy_session(Some(connection.process_id()));
         let began = Instant::now();
-        let slot = &context.slot;
+        let slot = &context.database.slot;
         if replaces_slot {
             connection.drop_slot(slot).await?;
             connection.create_slot(slot).await?;
@@ -95,7 +95,7 @@ impl CopySession {
 
     /// The publication with this id, as the snapshot has it.
     pub(super) async fn describe(&mut self, context: &MirrorContext, id: u32) -> Result<Publication, Halt> {
-        let described = self.connection.describe(&context.publication).await?;
+        let described = self.connection.describe(&context.database.document.publication).await?;
         let usable = described.filter(|publication| publication.id == id && publication.refusal.is_none());
         usable.ok_or_else(|| Halt::Again("the publication has changed".to_owned()))
     }

@@ -91,7 +91,8 @@ pub(super) struct IdleProbe {
     positions: (Lsn, Lsn),
     answers: u32,
     awaits_answer: bool,
-    idle_at: Lsn,
+    /// The sender has sent all commits before this position.
+    pub(super) idle_at: Lsn,
 }
 
 impl CommitPace {
@@ -138,11 +139,6 @@ impl IdleProbe {
 
     pub(super) fn note_keepalive(&mut self) {
         self.awaits_answer = false;
-    }
-
-    /// The sender has sent all commits before this position.
-    pub(super) fn idle_at(&self) -> Lsn {
-        self.idle_at
     }
 }
 
@@ -325,13 +321,13 @@ mod tests {
         {
             let mut probe = IdleProbe::default();
             for round in 0..=u64::from(IDLE_ANSWERS) {
-                assert_eq!(probe.idle_at(), Lsn(0));
+                assert_eq!(probe.idle_at, Lsn(0));
                 assert_eq!(probe.after_silence(Lsn(wanted), Lsn(100 + round * step)), answers || round == 0);
                 if answers {
                     probe.note_keepalive();
                 }
             }
-            assert_eq!(probe.idle_at() == Lsn(wanted), is_idle);
+            assert_eq!(probe.idle_at == Lsn(wanted), is_idle);
         }
     }
 

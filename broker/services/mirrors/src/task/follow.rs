@@ -290,7 +290,7 @@ impl<'a> Follower<'a> {
 
     /// No commit before this position is missing.
     fn reached(&self) -> Lsn {
-        self.source.position.max(self.probe.idle_at())
+        self.source.position.max(self.probe.idle_at)
     }
 }
 

@@ -19,7 +19,7 @@ const CURRENT_MS: u64 = 5_000;
 /// The handle of a task.
 pub(crate) struct Progress {
     context: MirrorContext,
-    pub(super) questions: Questions,
+    pub(crate) questions: Questions,
     state: Mutex<State>,
 }
 
@@ -39,7 +39,7 @@ struct State {
 
 impl Progress {
     pub(super) fn new(context: MirrorContext) -> Self {
-        Self { context, questions: Questions::new(), state: Mutex::default() }
+        Self { context, questions: Questions::default(), state: Mutex::default() }
     }
 
     pub(crate) fn status(&self) -> MirrorStatus {
@@ -61,12 +61,6 @@ impl Progress {
             age => age,
         });
         status
-    }
-
-    /// Waits until the tables have all that the database had committed before the call. It fails at once while the
-    /// mirror cannot work, and has no time limit otherwise.
-    pub(crate) async fn reach_present(&self) -> Result<(), String> {
-        self.questions.reach_present().await
     }
 
     pub(super) fn note_halt(&self, halt: &Halt, copies: u64) {
@@ -129,7 +123,7 @@ impl Progress {
 
     pub(super) fn note_slot(&self, slot: Option<&Slot>) {
         let status = &mut self.state.lock().status;
-        status.slot = slot.map(|_| self.context.slot.clone());
+        status.slot = slot.map(|_| self.context.database.slot.clone());
         status.held_wal_bytes = slot.map(|slot| slot.held_bytes);
     }
 

@@ -11,7 +11,8 @@ use levada_threads::WatchedValue;
 /// The maximum number of open questions. Beyond it, a new question replaces the newest.
 const OPEN_MAX: usize = 1_024;
 
-pub(super) struct Questions {
+#[derive(Default)]
+pub(crate) struct Questions {
     /// The number of the last question that has begun, and whether a query waits for the next one.
     asked: WatchedValue<(u64, bool)>,
     /// The questions whose position the mirror has not reached, oldest first.
@@ -29,16 +30,9 @@ pub(super) struct Question {
 }
 
 impl Questions {
-    pub(super) fn new() -> Self {
-        Self {
-            asked: WatchedValue::new((0, false)),
-            open: WatchedValue::new(VecDeque::new()),
-            reached: WatchedValue::new((0, None)),
-        }
-    }
-
-    /// Waits until the mirror has reached a question that begins after this call.
-    pub(super) async fn reach_present(&self) -> Result<(), String> {
+    /// Waits until the mirror has reached a question that begins after this call, so that the tables have all earlier
+    /// commits of the database. It fails at once while the mirror cannot work, and has no time limit otherwise.
+    pub(crate) async fn reach_present(&self) -> Result<(), String> {
         let number = self.asked.modify(|(asked, is_wanted)| {
             *is_wanted = true;
             *asked + 1
@@ -123,7 +117,7 @@ mod tests {
 
     #[test]
     fn one_question_serves_all_earlier_queries_and_no_later_one() {
-        let questions = Questions::new();
+        let questions = Questions::default();
         let mut first = pin!(questions.reach_present());
         let mut second = pin!(questions.reach_present());
         assert!(poll(first.as_mut()).is_pending() && poll(second.as_mut()).is_pending());
@@ -145,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_long_copy_keeps_the_oldest_questions_and_the_newest() {
-        let questions = Questions::new();
+        let questions = Questions::default();
         (1..=5_000).for_each(|number| add(&questions, number, number));
         assert_eq!(questions.open.read(VecDeque::len), OPEN_MAX);
         assert_eq!(questions.oldest().unwrap().number, 1);

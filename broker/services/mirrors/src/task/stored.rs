@@ -132,7 +132,7 @@ impl LastCommit {
         }
         let record = context.queries.last_mirror_record(&mirror, CommitRecord::KEY).await?;
         let tables = context.queries.last_mirror_record(&mirror, TABLES_KEY).await?;
-        // A copy mends whatever cannot be read.
+        // A copy repairs whatever cannot be read.
         let Some(last) = record.zip(tables).and_then(|(record, tables)| Self::parse(&record, &tables)) else {
             return Ok(Self::default());
         };

@@ -42,11 +42,11 @@ impl Stream {
         catalog: &Catalog,
         from: Lsn,
     ) -> Result<Self, Halt> {
-        let connection = context.connect().await?;
-        let started = connection.start_replication(&context.slot, &context.publication, from).await;
+        let connection = context.database.connect().await?;
+        let started = connection.start_replication(&context.database.slot, &context.database.document.publication, from).await;
         let replication = started.map_err(Halt::of_stream)?;
         // Until now, another process could advance or replace the slot.
-        let slot = catalog.connection().await.slot(&context.slot).await?;
+        let slot = catalog.connection().await.slot(&context.database.slot).await?;
         progress.note_slot(slot.as_ref());
         let Some(stored) = slot.and_then(|slot| slot.confirmed).filter(|confirmed| *confirmed <= from) else {
             return Err(Halt::NewSlot("another process has moved the slot".to_owned()));
@@ -86,12 +86,13 @@ impl Stream {
     pub(super) async fn confirm(&self, stored: Lsn) -> Result<(), Halt> {
         let mut state = self.0.lock().await;
         state.stored = stored;
-        state.send_status(false).await
+        state.replication.send_status(stored, stored, false).await.map_err(Halt::of_stream)
     }
 
     /// Sends a status message. With `wants_reply`, the server answers with a keepalive.
     pub(super) async fn send_status(&self, wants_reply: bool) -> Result<(), Halt> {
-        self.0.lock().await.send_status(wants_reply).await
+        let State { replication, stored, .. } = &mut *self.0.lock().await;
+        replication.send_status(*stored, *stored, wants_reply).await.map_err(Halt::of_stream)
     }
 
     /// Keeps the stream open while its reader waits for the storage.
@@ -101,12 +102,6 @@ impl Stream {
             sleep(HEARTBEAT_INTERVAL).await;
             self.send_status(true).await?;
         }
-    }
-}
-
-impl State {
-    async fn send_status(&mut self, wants_reply: bool) -> Result<(), Halt> {
-        self.replication.send_status(self.stored, self.stored, wants_reply).await.map_err(Halt::of_stream)
     }
 }
 

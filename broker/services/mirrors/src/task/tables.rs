@@ -221,12 +221,12 @@ impl Tables {
         description: &Description,
         taken: &mut BTreeSet<TopicName>,
     ) -> Option<TopicName> {
-        let cause = match table_name(&context.prefix, description) {
+        let cause = match table_name(&context.database.document.prefix, description) {
             Ok(name) if taken.insert(name.clone()) => return Some(name),
             Ok(name) => format!("another table has the name {name} too; rename one of them"),
             Err(error) => format!("{error}; rename the table"),
         };
-        let name = format!("{}{}", context.prefix, description.short_name());
+        let name = format!("{}{}", context.database.document.prefix, description.short_name());
         self.nameless.push((None, failed_status(name, source_of(description), cause)));
         None
     }
@@ -260,7 +260,7 @@ impl Tables {
                 "it was dropped or renamed in the database, or has left the publication; publish it again, or run DROP \
                  TABLE \"{name}\" DELETE TOPIC"
             );
-            let status = failed_status(name.to_string(), source_of_name(&context.prefix, name), cause);
+            let status = failed_status(name.to_string(), source_of_name(&context.database.document.prefix, name), cause);
             self.failed.push((name.clone(), partition.high_watermark(), status));
         }
         Ok(())

@@ -53,7 +53,7 @@ pub(super) async fn check_server(progress: &Progress, catalog: &Catalog) -> Resu
 /// Drops the slot of a task that does not use it, if the slot holds too much WAL.
 pub(super) async fn limit_slot(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<(), Halt> {
     if holds_too_much(context, progress, catalog).await? {
-        catalog.connection().await.drop_slot(&context.slot).await?;
+        catalog.connection().await.drop_slot(&context.database.slot).await?;
         progress.note_slot(None);
         tracing::warn!(mirror = %context.name, "a mirror has dropped its slot, which held too much WAL");
     }
@@ -61,7 +61,7 @@ pub(super) async fn limit_slot(context: &MirrorContext, progress: &Progress, cat
 }
 
 async fn holds_too_much(context: &MirrorContext, progress: &Progress, catalog: &Catalog) -> Result<bool, Halt> {
-    let slot = catalog.connection().await.slot(&context.slot).await?;
+    let slot = catalog.connection().await.slot(&context.database.slot).await?;
     progress.note_slot(slot.as_ref());
     Ok(slot.is_some_and(|slot| slot.held_bytes >= MIRROR_HELD_WAL_BYTES_MAX))
 }
