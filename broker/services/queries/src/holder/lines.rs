@@ -1,11 +1,11 @@
-//! The only way from the lines of a named query to the holder of the ticket. Only rows, deletions and the ends of
+//! The only way from the lines of a named query to the bearer of the ticket. Only rows, deletions and the ends of
 //! versions without warnings pass. Each other line is written again as a [`HolderLine`], or dropped.
 
 use std::sync::Arc;
 
 use levada_access::QuerySecret;
 use levada_api::{HolderLine, SqlChunk, SqlLine, SqlLineType};
-use levada_model::{Principal, TicketQuery, TopicName, json};
+use levada_model::{Principal, TicketQuery, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::cursor::HolderCursors;
@@ -80,29 +80,14 @@ impl HolderLines {
         }
     }
 
-    /// Whether they are those of a push query.
-    pub fn is_push(&self) -> bool {
-        self.lines.is_push()
-    }
-
-    /// Whether the rows come in versions.
-    pub fn is_live(&self) -> bool {
-        self.lines.is_live()
-    }
-
     /// Calls [`SqlLines::sync`].
     pub fn sync(&mut self) {
         self.lines.sync();
     }
 
-    /// Calls [`SqlLines::is_synced`].
-    pub fn is_synced(&self) -> bool {
-        self.lines.is_synced()
-    }
-
-    /// The topics that the query reads.
-    pub fn topics(&self) -> &[TopicName] {
-        self.lines.topics()
+    /// The query, for questions about its kind and its topics. A shared reference gives none of its lines.
+    pub fn query_lines(&self) -> &SqlLines {
+        &self.lines
     }
 
     fn rewrite(&mut self, chunk: &SqlChunk, shown: &mut SqlChunk) {

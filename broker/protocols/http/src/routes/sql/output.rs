@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_access::{Quota, QuotaExceeded};
 use levada_api::{NamedQuery, Problem, ReaderKind, SqlChunk, SqlRequest};
-use levada_model::{Principal, Timestamp, TopicName};
+use levada_model::{Principal, Timestamp};
 use levada_queries::{HolderLines, QueryService, SqlLines};
 
 use crate::problems::sql::{FieldsIn, for_holder, problem};
@@ -47,15 +47,9 @@ impl QueryOutput {
         Self { is_admitted: true, ..self }
     }
 
-    pub(super) fn is_push(&self) -> bool {
-        match &self.lines {
-            QueryLines::Own(lines) => lines.is_push(),
-            QueryLines::Named(lines) => lines.is_push(),
-        }
-    }
-
-    pub(in crate::routes) fn is_live(&self) -> bool {
-        self.lines.is_live()
+    /// See [`QueryLines::query`].
+    pub(in crate::routes) fn query(&self) -> &SqlLines {
+        self.lines.query()
     }
 
     /// See [`SqlLines::sync`].
@@ -63,14 +57,6 @@ impl QueryOutput {
         match &mut self.lines {
             QueryLines::Own(lines) => lines.sync(),
             QueryLines::Named(lines) => lines.sync(),
-        }
-    }
-
-    /// See [`SqlLines::is_synced`].
-    pub(in crate::routes) fn is_synced(&self) -> bool {
-        match &self.lines {
-            QueryLines::Own(lines) => lines.is_synced(),
-            QueryLines::Named(lines) => lines.is_synced(),
         }
     }
 
@@ -89,7 +75,7 @@ impl QueryOutput {
         client: String,
         since: Timestamp,
     ) {
-        let topics = self.lines.topics().to_vec();
+        let topics = self.query().topics().to_vec();
         if !topics.is_empty() {
             self.registration = Some(state.readers().register(LiveReader {
                 topics,
@@ -160,17 +146,11 @@ impl QueryLines {
         })
     }
 
-    pub(in crate::routes) fn is_live(&self) -> bool {
+    /// The query, for questions about its kind, its topics and its last `sync`.
+    pub(in crate::routes) fn query(&self) -> &SqlLines {
         match self {
-            Self::Own(lines) => lines.is_live(),
-            Self::Named(lines) => lines.is_live(),
-        }
-    }
-
-    fn topics(&self) -> &[TopicName] {
-        match self {
-            Self::Own(lines) => lines.topics(),
-            Self::Named(lines) => lines.topics(),
+            Self::Own(lines) => lines,
+            Self::Named(lines) => lines.query_lines(),
         }
     }
 }
