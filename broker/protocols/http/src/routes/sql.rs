@@ -1,20 +1,18 @@
-//! `POST` and `GET /v1/sql`: statements and queries. The dry run of a schema is here too, because it knows their
-//! columns.
+//! `/v1/sql`: statements, queries, and the declarative apply of files. The dry run of a schema is here too, because it
+//! knows their columns.
 //!
 //! Not here: what they do (`levada_queries`), queries through the WebSocket (`ws`), and look-ups (`read`).
 
-mod apply;
 mod csv;
 mod output;
 mod response;
-mod schema_dry_run;
 
 use axum::extract::{FromRequest as _, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{CSV, EVENT_STREAM, JSON, NDJSON, SQL};
-use levada_api::{ErrorCode, NamedQuery, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
+use levada_api::{ApplySql, DryRunSchema, ErrorCode, NamedQuery, Problem, ReaderKind, SchemaDryRun, SqlLineFields, SqlPlan, SqlRequest, SqlResult};
 use levada_engine::Acks;
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
@@ -30,21 +28,21 @@ use response::{END_ID, Framing};
 
 use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
-use crate::problems::sql::{FieldsIn, problem};
+use crate::problems::sql::{FieldsIn, of_files, problem};
 use crate::problems::transactions;
 use crate::request::{
-    BodyBytes, Params, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
+    BodyBytes, JsonBody, NoParams, Params, SchemaSubjectPath, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
 };
-use crate::response::ProblemResponse;
+use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::options::{Endpoint, WriteOptions};
-use crate::routes::throttle::Throttle;
+use crate::routes::throttle::{ReadQuota, Throttle};
 use crate::state::{AppState, BackendCall};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
-        .route(operation!(schema_dry_run::dry_run))
-        .route(operation!(apply::apply))
+        .route(operation!(dry_run))
+        .route(operation!(apply))
         .require_json()
         .route(operation!(run_sql))
         .route(operation!(run_query))
@@ -266,6 +264,59 @@ async fn run_query(
     Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
     let lines = QueryLines::start(&backend.queries, &who, request, FieldsIn::Url).await?;
     respond(&state, &backend, &who, &headers, form, lines).await
+}
+
+/// Apply SQL files declaratively
+///
+/// The broker plans all statements together, and compares them with the stored definitions. It creates the new
+/// definitions, and rebuilds each changed query along with all queries that depend on it. The request does not wait for
+/// the rebuild. Nothing changes unless all statements are valid. An error in a file has the fields `line` and `column`,
+/// and `errors` points to that file.
+#[utoipa::path(post, path = "/v1/sql/apply", operation_id = "apply_sql", tag = "SQL",
+    request_body = ApplySql,
+    responses(
+        (status = 200, description = "The plan", body = SqlPlan),
+        (status = 400, description = "`sql-syntax`, or the request is malformed"),
+        (status = 404, description = "`module-not-found`"),
+        (status = 409, description = "`sql-name-conflict`, `incompatible-schema`, or a confirmation is missing"),
+        (status = 422, description = "`invalid-sql`, `sql-too-large`, `invalid-field`"),
+    ))]
+async fn apply(
+    BackendCall(backend, who): BackendCall,
+    _: NoParams,
+    JsonBody(request): JsonBody<ApplySql>,
+) -> Result<Json<SqlPlan>, ProblemResponse> {
+    Ok(Json(backend.queries.apply(&who, request).await.map_err(of_files)?))
+}
+
+/// Test a schema against stored records and queries (dry run)
+///
+/// Shows what would happen if the schema became the subject's next version: whether it is compatible, which stored
+/// records it cannot encode, and which columns of SQL declarations, queries and Iceberg tables it would break. Nothing
+/// is stored, and the subject does not have to exist. If the subject's name ends in `-key`, the schema is tested
+/// against the record keys.
+#[utoipa::path(post, path = "/v1/subjects/{subject}/dry-run", operation_id = "dry_run_schema", tag = "Schemas",
+    params(
+        ("subject" = String, Path, description = "The name of a subject"),
+    ),
+    request_body = DryRunSchema,
+    responses(
+        (status = 200, description = "The findings", body = SchemaDryRun),
+        (status = 404, description = "`topic-not-found`"),
+        (status = 422, description = "`invalid-schema`, `invalid-field`"),
+    ))]
+async fn dry_run(
+    BackendCall(backend, who): BackendCall,
+    SchemaSubjectPath(subject): SchemaSubjectPath,
+    _: NoParams,
+    ReadQuota(throttle): ReadQuota,
+    JsonBody(request): JsonBody<DryRunSchema>,
+) -> Result<Response, ProblemResponse> {
+    let report = backend.queries.dry_run_schema(&who, &subject, request).await;
+    let report = report.map_err(|error| problem(error, FieldsIn::Json))?;
+    let failures = report.failed.iter().map(|failure| failure.reason.len());
+    let size = failures.chain(report.breaks.iter().map(|broken| broken.detail.len())).sum();
+    Ok(throttle.count_response(run_for(&who, CpuWork::Parse, size, move || Json(report).into_response()).await))
 }
 
 async fn respond(
