@@ -4,12 +4,10 @@
 //! Not here: the route `/in/NAME`, which reads and stores the values as `/values` does (`levada_http`).
 
 mod calls;
-mod credential_field;
 mod credentials;
 mod decoder;
 mod error;
 mod presets;
-mod recent;
 mod request;
 mod service;
 mod settings;

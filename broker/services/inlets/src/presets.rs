@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use levada_api::{PutInlet, echo};
+use levada_model::json::JsonPointer;
 use serde_json::{Map, Value};
 
-use crate::credential_field::CredentialField;
 use crate::error::InletError;
+use crate::request::InletRequest;
 
 /// The option of `/values` that keeps the members around the values of a batch.
 pub(crate) const KEEP_MEMBERS: &str = "keep_members";
@@ -22,6 +23,40 @@ pub(crate) struct SenderSettings {
     pub(crate) challenge_pair: Option<String>,
 }
 
+/// A field in which a sender has a credential that the inlet does not know, and so cannot find by its text. It is in a
+/// JSON body, in a form, or in the JSON of a form's `payload`.
+pub(crate) struct CredentialField(JsonPointer);
+
+impl CredentialField {
+    pub(crate) fn empty_in(&self, request: &mut InletRequest) {
+        let emptied = match request.form_pairs() {
+            Some(pairs) => {
+                let pairs = pairs.map(|pair| self.emptied_pair(pair).map_or_else(|| pair.to_vec(), String::into_bytes));
+                Some(pairs.collect::<Vec<_>>().join(&b'&'))
+            }
+            None => self.emptied_json(request.json()),
+        };
+        if let Some(body) = emptied {
+            request.body = body.into();
+        }
+    }
+
+    fn emptied_pair(&self, pair: &[u8]) -> Option<String> {
+        let (name, value) = form_urlencoded::parse(pair).next()?;
+        if name != "payload" {
+            return self.0.names().eq([&*name]).then(|| format!("{name}="));
+        }
+        let json = self.emptied_json(value.as_bytes())?;
+        Some(format!("{name}={}", form_urlencoded::byte_serialize(&json).collect::<String>()))
+    }
+
+    fn emptied_json(&self, json: &[u8]) -> Option<Vec<u8>> {
+        let value: &str = self.0.find(json)?;
+        let start = value.as_ptr().addr() - json.as_ptr().addr();
+        Some([&json[..start], b"\"\"".as_slice(), &json[start + value.len()..]].concat())
+    }
+}
+
 /// The document with those fields and options of its preset that it lacks.
 pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderSettings), InletError> {
     let Some(name) = &document.preset else { return Ok((document.clone(), SenderSettings::default())) };
@@ -33,8 +68,9 @@ pub(crate) fn with_preset(document: &PutInlet) -> Result<(PutInlet, SenderSettin
     };
     let pointers = fields.remove("credential_fields").unwrap_or_default();
     let pointers = pointers.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let pointers = pointers.map(|pointer| pointer.parse().expect("a preset has valid pointers"));
     let of_sender = SenderSettings {
-        credential_fields: pointers.map(CredentialField::new).collect(),
+        credential_fields: pointers.map(CredentialField).collect(),
         challenge_pair: fields.remove("challenge_pair").as_ref().and_then(Value::as_str).map(str::to_owned),
     };
     let without_options = PutInlet { options: BTreeMap::new(), ..document.clone() };

@@ -1,18 +1,19 @@
-//! The inlets that have got requests at this node. Not here: the calls of clients (`calls`).
+//! The inlets that have got requests at this node, and their last deliveries. Not here: the calls of clients (`calls`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
-use levada_api::{InletDelivery, InletHealth, PutInlet};
+use http::StatusCode;
+use levada_api::{InletCounts, InletDelivery, InletHealth, PutInlet};
 use levada_engine::EngineHandle;
 use levada_metadata::{InletImage, InletLogin};
+use levada_model::limits::INLET_DELIVERIES_LISTED_MAX;
 use levada_model::{Denied, InletName, Operation, Principal, Resource, TopicName};
 use levada_threads::boxed;
 use parking_lot::{Mutex, RwLock};
 
 use crate::decoder::Decoder;
 use crate::error::InletError;
-use crate::recent::RecentDeliveries;
 use crate::settings::InletSettings;
 
 /// The inlets of a node. It runs no task: each request compares its inlet with the metadata.
@@ -26,10 +27,22 @@ pub struct OpenInlet {
     /// What it does with a request.
     pub settings: InletSettings,
     pub decoder: Option<Decoder>,
-    name: InletName,
+    pub name: InletName,
     image: Arc<InletImage>,
     /// Shared by all versions that have the same topic, since the readers of that topic see the deliveries.
     recent: Arc<Mutex<RecentDeliveries>>,
+}
+
+/// The last deliveries of an inlet, in memory. Each kind has its own list. So neither good deliveries nor the requests
+/// of strangers push out a failure.
+#[derive(Default)]
+struct RecentDeliveries {
+    good: VecDeque<InletDelivery>,
+    failed: VecDeque<InletDelivery>,
+    unauthenticated: VecDeque<InletDelivery>,
+    /// Challenges and tests of the address. They pass also while each delivery fails, so they do not change the health.
+    tests: VecDeque<InletDelivery>,
+    health: Option<InletHealth>,
 }
 
 impl InletService {
@@ -139,10 +152,6 @@ impl InletService {
 }
 
 impl OpenInlet {
-    pub fn name(&self) -> &InletName {
-        &self.name
-    }
-
     /// The topic that gets its records.
     pub fn topic(&self) -> &TopicName {
         &self.image.topic
@@ -178,6 +187,31 @@ impl OpenInlet {
     }
 }
 
+impl RecentDeliveries {
+    fn push(&mut self, delivery: InletDelivery) {
+        let InletDelivery { at, status, counts, .. } = delivery;
+        let is_good = status == StatusCode::OK && counts.dead_letters == 0;
+        let is_test = matches!(delivery.event_type.as_deref(), Some("challenge" | "test"));
+        if is_good && is_test && counts == InletCounts::default() {
+            return push_newest(&mut self.tests, delivery);
+        }
+        let health = InletHealth { at, status, counts, last_success_at: is_good.then_some(at) };
+        self.health = Some(self.health.map_or(health, |before| before.merge(health)));
+        let list = if status == StatusCode::UNAUTHORIZED {
+            &mut self.unauthenticated
+        } else if is_good {
+            &mut self.good
+        } else {
+            &mut self.failed
+        };
+        push_newest(list, delivery);
+    }
+
+    fn all(&self) -> Vec<InletDelivery> {
+        [&self.good, &self.failed, &self.unauthenticated, &self.tests].into_iter().flatten().cloned().collect()
+    }
+}
+
 /// What the owner needs for each request.
 pub(crate) fn permissions(image: &InletImage) -> impl Iterator<Item = (Operation, Resource<'_>)> {
     let decoder = image.decoder.iter().map(|(module, _)| (Operation::Read, Resource::Module(&module.name)));
@@ -188,4 +222,9 @@ pub(crate) fn document_of(image: &InletImage) -> Result<PutInlet, InletError> {
     serde_json::from_str(&image.document).map_err(|error| {
         InletError::Unavailable(format!("a newer version of the broker has stored the inlet: {error}"))
     })
+}
+
+fn push_newest(list: &mut VecDeque<InletDelivery>, delivery: InletDelivery) {
+    list.truncate(INLET_DELIVERIES_LISTED_MAX - 1);
+    list.push_front(delivery);
 }

@@ -208,7 +208,7 @@ impl Planner<'_> {
 
     fn add_origins(&self, letters: &mut [RefusedRecord]) {
         let Contents { id, whole, .. } = self.contents;
-        let of_inlet = InletOrigin { inlet: self.storing.inlet.name().clone(), request: None, id: None, part: None };
+        let of_inlet = InletOrigin { inlet: self.storing.inlet.name.clone(), request: None, id: None, part: None };
         let is_all = letters.len() == self.total;
         if let [letter] = letters
             && (self.is_unread || (is_all && has_value(&letter.record, &whole.body)))
