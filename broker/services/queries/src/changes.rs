@@ -8,7 +8,6 @@ mod appends;
 mod records;
 mod returning;
 mod selection;
-mod suspicions;
 mod transactions;
 mod upserts;
 
@@ -31,7 +30,6 @@ use tokio::time::{Instant, sleep_until};
 
 use self::returning::ChangedRow;
 pub(crate) use self::returning::Returning;
-pub(crate) use self::suspicions::check_named_keys;
 use self::upserts::{ProposedRow, UpsertTarget};
 use crate::catalog::Planned;
 use crate::error::QueryCause;
@@ -154,7 +152,8 @@ pub(crate) async fn run(
         warnings: slips.into_iter().chain(warnings.into_iter().map(Warning::advice)).collect(),
     };
     let prepared = change.prepare(None).await?;
-    check_permissions(service, who, &prepared)?;
+    // The query may run only after the first write, or never.
+    permissions(service, who, &prepared, false).authorize()?;
     if prepared.is_rebuilt(&service.engine.image()) {
         service.wait_for_publishing(&prepared.topics).await?;
         return Ok(None);
@@ -176,6 +175,23 @@ pub(crate) async fn run(
         ..SqlDone::default()
     };
     Ok(Some((Answer::Done(done), change.warnings)))
+}
+
+/// Checks the [suspicions](check_suspicions) of a `DELETE` that names its keys, which selects no rows. Any other plan passes.
+pub(crate) async fn check_named_keys(
+    service: &QueryService,
+    context: &RequestContext,
+    statement: &Statement,
+    planned: &Planned,
+    slips: &[Warning],
+) -> Result<(), QueryCause> {
+    let Plan::Write { is_delete: true, records, .. } = &planned.plan else { return Ok(()) };
+    if !context.request.strict_changes {
+        return Ok(());
+    }
+    let of_target = service.target_warnings(&context.who, planned, context.text_of(statement), statement.span).await;
+    let warnings: Vec<_> = slips.iter().cloned().chain(of_target.into_iter().map(Warning::advice)).collect();
+    check_suspicions(context, statement, records.len(), &warnings)
 }
 
 impl Action {
@@ -205,9 +221,9 @@ impl Change<'_> {
         if let Idempotence::Key { key, body_digest } = self.once {
             let hash = LOCK_OF_REQUEST | u64::from(murmur2(key.as_bytes()));
             _lock_of_request = Some(engine.lock_keys(&self.topic, vec![hash]).await);
-            if let Some(place) = engine.find_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
+            if let Some(stored) = engine.find_idempotency_key(self.who, &self.topic, key, *body_digest).await? {
                 if let Some(returning) = &mut self.returning {
-                    returning.add_stored([place]);
+                    returning.add_stored([stored]);
                 }
                 return Ok(ChangedBy::Earlier);
             }
@@ -246,7 +262,7 @@ impl Change<'_> {
             );
             return Err(self.invalid(detail));
         }
-        suspicions::check(self.context, self.statement, selected, &self.warnings)?;
+        check_suspicions(self.context, self.statement, selected, &self.warnings)?;
         self.reserve_returned(&rows)?;
         for rows in self.divide(rows) {
             match self.change_rows(rows, has_lock).await {
@@ -344,10 +360,19 @@ impl Change<'_> {
     }
 }
 
-/// Checks the permissions of a query that may run only after the first write, or never.
-fn check_permissions(service: &QueryService, who: &Principal, query: &PreparedQuery) -> Result<(), QueryCause> {
-    let checked = permissions(service, who, query, false).check();
-    checked.map_err(|denied| service.engine.access().reject(denied).into())
+/// A warning that does not fail an `UPDATE` or a `DELETE` is a *suspicion*. With `strict_changes`, a suspicion stops
+/// the statement before its first write, so that the client can ask its user. A statement without rows can do no harm,
+/// so it passes.
+fn check_suspicions(
+    context: &RequestContext,
+    statement: &Statement,
+    rows: usize,
+    warnings: &[Warning],
+) -> Result<(), QueryCause> {
+    if !context.request.strict_changes || rows == 0 || warnings.is_empty() {
+        return Ok(());
+    }
+    Err(QueryCause::Suspicious { span: statement.span, rows: rows as u64, warnings: warnings.to_vec() })
 }
 
 /// Divides rows that are in the order of their partitions. `describe` returns the partition and the size of a row.

@@ -163,6 +163,11 @@ impl Permissions {
         all.try_for_each(|resource| self.engine.check_access(&self.who, Operation::Read, resource))
     }
 
+    /// Checks them before the query runs. A rejection goes to the audit topic.
+    pub(crate) fn authorize(&self) -> Result<(), Denied> {
+        self.check().map_err(|denied| self.engine.access().reject(denied))
+    }
+
     /// Returns when a permission is lost.
     pub(crate) async fn until_denied(&self) -> QueryCause {
         self.engine.access().until_denied(&self.who, &|| self.check()).await.into()

@@ -12,12 +12,12 @@ use levada_sql::syntax::Statement;
 use levada_sql::{Span, SqlError};
 use levada_threads::{CpuWork, boxed, run_for};
 
-use super::{APPEND_ROWS_MAX, check_permissions};
+use super::APPEND_ROWS_MAX;
 use crate::error::QueryCause;
 use crate::lines::{row_of, warning_of};
 use crate::memory::Share;
 use crate::prepared::PreparedQuery;
-use crate::query::{GAP_OFFSETS_MAX, prepare, start_inner};
+use crate::query::{GAP_OFFSETS_MAX, permissions, prepare, start_inner};
 use crate::request_context::RequestContext;
 use crate::service::QueryService;
 use crate::statements::Answer;
@@ -58,7 +58,7 @@ impl Returning {
         let Some(select) = statement.returning_query() else { return Ok(None) };
         let who = &context.who;
         let query = prepare(service, context, &Arc::new(select)).await?;
-        check_permissions(service, who, &query)?;
+        permissions(service, who, &query, false).authorize()?;
         let (changed, others) = query.plan.sources.split_first().expect("the query has FROM");
         // PostgreSQL would read the rows from before the statement, and this query runs after it.
         if let Some(again) = others.iter().find(|source| source.topic == changed.topic) {

@@ -14,7 +14,7 @@ use levada_sql::{KeyColumns, Span, SqlError};
 
 use super::records::Replacement;
 use super::returning::{ChangedRow, sections_of};
-use super::{Action, Change, READS_MAX, Row, into_appends, pause_after, suspicions};
+use super::{Action, Change, READS_MAX, Row, check_suspicions, into_appends, pause_after};
 use crate::error::QueryCause;
 use crate::key_index::{IndexForm, KeyForm, KeyLocation, Snapshot, WantedRows};
 use crate::service::QueryService;
@@ -161,7 +161,7 @@ impl Change<'_> {
             existing.retain(|key, place| now.get(key) != Some(&*place));
             outdated.extend(existing.into_keys());
             if self.changed_rows == 0 {
-                suspicions::check(self.context, self.statement, selected.len(), &self.warnings)?;
+                check_suspicions(self.context, self.statement, selected.len(), &self.warnings)?;
             }
             self.reserve_returned(&selected)?;
         } else if !existing.is_empty() {
