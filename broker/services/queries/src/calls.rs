@@ -79,7 +79,7 @@ impl QueryService {
         let found = async {
             let topics = std::slice::from_ref(topic.name());
             let wait = wait.min(Duration::from_millis(SQL_WAIT_MS_MAX));
-            let mirror_start = MirrorStart::for_topics(self, who, topics, wait).await?;
+            let mirror_start = MirrorStart::reach(self, who, None, topics, wait).await?;
             if !wait.is_zero() {
                 // After the wait, the answer is what the topic has.
                 let _ = self.processors.wait_for_writers(topics, mirror_start.rest_of(wait)).await;

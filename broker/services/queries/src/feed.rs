@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Fetched, Isolation, PermitPool, Topic, refresh_marks};
+use levada_engine::{EngineHandle, Fetched, Isolation, PartitionHandle, PermitPool, Topic, refresh_marks};
 use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_model::{MemoryBudget, Offset, Principal, TopicId};
 use levada_sql::{RoutingColumn, RoutingTerm};
@@ -27,7 +27,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use router::{Router, SubscriptionId};
-use tail::{Tail, TailEnd};
+use tail::Tail;
 use unrouted::{UnroutedSubscriptions, WakeBudget};
 
 pub use subscription::{FeedNews, FeedSubscription};
@@ -125,7 +125,7 @@ impl Feeds {
         // A new subscription takes its permit under this lock too, so it never finds the permit that is tried here in
         // use.
         let state = feed.state.lock();
-        state.routers.iter().any(|router| router.reader().column() == column) || feed.columns.try_take(who).is_ok()
+        state.routers.iter().any(|router| router.reader.column() == column) || feed.columns.try_take(who).is_ok()
     }
 
     fn feed_of(&self, topic: &Arc<Topic>) -> Arc<Feed> {
@@ -196,8 +196,8 @@ impl Feed {
             self.open().await?;
         }
         let mut interruption: Option<Interruption> = None;
-        for end in self.ends_with_news()? {
-            match self.read_partition(end).await {
+        for (partition, end) in self.ends_with_news()? {
+            match self.read_partition(partition, end).await {
                 Err(Interruption::Broken) => return Err(Interruption::Broken),
                 read => interruption = interruption.max(read.err()),
             }
@@ -216,7 +216,7 @@ impl Feed {
         Ok(())
     }
 
-    fn ends_with_news(&self) -> Result<Vec<TailEnd>, Interruption> {
+    fn ends_with_news(&self) -> Result<Vec<(Arc<PartitionHandle>, Offset)>, Interruption> {
         let topic = self.topic.state();
         let mut state = self.state.lock();
         let Some(tail) = state.tail.as_mut().filter(|tail| tail.is_intact(&topic)) else {
@@ -231,7 +231,7 @@ impl Feed {
         Ok(ends)
     }
 
-    async fn read_partition(&self, TailEnd { partition, next }: TailEnd) -> Result<(), Interruption> {
+    async fn read_partition(&self, partition: Arc<PartitionHandle>, next: Offset) -> Result<(), Interruption> {
         // A missing leader must not delay the other partitions.
         let read = self.engine.read(&self.topic, &partition, next, usize::MAX, READ_BYTES);
         let fetched = match partition.unless_stalled(next, Isolation::ReadCommitted, read).await {
@@ -260,7 +260,7 @@ impl Feed {
             .lock()
             .routers
             .iter()
-            .map(|router| (router.reader().clone(), router.principal().clone()))
+            .map(|router| (router.reader.clone(), router.principal().clone()))
             .collect();
         let Some(batch) = read.batch(self.engine.moment(None)) else { return Ok(read) };
         for (reader, principal) in readers {

@@ -36,7 +36,6 @@ mod statements;
 mod stored_params;
 mod tombstones;
 mod views;
-mod waiting;
 mod warning_watches;
 mod watcher;
 

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::error::QueryCause;
 use crate::key_index::KeyHash;
 use crate::prepared::PreparedQuery;
-use crate::waiting::{wait_for, wait_until};
+use crate::run::{wait_for, wait_until};
 pub(crate) use version::{Change, Changes, Rows, RowsWriter, Version};
 
 /// The live runs of a node, by the hashes of their requests.

@@ -10,7 +10,6 @@ mod costs;
 mod cursor;
 mod members;
 mod mirror_start;
-mod names;
 mod once;
 mod partition_part;
 mod preparation;
@@ -21,13 +20,16 @@ mod stages;
 mod start;
 mod table_scan;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::SqlLine;
 use levada_engine::{FetchError, Permit};
-use levada_model::{WarningCode, WarningKey};
+use levada_metadata::Image;
+use levada_model::{ModuleName, SharedMap, TopicName, WarningCode, WarningKey};
+use levada_processors::is_same_definition;
 use levada_sql::limits::{SQL_BACKLOG_BYTES_MAX, SQL_IDLE_RUN_MS, SQL_LONE_ROWS_BYTES_MAX};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -45,7 +47,6 @@ pub(crate) use costs::explain;
 pub(crate) use cursor::{Cursor, StreamPosition};
 pub(crate) use members::Memberships;
 pub(crate) use mirror_start::MirrorStart;
-use names::PlannedNames;
 pub(crate) use preparation::{outer_hash, prepare, prepare_once, prepare_plan, request_hash};
 use results::Results;
 pub(crate) use sources::SECOND_MS;
@@ -82,6 +83,17 @@ struct Query {
     /// The run has a permit while it scans, and while it keeps a state that [the memory does not
     /// bound](Self::release_permit).
     permit: Option<Permit>,
+}
+
+/// What the names of a push query meant when it was planned. Its run ends when that changes, because it would otherwise
+/// look live while a new query gives other rows. A live query plans again by itself.
+struct PlannedNames {
+    /// The used names in lower case. A bounded query has none: only a rebuild could mix its old and new rows.
+    used: BTreeSet<String>,
+    declarations: SharedMap<TopicName, Arc<String>>,
+    functions: SharedMap<ModuleName, Arc<String>>,
+    /// Each topic, with the number of its rebuilds.
+    topics: Vec<(TopicName, u64)>,
 }
 
 impl Query {
@@ -172,7 +184,7 @@ impl Query {
             }
             // The future of a round is large, and most runs wait most of the time.
             match Box::pin(self.run_round()).await {
-                Err(QueryCause::CommitGone(_)) if self.results.row_count() == 0 && self.restarts_left > 0 => {
+                Err(QueryCause::CommitGone(_)) if self.results.row_count == 0 && self.restarts_left > 0 => {
                     self.restarts_left -= 1;
                     self.lines.during(self.stages.take_newest_commits()).await?;
                     continue;
@@ -208,7 +220,7 @@ impl Query {
         self.warn();
         let read = self.stages.progress().read;
         let skipped = self.stages.skipped();
-        self.lines.chunk.push(&SqlLine::End { rows: self.results.row_count(), read, skipped });
+        self.lines.chunk.push(&SqlLine::End { rows: self.results.row_count, read, skipped });
         self.lines.send().await;
         Ok(())
     }
@@ -340,6 +352,29 @@ impl Query {
         for warning in self.stages.source_warnings.take_writer_warnings() {
             self.lines.warn(&warning, false);
         }
+    }
+}
+
+impl PlannedNames {
+    fn new(PreparedQuery { image, used_names, topics, plan, .. }: &PreparedQuery) -> Self {
+        Self {
+            used: if plan.is_push { used_names.clone() } else { BTreeSet::new() },
+            declarations: image.declarations.clone(),
+            functions: image.functions.clone(),
+            topics: topics.iter().map(|topic| (topic.clone(), image.rebuilds_of(topic))).collect(),
+        }
+    }
+
+    /// Whether one of them was declared, replaced, dropped or rebuilt.
+    fn have_changed(&self, now: &Image) -> bool {
+        let sources = now.declarations.changes(&self.declarations).map(|(name, old, new)| (name.as_str(), old, new));
+        let functions = now.functions.changes(&self.functions).map(|(name, old, new)| (name.as_str(), old, new));
+        let mut changes = sources.chain(functions).filter(|(name, ..)| self.used.contains(&name.to_ascii_lowercase()));
+        changes.any(|(_, old, new)| old.zip(new).is_none_or(|(old, new)| !is_same_definition(old, new)))
+            || self
+                .topics
+                .iter()
+                .any(|(topic, rebuilds)| now.rebuilds_of(topic) > *rebuilds || now.is_publishing(topic))
     }
 }
 

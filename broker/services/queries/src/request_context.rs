@@ -34,10 +34,10 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
-    pub(crate) fn new(who: &Principal, request: SqlRequest) -> Self {
+    pub(crate) fn new(who: &Principal, request: impl Into<Arc<SqlRequest>>) -> Self {
         Self {
             who: who.clone(),
-            request: Arc::new(request),
+            request: request.into(),
             options: SqlWriteOptions::default(),
             lines: SqlChunk::default(),
             is_partial: false,
@@ -51,15 +51,10 @@ impl RequestContext {
     /// Copies the request, to plan its last statement again for this principal.
     pub(crate) fn again_for(&self, who: Principal) -> Self {
         Self {
-            who,
-            request: self.request.clone(),
-            options: SqlWriteOptions::default(),
-            lines: SqlChunk::default(),
-            is_partial: false,
             start: self.start.clone(),
             page_params: self.page_params.clone(),
             keeps_member_joins: self.keeps_member_joins,
-            members: Vec::new(),
+            ..Self::new(&who, self.request.clone())
         }
     }
 

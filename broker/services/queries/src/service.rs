@@ -30,7 +30,7 @@ pub struct QueryService {
     pub(crate) indexes: Arc<KeyIndexes>,
     pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) feeds: Feeds,
-    pub(crate) warning_watches: WarningWatches,
+    pub(crate) warning_watches: Arc<WarningWatches>,
     pub(crate) runs: Runs,
     pub(crate) watchers: Watchers,
     pub(crate) live_runs: LiveRuns,

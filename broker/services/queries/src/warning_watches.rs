@@ -22,11 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A live query gets the new age of a mirror's commit this often.
 const AGE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The lists of topics that push queries read. Each has a task. Clones are the same ones.
-#[derive(Clone)]
-pub(crate) struct WarningWatches(Arc<Shared>);
-
-struct Shared {
+/// The lists of topics that push queries read. Each has a task.
+pub(crate) struct WarningWatches {
     processors: Arc<ProcessorService>,
     mirrors: Arc<Mirrors>,
     watches: Mutex<HashMap<Topics, Watch>>,
@@ -44,13 +41,13 @@ struct Watch {
 }
 
 impl WarningWatches {
-    pub(crate) fn new(processors: Arc<ProcessorService>, mirrors: Arc<Mirrors>) -> Self {
-        Self(Arc::new(Shared { processors, mirrors, watches: Mutex::default() }))
+    pub(crate) fn new(processors: Arc<ProcessorService>, mirrors: Arc<Mirrors>) -> Arc<Self> {
+        Arc::new(Self { processors, mirrors, watches: Mutex::default() })
     }
 
     /// The result changes whenever these topics have other causes than before, or lack the records of further keys.
-    pub(crate) fn watch(&self, topics: &Topics) -> watch::Receiver<()> {
-        let mut watches = self.0.watches.lock();
+    pub(crate) fn watch(self: &Arc<Self>, topics: &Topics) -> watch::Receiver<()> {
+        let mut watches = self.watches.lock();
         if let Some(watch) = watches.get(topics) {
             return watch.sender.subscribe();
         }
@@ -63,13 +60,13 @@ impl WarningWatches {
 
     /// The writer that had records to process at the last check of watched topics, and made no progress.
     pub(crate) fn stalled_writer(&self, topics: &Topics) -> Option<WriterLag> {
-        self.0.watches.lock().get(topics)?.stalled_writer.clone()
+        self.watches.lock().get(topics)?.stalled_writer.clone()
     }
 
     /// Notes what a live run has found by itself. A writer can continue and stop again between two checks, and a run
     /// that has seen it continue must then ask again.
     pub(crate) fn note_writers(&self, topics: &Topics, are_behind: bool) {
-        if let Some(watch) = self.0.watches.lock().get_mut(topics) {
+        if let Some(watch) = self.watches.lock().get_mut(topics) {
             watch.is_disputed |= watch.stalled_writer.is_some() != are_behind;
         }
     }
@@ -77,14 +74,14 @@ impl WarningWatches {
     /// Lets the watch also report the end of these warnings if it comes before the next check.
     pub(crate) fn note_warned(&self, topics: &Topics, warnings: &[Warning]) {
         if !warnings.is_empty()
-            && let Some(watch) = self.0.watches.lock().get_mut(topics)
+            && let Some(watch) = self.watches.lock().get_mut(topics)
         {
             watch.warned.extend(warnings.iter().map(Warning::key));
         }
     }
 
-    async fn run(self, topics: Topics, sender: watch::Sender<()>) {
-        let Shared { processors, mirrors, watches } = &*self.0;
+    async fn run(self: Arc<Self>, topics: Topics, sender: watch::Sender<()>) {
+        let Self { processors, mirrors, watches } = &*self;
         let mut known = BTreeSet::new();
         let mut stalls = StallWatch::default();
         let began = Instant::now();
@@ -117,7 +114,7 @@ impl WarningWatches {
 
     /// Returns whether a query may have another result about the writers.
     fn replace_stalled_writer(&self, topics: &Topics, stalled_writer: Option<WriterLag>) -> bool {
-        let mut watches = self.0.watches.lock();
+        let mut watches = self.watches.lock();
         let watch = watches.get_mut(topics).expect("only the caller's task removes it");
         let has_news = take(&mut watch.is_disputed) || watch.stalled_writer != stalled_writer;
         watch.stalled_writer = stalled_writer;
@@ -126,7 +123,7 @@ impl WarningWatches {
 
     /// Returns false if a new query has begun to watch.
     fn remove_unused(&self, topics: &Topics, sender: &watch::Sender<()>) -> bool {
-        let mut watches = self.0.watches.lock();
+        let mut watches = self.watches.lock();
         sender.is_closed() && watches.remove(topics).is_some()
     }
 }

@@ -34,7 +34,7 @@ type WantedOffsets = BTreeSet<(PartitionIndex, Offset)>;
 
 /// The viewers of a topic whose terms have one column.
 pub(super) struct Router {
-    reader: RouteReader,
+    pub(super) reader: RouteReader,
     viewers: BTreeMap<SubscriptionId, RoutedSubscription>,
     by_value: BTreeSet<(RouteValue, SubscriptionId)>,
     by_key: BTreeSet<(u64, SubscriptionId)>,
@@ -64,10 +64,6 @@ enum Membership {
 impl Router {
     pub(super) fn new(reader: RouteReader, column: Permit) -> Self {
         Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new(), _column: column }
-    }
-
-    pub(super) fn reader(&self) -> &RouteReader {
-        &self.reader
     }
 
     /// The principal for whom the feed computes the column: that of the oldest subscription.

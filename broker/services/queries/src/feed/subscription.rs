@@ -97,7 +97,7 @@ impl FeedSubscription {
         let state = self.feed.state.lock();
         for (read, next) in state.tail.as_ref()?.reads_after(positions)? {
             let is_first_batch = reads.is_empty() && read.fetched().batches.len() == 1;
-            if read.read_at() < self.taken_at || (bytes + read.stored_bytes() > max_bytes && !is_first_batch) {
+            if read.read_at < self.taken_at || (bytes + read.stored_bytes() > max_bytes && !is_first_batch) {
                 if reads.is_empty() {
                     return None;
                 }
@@ -122,7 +122,7 @@ impl FeedSubscription {
             return FeedNews::Other;
         };
         let Some((read, next)) = reads.next() else { return FeedNews::Nothing };
-        if next != read.fetched().from || read.read_at() < self.taken_at || reads.next().is_some() {
+        if next != read.fetched().from || read.read_at < self.taken_at || reads.next().is_some() {
             return FeedNews::Other;
         }
         let Some(taken) = take(read) else { return FeedNews::Other };
@@ -202,7 +202,7 @@ impl FeedSubscription {
     /// Notes records of one partition that the query has read itself, so that later changes of its rows reach it.
     pub(crate) async fn note_read(&self, who: &Principal, batch: &CallBatch) {
         let (SubscriptionKind::RoutedTable, Some(first)) = (self.kind, batch.sections.first()) else { return };
-        let reader = self.router(&mut self.feed.state.lock().routers).map(|router| router.reader().clone());
+        let reader = self.router(&mut self.feed.state.lock().routers).map(|router| router.reader.clone());
         let Some(reader) = reader else { return };
         // The query has passed these records, so it cannot try again itself.
         let mut backoff = SCHEMA_BACKOFF;
@@ -255,7 +255,7 @@ impl Drop for FeedSubscription {
 
 /// The router for the column of a term. None if that would be a column too many, for the feed or for the principal.
 fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm, who: &Principal) -> Option<&'a mut Router> {
-    if let Some(known) = state.routers.iter().position(|router| *router.reader().column() == term.column) {
+    if let Some(known) = state.routers.iter().position(|router| *router.reader.column() == term.column) {
         return state.routers.get_mut(known);
     }
     let permit = feed.columns.try_take(who).ok()?;

@@ -36,7 +36,7 @@ pub struct FedRead {
     forms: Forms,
     /// The place of this read among all reads of the tail.
     number: u64,
-    read_at: Instant,
+    pub(super) read_at: Instant,
 }
 
 /// A list with one value of each type. It only grows, so viewers read it without a lock.
@@ -60,12 +60,6 @@ struct PartitionTail {
     epoch: LeaderEpoch,
     reads: VecDeque<Arc<FedRead>>,
     end: Offset,
-}
-
-/// Where the feed continues a partition.
-pub(super) struct TailEnd {
-    pub(super) partition: Arc<PartitionHandle>,
-    pub(super) next: Offset,
 }
 
 impl FedRead {
@@ -135,10 +129,6 @@ impl FedRead {
         Some((&self.records[index], routes[index]))
     }
 
-    pub(super) fn read_at(&self) -> Instant {
-        self.read_at
-    }
-
     pub(super) fn memory_bytes(&self) -> usize {
         let unpacked: usize = self.sections.iter().flatten().map(|section| section.records.len()).sum();
         // The sections of a batch that is not compressed are a part of it.
@@ -192,11 +182,11 @@ impl Tail {
         self.partitions.retain(|tail| tail.is_in(topic));
     }
 
-    /// The partitions that have records after their ends. The question also makes the leaders on other nodes report to
-    /// this one.
-    pub(super) fn ends_with_news(&self) -> Vec<TailEnd> {
+    /// The partitions that have records after their ends, each with its end. The question also makes the leaders on
+    /// other nodes report to this one.
+    pub(super) fn ends_with_news(&self) -> Vec<(Arc<PartitionHandle>, Offset)> {
         let behind = self.partitions.iter().filter(|tail| tail.partition.lag(tail.end, Isolation::ReadCommitted) > 0);
-        behind.map(|tail| TailEnd { partition: tail.partition.clone(), next: tail.end }).collect()
+        behind.map(|tail| (tail.partition.clone(), tail.end)).collect()
     }
 
     /// The number that the next read gets.

@@ -37,14 +37,27 @@ impl MirrorStart {
         Ok(Self { is_pinned: !prepared.memberships.is_empty(), ..mirror_start })
     }
 
-    /// Waits for the earlier commits on behalf of a reader of records, which needs no declaration.
-    pub(crate) async fn for_topics(
-        service: &QueryService,
+    /// Waits for the earlier commits of the mirrors of some topics. A reader of records needs no declaration, and so
+    /// passes no `planned` metadata.
+    pub(crate) async fn reach(
+        QueryService { mirrors, .. }: &QueryService,
         who: &Principal,
+        planned: Option<&Image>,
         topics: &[TopicName],
         wait: Duration,
     ) -> Result<Self, QueryCause> {
-        Self::reach(service, who, None, topics, wait).await
+        let began = Instant::now();
+        let lag = mirrors.wait(topics, wait).await;
+        let commits = mirrors.fix(who, planned, topics, &Commits::default()).await?;
+        // An old commit has its own warning. But a newer commit, which still lacks rows, may have followed the wait.
+        let lag = lag.filter(|lag| !mirrors.is_read_at_old_commit(lag, &commits));
+        Ok(Self {
+            warnings: mirrors.warnings(who, &commits).await,
+            lag_warning: lag.map(|lag| mirrors.lag_warning(who, &lag)),
+            waited: if commits.is_empty() { Duration::ZERO } else { began.elapsed() },
+            is_pinned: false,
+            commits,
+        })
     }
 
     /// Keeps the same commits for a later plan of the query.
@@ -65,26 +78,5 @@ impl MirrorStart {
     /// What is left of the wait for writers.
     pub(crate) fn rest_of(&self, wait: Duration) -> Duration {
         wait.saturating_sub(self.waited).max(wait.min(PROCESSORS_WAIT_MIN))
-    }
-
-    async fn reach(
-        QueryService { mirrors, .. }: &QueryService,
-        who: &Principal,
-        planned: Option<&Image>,
-        topics: &[TopicName],
-        wait: Duration,
-    ) -> Result<Self, QueryCause> {
-        let began = Instant::now();
-        let lag = mirrors.wait(topics, wait).await;
-        let commits = mirrors.fix(who, planned, topics, &Commits::default()).await?;
-        // An old commit has its own warning. But a newer commit, which still lacks rows, may have followed the wait.
-        let lag = lag.filter(|lag| !mirrors.is_read_at_old_commit(lag, &commits));
-        Ok(Self {
-            warnings: mirrors.warnings(who, &commits).await,
-            lag_warning: lag.map(|lag| mirrors.lag_warning(who, &lag)),
-            waited: if commits.is_empty() { Duration::ZERO } else { began.elapsed() },
-            is_pinned: false,
-            commits,
-        })
     }
 }

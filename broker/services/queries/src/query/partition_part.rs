@@ -42,11 +42,7 @@ impl PartitionPart {
         self.end = self.end.max(bound).min(self.noted_end);
     }
 
-    /// The offsets after the last end that was noted.
-    pub(super) fn unnoted_offsets(&self) -> u64 {
-        self.lag_after(self.noted_end)
-    }
-
+    /// The number of offsets that the partition has after `next`.
     pub(super) fn lag_after(&self, next: Offset) -> u64 {
         let Reader { topic, partition, .. } = &self.reader;
         if self.reader.is_in(&topic.state()) { partition.lag(next, Isolation::ReadCommitted) } else { 0 }

@@ -23,7 +23,7 @@ pub(super) struct Results {
     interval: Duration,
     /// No change is sent before this.
     sends_at: Instant,
-    row_count: u64,
+    pub(super) row_count: u64,
     limit: u64,
 }
 
@@ -65,10 +65,6 @@ impl Results {
             row_count: 0,
             limit: plan.limit.unwrap_or(u64::MAX),
         }
-    }
-
-    pub(super) fn row_count(&self) -> u64 {
-        self.row_count
     }
 
     /// Whether `LIMIT` is reached.

@@ -36,7 +36,7 @@ pub(super) struct SourceWarnings {
     pub(super) found: Vec<Warning>,
     /// Changes when there may be a new cause. None for a bounded query.
     causes: Option<watch::Receiver<()>>,
-    watches: WarningWatches,
+    watches: Arc<WarningWatches>,
     /// The last warning about a writer, until that writer continues.
     writer_warning: Option<Warning>,
     is_writer_warning_new: bool,

@@ -277,7 +277,7 @@ impl Sources {
                 self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
                 self.duplicates.extend(scan.duplicate.map(|place| (source.topic.name().clone(), place)));
                 if batch.is_none() {
-                    self.has_missed_rows |= scan.has_missed_rows();
+                    self.has_missed_rows |= scan.has_missed_rows;
                     *kind = PartKind::Scan(None);
                 }
                 batch

@@ -1,9 +1,8 @@
 //! Reads the current rows of a table, each once: the records that its key index names, in the order of their offsets.
 
-mod duplicates;
 mod union;
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use levada_engine::Topic;
@@ -15,14 +14,16 @@ use levada_sql::{Rank, RoutingTerm};
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    Cut, FoundLocations, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, KeyLocation, LocationPages,
-    OrderSelection, Origin, Snapshot, TimeSelection, WantedRows,
+    Cut, FoundLocations, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, KeyIndexes, KeyLocation, LocationPages,
+    OrderSelection, Origin, Snapshot, Spelling, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
-use duplicates::DuplicateSearch;
 
 /// Two records that are further apart get a read each.
 pub(crate) const GAP_OFFSETS_MAX: u64 = 256;
+/// The keys of a [`DuplicateSearch`] take about this part (1/N) of a query's memory. Further rows are only
+/// compared with these keys.
+const KEYS_PART: usize = 8;
 
 /// The rows of a source that can pass the `WHERE` of a query, or that its join looks up.
 pub(super) enum RowSelection {
@@ -38,8 +39,9 @@ pub(super) enum RowSelection {
 pub(super) struct TableScan {
     who: Principal,
     topic: Arc<Topic>,
-    form: IndexForm,
-    places: VecDeque<KeyLocation>,
+    pub(super) form: IndexForm,
+    /// The locations that it reads next, in the order of their partitions and offsets.
+    pub(super) places: VecDeque<KeyLocation>,
     /// The places after those, if the index has a file.
     pages: Option<LocationPages>,
     /// The places whose records compaction or retention has removed since the index has read them.
@@ -48,7 +50,8 @@ pub(super) struct TableScan {
     is_bounded: bool,
     /// Whether the scan reads a mirror's table at a commit, so that no later record can replace a removed one.
     is_at_commit: bool,
-    has_missed_rows: bool,
+    /// Whether the scan of a push query has left out rows, because their records were removed.
+    pub(super) has_missed_rows: bool,
     /// The first [hidden](FoundLocations::hidden) value of the keys so far.
     pub(super) hidden: Option<KeyLocation>,
     /// The first row whose key an earlier row has in another spelling.
@@ -67,6 +70,14 @@ pub(super) struct Ranges<'a> {
     pub(super) times: Option<&'a TimeSelection>,
     pub(super) order: Option<&'a OrderSelection>,
     pub(super) cut: Option<Cut>,
+}
+
+/// Finds *duplicates* among the rows of a scan: two rows whose keys are equal values in different spellings, such as
+/// `["a","u"]` and `["a", "u"]`.
+struct DuplicateSearch {
+    form: KeyForm,
+    /// The keys of the rows so far, as SQL writes them.
+    keys: HashSet<KeyHash>,
 }
 
 impl RowSelection {
@@ -151,12 +162,7 @@ impl TableScan {
         ))
     }
 
-    /// The places that it reads next, in the order of their partitions and offsets.
-    pub(super) fn places_mut(&mut self) -> &mut VecDeque<KeyLocation> {
-        &mut self.places
-    }
-
-    /// Whether its [places](Self::places_mut) are all selected rows, and no row must be compared with the others.
+    /// Whether its [places](Self::places) are all selected rows, and no row must be compared with the others.
     pub(super) fn can_skip_rows(&self) -> bool {
         self.pages.is_none() && self.bound.is_none() && self.duplicate_search.is_none()
     }
@@ -164,10 +170,6 @@ impl TableScan {
     /// Whether the file of its index has further places.
     pub(super) fn has_pages(&self) -> bool {
         self.pages.as_ref().is_some_and(|pages| !pages.has_ended())
-    }
-
-    pub(super) fn key_form(&self) -> &KeyForm {
-        &self.form.keys
     }
 
     /// Estimates how many rows are left.
@@ -178,11 +180,6 @@ impl TableScan {
     pub(super) fn memory_bytes(&self) -> usize {
         (self.places.capacity() + self.removed.capacity()) * size_of::<KeyLocation>()
             + self.duplicate_search.as_deref().map_or(0, DuplicateSearch::memory_bytes)
-    }
-
-    /// Whether the scan of a push query has left out rows, because their records were removed.
-    pub(super) fn has_missed_rows(&self) -> bool {
-        self.has_missed_rows
     }
 
     /// The next records, of one partition; none at the end.
@@ -286,6 +283,35 @@ impl TableScan {
         let is_new = |place: &KeyLocation| removed.binary_search_by_key(&place.at(), KeyLocation::at).is_err();
         self.places = found.places.rows.into_iter().filter(is_new).collect();
         Ok(())
+    }
+}
+
+impl DuplicateSearch {
+    /// Returns `None` if these partitions cannot have duplicate keys.
+    fn new(form: &KeyForm, partitions: &[IndexedPartition]) -> Option<Box<Self>> {
+        let has_others = partitions.iter().any(|partition| partition.spelling == Some(Spelling::Other));
+        (has_others && form.can_have_duplicates()).then(|| Box::new(Self { form: form.clone(), keys: HashSet::new() }))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.keys.capacity() * size_of::<KeyHash>()
+    }
+
+    /// Adds some rows. Returns the first one that is the duplicate of an earlier row.
+    fn add(&mut self, rows: &CallBatch, indexes: &KeyIndexes) -> Option<KeyLocation> {
+        let bytes_max = indexes.memory.query_bytes_max() / KEYS_PART;
+        for record in rows.records().flatten() {
+            levada_model::cancellation_point();
+            let Some(key) = self.form.key_of(&record) else { continue };
+            let key = indexes.hasher.hash(self.form.respelled(&key).as_deref().unwrap_or(&key));
+            if self.keys.contains(&key) {
+                return Some(KeyLocation { key, partition: record.partition, offset: record.offset });
+            }
+            if self.memory_bytes() < bytes_max {
+                self.keys.insert(key);
+            }
+        }
+        None
     }
 }
 

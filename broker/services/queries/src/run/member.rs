@@ -8,7 +8,7 @@ use levada_model::Warning;
 
 use super::log::{Entry, Progress, ResumePoint};
 use super::rows::{CurrentRows, RowList, RowPass};
-use super::{OwnRun, Run, Sharing, State};
+use super::{OwnRun, Run, Sharing, State, wait_for};
 use crate::error::QueryCause;
 
 const MERGED: &str = "the client took its lines too slowly for a query that it shares with others, so it got only the newest \
@@ -16,7 +16,7 @@ const MERGED: &str = "the client took its lines too slowly for a query that it s
 
 /// A viewer in a run. Dropping it leaves the run.
 pub(crate) struct Member {
-    run: Arc<Run>,
+    pub(crate) run: Arc<Run>,
     number: u64,
     position: Position,
     /// The point after the lines that the viewer has.
@@ -67,10 +67,6 @@ impl Member {
         Self { run, number, position: Position::Waiting, resume_point: ResumePoint::default() }
     }
 
-    pub(crate) fn run(&self) -> &Arc<Run> {
-        &self.run
-    }
-
     /// Notes where the run of a first viewer begins, before the viewer takes a step.
     pub(crate) fn begin_at(&mut self, progress: Progress) {
         self.resume_point.progress = progress;
@@ -89,14 +85,7 @@ impl Member {
     /// Waits for the next step. If the future is dropped, no line is lost.
     pub(crate) async fn next(&mut self, size: ChunkSize) -> Step {
         let run = self.run.clone();
-        loop {
-            // Before the step, so that no change comes in between.
-            let changed = run.for_viewers.notified();
-            if let Some(step) = self.try_step(&run, size) {
-                return step;
-            }
-            changed.await;
-        }
+        wait_for(&run.for_viewers, || self.try_step(&run, size)).await
     }
 
     /// Returns when the run has ended, with its error.

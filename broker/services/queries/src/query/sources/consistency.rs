@@ -129,10 +129,10 @@ impl Consistency {
         (count - batch.record_count()) as u64
     }
 
-    fn has_later_rows(&self, source: &Source, scan: &mut TableScan) -> bool {
+    fn has_later_rows(&self, source: &Source, scan: &TableScan) -> bool {
         // A commit adds a record and a marker.
         source.cut.is_some_and(|cut| self.start.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1))
-            || !scan.places_mut().iter().all(|place| self.start.cover(&source.topic, place))
+            || !scan.places.iter().all(|place| self.start.cover(&source.topic, place))
     }
 
     /// Lets a scan give the versions that are certain. Returns the keys of the doubtful rows.
@@ -153,7 +153,7 @@ impl Consistency {
         rows.retain(|key, _| !doubtful.contains(key));
         let mut rows: Vec<_> = rows.into_values().collect();
         rows.sort_unstable_by_key(KeyLocation::at);
-        *scan.places_mut() = rows.clone().into();
+        scan.places = rows.clone().into();
         self.rows.insert(index, rows);
         doubtful
     }
@@ -232,8 +232,8 @@ impl Sources {
         let Some(consistency) = self.consistency.as_deref() else { return Ok(()) };
         let source = &self.sources[index];
         let mut named = consistency.named.get(&index).cloned().unwrap_or_default();
-        named.rows.extend(scan.places_mut().iter());
-        named.keys = scan.key_form().clone();
+        named.rows.extend(scan.places.iter());
+        named.keys = scan.form.keys.clone();
         let mut versions = None;
         if consistency.retries > 0 {
             let is_covered = source.cut.is_some() || named.covers(source);
@@ -256,7 +256,7 @@ impl Sources {
             }
             // A later page could have the rows of the log again. Its reading drops and counts the later rows.
             Some(versions) if scan.has_pages() => {
-                let places = scan.places_mut();
+                let places = &mut scan.places;
                 let count = places.len();
                 places.retain(|place| source.cut.is_none() || !versions.moved.contains(&place.key));
                 self.doubtful += (count - places.len()) as u64;

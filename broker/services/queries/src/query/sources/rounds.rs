@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use super::{Begin, PartKind, Source, SourcePart, Sources};
 use crate::error::QueryCause;
-use crate::query::partition_part::PartitionPart;
 
 /// When the rounds of a query with these sources wait for the writers.
 pub(super) fn order(sources: &[Source], has_join: bool) -> RoundOrder {
@@ -77,7 +76,7 @@ impl Sources {
         let mut partitions = self.parts.iter().filter(|part| part.source == source).filter_map(SourcePart::partition);
         // This asks every partition, and does not stop at the first with records: the question also makes a leader on
         // another node report its end to this one.
-        let unnoted_offsets: u64 = partitions.clone().map(PartitionPart::unnoted_offsets).sum();
+        let unnoted_offsets: u64 = partitions.clone().map(|part| part.lag_after(part.noted_end)).sum();
         unnoted_offsets > 0
             || self.sources[source].topic.is_deleted()
             || !self.new_partitions(source).is_empty()
