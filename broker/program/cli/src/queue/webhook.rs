@@ -128,31 +128,21 @@ impl Set {
                 return Err(Usage(format!("--header names {name} twice; give each header once")));
             }
         }
-        let replies_before = if self.no_replies { None } else { before };
+        let kept = before.cloned().unwrap_or_default();
+        let kept_replies = if self.no_replies { Webhook::default() } else { kept.clone() };
         Ok(PutWebhook {
             url: self.endpoint.clone(),
             concurrency: self.concurrency.or(before.map(|webhook| webhook.concurrency)),
             timeout_ms: self.timeout_ms.or(before.map(|webhook| webhook.timeout_ms)),
-            steps: self
-                .steps
-                .as_deref()
-                .or(before.map(|webhook| webhook.steps.as_slice()))
-                .unwrap_or_default()
-                .to_vec(),
+            steps: self.steps.clone().map_or(kept.steps, Vec::from),
             body: match self.body {
                 Some(Body::Value) => WebhookBodyWord::Value,
                 Some(Body::Record) => WebhookBodyWord::Record,
-                None => before.map(|webhook| webhook.body).unwrap_or_default(),
+                None => kept.body,
             },
-            reply_topic: self.reply_topic.clone().or_else(|| replies_before?.reply_topic.clone()),
-            reply_with_record: self
-                .reply_with_record
-                .unwrap_or(replies_before.is_some_and(|webhook| webhook.reply_with_record)),
-            reply_statuses: self
-                .reply_statuses
-                .clone()
-                .or_else(|| Some(replies_before?.reply_statuses.clone()))
-                .unwrap_or_default(),
+            reply_topic: self.reply_topic.clone().or(kept_replies.reply_topic),
+            reply_with_record: self.reply_with_record.unwrap_or(kept_replies.reply_with_record),
+            reply_statuses: self.reply_statuses.clone().unwrap_or(kept_replies.reply_statuses),
             headers: if headers.is_empty() && !self.no_headers { None } else { Some(headers) },
             secret: self.secret.as_deref().map(|secret| secret_argument("--secret", secret)).transpose()?,
         })
