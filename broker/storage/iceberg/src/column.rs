@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use levada_model::cancellation_point;
-use parquet::basic::Type as Physical;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
 use parquet::data_type::{ByteArray, DataType};
@@ -58,20 +57,6 @@ impl Column {
 
     pub(crate) fn size_bytes(&self) -> usize {
         size_of_val(&self.levels[..]) + size_of_val(&self.numbers[..]) + self.bytes.len()
-    }
-
-    pub(crate) fn cells(&self, kind: Physical) -> impl Iterator<Item = Cell<'_>> {
-        let mut numbers = self.numbers.iter();
-        let mut start = 0;
-        self.levels.iter().map(move |level| match (if *level == 1 { numbers.next() } else { None }, kind) {
-            (None, _) => Cell::Null,
-            (Some(number), Physical::BOOLEAN) => Cell::Boolean(*number == 1),
-            (Some(bits), Physical::DOUBLE) => Cell::Double(f64::from_bits(bits.cast_unsigned())),
-            (Some(end), Physical::BYTE_ARRAY) => {
-                Cell::Bytes(&self.bytes[std::mem::replace(&mut start, *end as usize)..*end as usize])
-            }
-            (Some(number), _) => Cell::Integer(*number),
-        })
     }
 
     pub(crate) fn write(mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {

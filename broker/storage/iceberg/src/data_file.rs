@@ -8,10 +8,11 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::SerializedFileWriter;
+use parquet::record::Field;
 use serde_json::{Map, Value};
 
 use crate::TableError;
-use crate::column::{Cell, Column};
+use crate::column::Column;
 use crate::paths::FileKind;
 use crate::schema::{OFFSET_ID, Schema, VALUE_ID};
 
@@ -136,31 +137,25 @@ impl FileBuilder {
 pub fn read_rows(path: &str, content: Bytes) -> Result<Vec<Map<String, Value>>, TableError> {
     let file = open(path, content)?;
     let mut rows = Vec::new();
-    for index in 0..file.num_row_groups() {
-        let group = file.get_row_group(index).and_then(|group| read_row_group(&*group));
-        rows.extend(group.map_err(|error| TableError::damaged(path, error))?);
+    for row in file.get_row_iter(None).map_err(|error| TableError::damaged(path, error))? {
+        let columns = row.map_err(|error| TableError::damaged(path, error))?.into_columns();
+        rows.push(columns.into_iter().map(|(name, field)| (name, to_json(field))).collect());
     }
     Ok(rows)
 }
 
-fn read_row_group(group: &dyn RowGroupReader) -> Result<Vec<Map<String, Value>>> {
-    let mut rows = vec![Map::new(); usize::try_from(group.metadata().num_rows())?];
-    for (index, chunk) in group.metadata().columns().iter().enumerate() {
-        let mut column = Column::default();
-        column.read(group.get_column_reader(index)?)?;
-        for (row, cell) in rows.iter_mut().zip(column.cells(chunk.column_type())) {
-            let value = match cell {
-                Cell::Null => Value::Null,
-                Cell::Boolean(value) => value.into(),
-                Cell::Integer(value) => value.into(),
-                Cell::Double(value) if value.is_finite() => value.into(),
-                Cell::Double(value) => value.to_string().into(),
-                Cell::Bytes(value) => String::from_utf8_lossy(value).into(),
-            };
-            row.insert(chunk.column_descr().name().to_owned(), value);
-        }
+fn to_json(field: Field) -> Value {
+    match field {
+        Field::Null => Value::Null,
+        Field::Bool(value) => value.into(),
+        Field::Int(value) | Field::Date(value) => value.into(),
+        Field::Long(value) | Field::TimestampMicros(value) => value.into(),
+        Field::Double(value) if value.is_finite() => value.into(),
+        Field::Double(value) => value.to_string().into(),
+        Field::Str(value) => value.into(),
+        Field::Bytes(value) => String::from_utf8_lossy(value.data()).into(),
+        other => other.to_string().into(),
     }
-    Ok(rows)
 }
 
 /// The library gives each double a new order, and has no option for that. Polars up to 1.42 and DataFusion 50 then
