@@ -11,7 +11,6 @@ mod orders;
 mod rounds;
 mod start;
 mod subscriptions;
-mod tail;
 mod union;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -4,8 +4,11 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, PartitionHandle, StartPosition, refresh_marks};
-use levada_model::Timestamp;
-use levada_sql::RoutingTerm;
+use levada_model::limits::READ_BYTES_DEFAULT;
+use levada_model::{Offset, Timestamp};
+use levada_processors::{ReadSize, RouteReader};
+use levada_sql::{Route, RoutingTerm};
+use levada_threads::boxed;
 
 use super::{Begin, PartKind, QueryKind, Source, SourcePart, Sources};
 use crate::error::QueryCause;
@@ -14,6 +17,10 @@ use crate::query::cursor::{self, Cursor, StreamPosition};
 use crate::query::partition_part::PartitionPart;
 use crate::query::table_scan::{Ranges, RowSelection, TableScan};
 use crate::reader::Reader;
+
+/// The number of offsets by which the search for a tail goes back from the end at a time.
+const TAIL_STEP_OFFSETS: u64 = 4_096;
+const TAIL_READ_SIZE: ReadSize = ReadSize { records: TAIL_STEP_OFFSETS as usize, bytes: READ_BYTES_DEFAULT };
 
 impl Sources {
     /// Fixes the positions that must not depend on the wait for writers.
@@ -159,13 +166,55 @@ impl Sources {
         let who = &self.permissions.who;
         let mut readers = Vec::new();
         for partition in topic.state_full().partitions() {
-            let mut next = self.resolve_start(source, partition, start).await?;
+            let mut next = match (start, &source.tail_term) {
+                (StartPosition::Tail(count), Some(term)) => self.find_tail(source, partition, term, count).await?,
+                _ => engine.resolve_position(who, topic, partition, start).await?,
+            };
             if let Some(time) = time {
                 next = next.max(engine.resolve_position(who, topic, partition, StartPosition::Time(time)).await?);
             }
             readers.push(Reader::new(topic, partition, next));
         }
         Ok(readers)
+    }
+
+    /// The first of the last `count` records that the term selects; the end if there is none.
+    ///
+    /// `tail:N` in the query of a ticket counts only the bearer's records. Otherwise the records of other customers
+    /// would push them out, and the bearer would learn how many these are.
+    #[boxed]
+    async fn find_tail(
+        &self,
+        source: &Source,
+        partition: &Arc<PartitionHandle>,
+        term: &RoutingTerm,
+        mut count: u64,
+    ) -> Result<Offset, FetchError> {
+        let engine = &self.service.engine;
+        let who = &self.permissions.who;
+        let routes = RouteReader::new(engine, source.topic.name(), &term.column);
+        let mut end = engine.resolve_position(who, &source.topic, partition, StartPosition::Latest).await?;
+        let mut first = end;
+        while count > 0 && end > partition.log_start() {
+            let start = Offset(end.0.saturating_sub(TAIL_STEP_OFFSETS)).max(partition.log_start());
+            let mut reader = Reader::new(&source.topic, partition, start);
+            let mut selected = Vec::new();
+            while reader.next < end {
+                let batch = reader.read(&self.service.processors, who, end, TAIL_READ_SIZE).await?.batch;
+                let records = routes.read(who, &batch).await?.into_iter();
+                selected.extend(records.filter(
+                    |record| matches!(record.route, Route::Value(value) if term.values.binary_search(&value).is_ok()),
+                ));
+            }
+            while count > 0
+                && let Some(record) = selected.pop()
+            {
+                first = record.offset;
+                count -= 1;
+            }
+            end = start;
+        }
+        Ok(first)
     }
 
     async fn open_at_cursor(&mut self, text: &str) -> Result<(), QueryCause> {
