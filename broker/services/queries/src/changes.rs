@@ -8,7 +8,6 @@ mod appends;
 mod records;
 mod returning;
 mod selection;
-mod transactions;
 mod upserts;
 
 use std::collections::BTreeSet;

@@ -1,13 +1,15 @@
-//! The conditional appends for some rows of one partition.
+//! The conditional appends for some rows of one partition, and the waits for the open transactions before them.
 //!
 //! The key index shows that a row is unchanged up to some offset, and the leader searches from there. So its search is
 //! short, however long ago the query has read the row.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::mem::take;
+use std::ops::Range;
+use std::sync::Arc;
 
 use levada_access::Quota;
-use levada_engine::{Conflicts, Idempotence, Isolation, Placed, ProduceError, ProduceRequest, leader_deadline};
+use levada_engine::{Conflicts, Idempotence, Isolation, PartitionHandle, Placed, ProduceError, ProduceRequest, leader_deadline, refresh_marks};
 use levada_model::{Offset, Warning, WarningCode};
 use tokio::time::Instant;
 
@@ -16,8 +18,8 @@ use super::returning::ChangedRow;
 use super::selection::StoredRow;
 use super::{Change, Row};
 use crate::error::QueryCause;
-use crate::hidden_records::wait_for_bound;
-use crate::key_index::{IndexForm, IndexedPartition, Snapshot, WantedRows};
+use crate::hidden_records::{HiddenSearch, wait_for_bound};
+use crate::key_index::{IndexForm, IndexedPartition, KeyHash, Snapshot, WantedRows};
 use crate::tombstones::pass_millisecond;
 
 /// How a conditional append has ended.
@@ -28,6 +30,34 @@ enum Appended {
 }
 
 impl Change<'_> {
+    /// Waits until the query can see the records that were stored before the statement, as far as they may concern it.
+    /// No query sees a record behind an open transaction, also if another producer has written it.
+    pub(super) async fn wait_for_earlier_writes(&mut self) -> Result<(), QueryCause> {
+        let state = self.topic.state_full();
+        refresh_marks(state.partitions()).await?;
+        let ends: Vec<_> =
+            state.partitions().map(|partition| (partition.clone(), partition.high_watermark())).collect();
+        let deadline = Instant::now() + self.context.wait();
+        for (partition, end) in ends {
+            let stable = partition.last_stable_offset();
+            if stable >= end {
+                continue;
+            }
+            if let Some(keys) = &self.plan.keys {
+                let keys = keys.iter().map(|key| self.service.indexes.hasher.hash(key)).collect();
+                self.wait_for_keys(&partition, stable..end, keys, deadline).await?;
+            } else if !wait_for_bound(&partition, Isolation::ReadCommitted, end, deadline).await {
+                let cause = format!(
+                    "the statement has not seen the records of {} behind an open transaction: end that \
+                     transaction, or raise wait_ms",
+                    self.plan.name
+                );
+                self.warn(Warning::new(WarningCode::WriterBehind, cause));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the keys of the rows that are not changed, because they must be read again.
     pub(super) async fn store(&mut self, rows: Vec<Row>) -> Result<Vec<Vec<u8>>, QueryCause> {
         let mut stored = Vec::new();
@@ -152,6 +182,29 @@ impl Change<'_> {
             pass_millisecond().await;
         }
         Ok(true)
+    }
+
+    /// Waits until each record of these keys in some offsets is decided. Returns whether there was one.
+    async fn wait_for_keys(
+        &self,
+        partition: &PartitionHandle,
+        offsets: Range<Offset>,
+        keys: HashSet<KeyHash>,
+        deadline: Instant,
+    ) -> Result<bool, QueryCause> {
+        let Self { service, who, topic, form, .. } = self;
+        let is_wanted = Arc::new(move |key: KeyHash| keys.contains(&key));
+        let search = HiddenSearch { service, who, topic, form: form.clone(), is_wanted };
+        let Some(last) = search.find(partition, offsets).await?.pop() else { return Ok(false) };
+        if wait_for_bound(partition, Isolation::ReadCommitted, last.offset.advance(1), deadline).await {
+            return Ok(true);
+        }
+        Err(QueryCause::Busy(format!(
+            "a row of {} has a record in or behind an open transaction in partition {}: try again when that has \
+             ended, or raise wait_ms",
+            self.plan.name,
+            partition.index()
+        )))
     }
 
     /// A row that is not deleted has one record, so it has the place with its index.
