@@ -171,7 +171,7 @@ impl Folder {
             let location = self.location();
             let path = metadata_path(commit);
             let known = files.clone();
-            match compute(&self.owner, move || Table::open_earlier(&location, &path, &known, dropped)).await {
+            match compute(&self.owner, move || Table::open(&location, &path, &known, dropped)).await {
                 Err(TableError::Missing(paths)) => files.append(&mut self.get_all(&paths).await?),
                 opened => return Ok(opened?),
             }

@@ -89,25 +89,13 @@ impl Table {
         Self { metadata, manifests: Vec::new(), is_committed: false, has_moved: false }
     }
 
-    /// The table that a metadata file describes. If it was written at another location, it needs a commit.
+    /// The table that a metadata file describes, without its `dropped` newest snapshots. If it was written at another
+    /// location, it needs a commit.
     ///
     /// # Errors
     /// [`TableError::Missing`] names the files that it needs next: the metadata, the manifest list, and then the
-    /// manifests.
-    pub fn open(location: &str, metadata_path: &str, files: &Files) -> Result<Self, TableError> {
-        Self::open_earlier(location, metadata_path, files, 0)
-    }
-
-    /// The same without so many of its newest snapshots.
-    ///
-    /// # Errors
-    /// Also if no snapshot would be left.
-    pub fn open_earlier(
-        location: &str,
-        metadata_path: &str,
-        files: &Files,
-        dropped: usize,
-    ) -> Result<Self, TableError> {
+    /// manifests. It also fails if no snapshot would be left.
+    pub fn open(location: &str, metadata_path: &str, files: &Files, dropped: usize) -> Result<Self, TableError> {
         let mut metadata = Metadata::read(metadata_path, get(files, metadata_path)?)?;
         metadata.snapshots.truncate(metadata.snapshots.len().saturating_sub(dropped));
         if dropped > 0 && metadata.snapshots.is_empty() {

@@ -15,7 +15,7 @@ pub(crate) fn table_rows(describe: impl Fn() -> Value, count: usize, columns: &[
     let folder = location.strip_prefix("file://").expect("a directory");
     let mut files = Files::new();
     let table = loop {
-        match Table::open(location, &path[1..], &files) {
+        match Table::open(location, &path[1..], &files, 0) {
             Err(TableError::Missing(paths)) => files.extend(paths.into_iter().map(|path| read(folder, path))),
             table => break table.expect("it is whole"),
         }

@@ -67,7 +67,7 @@ async fn open(site: &Site, node: &Node) -> (Table, String) {
     let folder = location.strip_prefix("s3://sim/").expect("the bucket");
     let mut files = Files::new();
     loop {
-        match Table::open(location, &path[1..], &files) {
+        match Table::open(location, &path[1..], &files, 0) {
             Err(TableError::Missing(paths)) => files.extend(paths.into_iter().map(|path| {
                 let content = site.bucket.object(&format!("{folder}/{path}")).expect(&path);
                 (path, content)

@@ -67,7 +67,7 @@ impl Stored {
     fn open(&self, location: &str) -> Result<Table, TableError> {
         let mut read = Files::new();
         loop {
-            match Table::open(location, &self.metadata_path, &read) {
+            match Table::open(location, &self.metadata_path, &read, 0) {
                 Err(TableError::Missing(paths)) => {
                     read.extend(paths.iter().map(|path| (path.clone(), self.files[path].clone())))
                 }
