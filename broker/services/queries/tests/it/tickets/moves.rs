@@ -178,7 +178,7 @@ async fn watch_versions(node: &Node, sql: &str, team: u32, check: impl Fn(&[Valu
     let mut rows = BTreeMap::new();
     for _ in 0..quick_or_full(2, 20) {
         lines.sync();
-        while !lines.is_synced() {
+        while !lines.query_lines().is_synced() {
             for line in next_lines(&mut lines).await {
                 let key = line["key"].to_string();
                 match line["type"].as_str() {

@@ -30,7 +30,7 @@ async fn open(node: &Node, member: &str, sql: &str) -> (HolderLines, Vec<Value>)
 async fn sync(lines: &mut HolderLines) -> Vec<Value> {
     lines.sync();
     let mut rows = Vec::new();
-    while !lines.is_synced() {
+    while !lines.query_lines().is_synced() {
         rows.extend(rows_of(&next_lines(lines).await));
     }
     rows
