@@ -33,17 +33,13 @@ pub(crate) const COMMIT_ATTEMPTS_MAX: usize = 4;
 /// The mirrors, as the readers of this node see them.
 pub(crate) struct Mirrors {
     processors: Arc<ProcessorService>,
-    progress: Mutex<Option<Weak<dyn MirrorProgress>>>,
+    pub(crate) progress: Mutex<Option<Weak<dyn MirrorProgress>>>,
     logs: Mutex<Vec<(TopicId, Arc<CommitLog>)>>,
 }
 
 impl Mirrors {
     pub(crate) fn new(processors: Arc<ProcessorService>) -> Self {
         Self { processors, progress: Mutex::default(), logs: Mutex::default() }
-    }
-
-    pub(crate) fn set_progress(&self, progress: Weak<dyn MirrorProgress>) {
-        *self.progress.lock() = Some(progress);
     }
 
     /// The last value of a key in the internal topic of a mirror, after all transactions that are open now have ended.

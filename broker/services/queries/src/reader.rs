@@ -17,7 +17,8 @@ pub(crate) struct Reader {
     /// The leader epoch and the end of the dropped tombstones, after the last read.
     seen: (LeaderEpoch, Offset),
     has_read: bool,
-    may_lack_tombstone: bool,
+    /// Whether compaction may have dropped the tombstone of a record that was read, before the reader came to it.
+    pub(crate) may_lack_tombstone: bool,
 }
 
 impl Reader {
@@ -59,11 +60,6 @@ impl Reader {
     /// Whether an unclean election may have taken back records before the position.
     pub(crate) fn is_unclean(&self) -> bool {
         self.partition.is_unclean_since(self.seen.0)
-    }
-
-    /// Whether compaction may have dropped the tombstone of a record that was read, before the reader came to it.
-    pub(crate) fn may_lack_tombstone(&self) -> bool {
-        self.may_lack_tombstone
     }
 
     /// Whether the topic still has the partition. One is dropped after all its records have expired.

@@ -105,7 +105,7 @@ impl QueryService {
 
     /// Lets queries wait for the mirrors.
     pub fn set_mirror_progress(&self, progress: Weak<dyn MirrorProgress>) {
-        self.mirrors.set_progress(progress);
+        *self.mirrors.progress.lock() = Some(progress);
     }
 
     /// The feeds of this node's topics, which event streams and subscriptions share with push queries.

@@ -167,7 +167,7 @@ impl Watcher {
                 // The position stays until the records are reported.
                 let mut reader = watched.reader.clone();
                 let records = reader.read(&self.processors, who, end, READ_SIZE).await?;
-                let has_gap = records.damaged + records.removed > 0 || reader.may_lack_tombstone();
+                let has_gap = records.damaged + records.removed > 0 || reader.may_lack_tombstone;
                 let tags = if has_gap { vec![Tag::EVERYTHING] } else { self.tags_of(who, records.batch).await? };
                 self.tags.lock().report(&tags);
                 watched.reader = reader;
@@ -230,7 +230,7 @@ impl WatchedPartition {
         partition.lag(*next, Isolation::ReadCommitted) <= LAG_MAX
             && partition.log_start() == self.log_start
             && !self.reader.is_unclean()
-            && !self.reader.may_lack_tombstone()
+            && !self.reader.may_lack_tombstone
     }
 
     /// A leader reports no compaction. A smaller log shows one at once. An append can hide that, so any other change

@@ -45,7 +45,7 @@ impl KeyIndexes {
                 let mut reader = index.partitions[at].reader.clone();
                 let origin = Origin::new(&topic, &reader.partition);
                 let records = reader.read(&self.processors, &who, end, READ_SIZE).await?;
-                if reader.is_unclean() || reader.may_lack_tombstone() {
+                if reader.is_unclean() || reader.may_lack_tombstone {
                     end = end.min(reader.partition.last_stable_offset());
                     run_uninterrupted(|| index.start_again(at));
                     continue;

@@ -52,7 +52,7 @@ impl PartitionPart {
     pub(super) fn check(&self, is_table: bool) -> Result<(), QueryCause> {
         let cause = if self.reader.is_unclean() {
             "had an unclean election, which may have lost records"
-        } else if is_table && self.reader.may_lack_tombstone() {
+        } else if is_table && self.reader.may_lack_tombstone {
             "has dropped tombstones before the query could read them"
         } else {
             return Ok(());

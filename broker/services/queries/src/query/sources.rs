@@ -4,7 +4,6 @@
 //! a table's current rows. `start` makes the parts, and `rounds` decides how far each round reads them.
 
 mod consistency;
-mod key_filter;
 mod look_ups;
 mod notes;
 mod orders;
@@ -17,12 +16,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{StartPosition, Topic};
+use levada_engine::{EngineHandle, StartPosition, Topic};
 use levada_extension::{CallBatch, CallSection};
 use levada_model::{CountUnit, Offset, Principal, Timestamp, TopicName, Warning, WarningCode};
-use levada_processors::{InputRole, ReadSize, WriterLag};
+use levada_processors::{InputRole, ReadSize, RouteReader, WriterLag};
 use levada_sql::plan::LookUp;
-use levada_sql::{KeyColumns, RoutingTerm};
+use levada_sql::{KeyColumns, Route, RouteValue, RoutedRecord, RoutingTerm};
 use levada_streams::RoundClock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -38,7 +37,6 @@ use crate::reader::{Reader, batch_bytes};
 use crate::service::QueryService;
 
 use consistency::Consistency;
-pub(super) use key_filter::KeyFilter;
 pub(crate) use notes::SECOND_MS;
 pub(super) use notes::SourceNotes;
 pub(super) use orders::SourceOrder;
@@ -147,6 +145,14 @@ pub(super) enum Begin {
     History,
     /// The [records](levada_sql::plan::QuerySource::records) that the plan has in place of those of the topic.
     Given(Arc<[CallSection]>),
+}
+
+/// Drops the records whose key or header a query's term excludes, before any step reads their values. So a value that
+/// is no JSON gives a warning only to the viewers of its own key, whether they are routed or not.
+pub(super) struct KeyFilter {
+    reader: RouteReader,
+    /// The term's values, sorted.
+    values: Vec<RouteValue>,
 }
 
 /// One input of a stage.
@@ -377,6 +383,35 @@ impl Sources {
 impl Source {
     pub(super) fn is_table_of(&self, look_up: &LookUp) -> bool {
         self.stage == look_up.stage && self.topic.name().as_str() == look_up.topic
+    }
+}
+
+impl KeyFilter {
+    /// Returns `None` if the term's column needs the record's value.
+    pub(super) fn new(engine: &EngineHandle, topic: &TopicName, term: &RoutingTerm) -> Option<Box<Self>> {
+        if term.column.reads_value() {
+            return None;
+        }
+        Some(Box::new(Self { reader: RouteReader::new(engine, topic, &term.column), values: term.values.clone() }))
+    }
+
+    /// Keeps all records if a schema is missing, which the steps then wait for.
+    async fn apply(&self, who: &Principal, batch: &mut CallBatch) {
+        let Ok(routes) = self.reader.read(who, batch).await else { return };
+        if routes.len() != batch.record_count() || routes.iter().all(|record| self.keeps(record)) {
+            return;
+        }
+        let mut routes = routes.iter();
+        batch.retain(&mut |_| routes.next().is_some_and(|record| self.keeps(record)));
+    }
+
+    fn keeps(&self, record: &RoutedRecord) -> bool {
+        match record.route {
+            Route::Value(value) => self.values.binary_search(&value).is_ok(),
+            // The tombstone of a table's row has no route.
+            Route::Nobody => record.key.is_some(),
+            Route::All => true,
+        }
     }
 }
 

@@ -128,7 +128,7 @@ impl Sources {
             let mut records =
                 indexes.read_selected(self.principal(), selection, &mut reader, part.end, READ_SIZE).await?;
             batch.sections.append(&mut records.batch.sections);
-            let is_complete = records.damaged + records.removed == 0 && !reader.may_lack_tombstone();
+            let is_complete = records.damaged + records.removed == 0 && !reader.may_lack_tombstone;
             if !is_complete || reader.is_unclean() || batch_bytes(&batch) > bytes_max {
                 return Ok(None);
             }
