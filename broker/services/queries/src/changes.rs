@@ -176,7 +176,7 @@ pub(crate) async fn run(
     Ok(Some((Answer::Done(done), change.warnings)))
 }
 
-/// Checks the [suspicions](check_suspicions) of a `DELETE` that names its keys, which selects no rows. Any other plan passes.
+/// Checks the suspicions of a `DELETE` that names its keys, which selects no rows. Any other plan passes.
 pub(crate) async fn check_named_keys(
     service: &QueryService,
     context: &RequestContext,

@@ -116,7 +116,7 @@ impl Change<'_> {
         let form = IndexForm::of_keys(self.form.clone());
         let found = self.service.indexes.find(self.who, &self.topic, &form, WantedRows::Keys(&hashes));
         let Snapshot { places, partitions, .. } = found.await?;
-        let current: HashMap<_, _> = places.rows.iter().map(|place| (place.key, place.at())).collect();
+        let current: HashMap<_, _> = places.rows.iter().map(|location| (location.key, location.at())).collect();
         let changed =
             group.extract_if(.., |row| current.get(&row.hash).copied() != row.old.map(|old| (row.partition, old)));
         outdated.extend(changed.map(|row| row.key));
@@ -207,7 +207,7 @@ impl Change<'_> {
         )))
     }
 
-    /// A row that is not deleted has one record, so it has the place with its index.
+    /// A row that is not deleted has one record, so it has the location with its index.
     fn keep_returned(&mut self, group: &mut [Replacement], places: &[Placed]) {
         for (row, placed) in group.iter_mut().zip(places) {
             let (offset, StoredRow { record, timestamp }) = match row.deleted.take() {

@@ -32,7 +32,7 @@ pub(crate) struct Returning {
     topic: Arc<Topic>,
     span: Span,
     rows: Vec<ChangedRow>,
-    /// The places of further rows, whose records only the log has.
+    /// The locations of further rows, whose records only the log has.
     stored: Vec<(PartitionIndex, Offset)>,
     memory: Share,
 }
@@ -71,7 +71,7 @@ impl Returning {
         Ok(Some(Box::new(Self { query, topic, span: statement.span, rows: Vec::new(), stored: Vec::new(), memory })))
     }
 
-    /// Adds rows that an append has stored at these places, perhaps in an earlier attempt of the request.
+    /// Adds rows that an append has stored at these locations, perhaps in an earlier attempt of the request.
     pub(crate) fn add_stored(&mut self, places: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
         self.stored.extend(places);
     }
@@ -127,13 +127,13 @@ impl Returning {
         let mut sorted = self.stored.clone();
         sorted.sort_unstable();
         let mut found = RowsByPlace::new();
-        for places in sorted.chunk_by(|place, next| place.0 == next.0) {
+        for places in sorted.chunk_by(|location, next| location.0 == next.0) {
             let (partition, first) = places[0];
             let offsets = (partition, first..places[places.len() - 1].1.advance(1));
             found = read_uncommitted(service, who, &self.topic, offsets, found, add_fetched).await?;
         }
-        for place in &self.stored {
-            let Some(row) = found.remove(place) else {
+        for location in &self.stored {
+            let Some(row) = found.remove(location) else {
                 let detail = "the statement has taken effect, but compaction or retention has since removed a record \
                               that RETURNING needs: read the current row with SELECT";
                 return Err(SqlError::invalid(self.span, detail).into());

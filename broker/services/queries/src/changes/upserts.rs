@@ -158,7 +158,7 @@ impl Change<'_> {
             selected.retain(|row| existing.remove(&row.key).is_some());
             // The other rows fail the condition, unless the query has missed them because they were deleted.
             let now = self.current_places(existing.keys().collect()).await?;
-            existing.retain(|key, place| now.get(key) != Some(&*place));
+            existing.retain(|key, location| now.get(key) != Some(&*location));
             outdated.extend(existing.into_keys());
             if self.changed_rows == 0 {
                 check_suspicions(self.context, self.statement, selected.len(), &self.warnings)?;
@@ -182,7 +182,7 @@ impl Change<'_> {
         Ok(outdated)
     }
 
-    /// The places of those keys that have a row.
+    /// The locations of those keys that have a row.
     async fn current_places(&self, keys: Vec<&Vec<u8>>) -> Result<BTreeMap<Vec<u8>, KeyLocation>, QueryCause> {
         if keys.is_empty() {
             return Ok(BTreeMap::new());
@@ -196,16 +196,16 @@ impl Change<'_> {
         let Snapshot { places, other_spelling, .. } =
             self.service.indexes.find(self.who, &self.topic, &form, wanted).await?;
         // The leader compares bytes, so it would not notice that such a producer has just created the row.
-        if let Some(place) = other_spelling {
-            return Err(self.spelling_refusal(place).await?);
+        if let Some(location) = other_spelling {
+            return Err(self.spelling_refusal(location).await?);
         }
         if !places.hidden.is_empty() {
             return Err(self.split_key());
         }
-        Ok(places.rows.into_iter().map(|place| (by_hash[&place.key].clone(), place)).collect())
+        Ok(places.rows.into_iter().map(|location| (by_hash[&location.key].clone(), location)).collect())
     }
 
-    /// The error for a table that has a key in another spelling at this place.
+    /// The error for a table that has a key in another spelling at this location.
     async fn spelling_refusal(
         &self,
         KeyLocation { partition, offset, .. }: KeyLocation,

@@ -279,8 +279,8 @@ impl Sources {
                     self.doubtful += consistency.drop_later_rows(*index, &source.topic, batch);
                 }
                 self.passed += std::mem::take(&mut scan.passed);
-                self.hidden.extend(scan.hidden.map(|place| (source.topic.name().clone(), place)));
-                self.duplicates.extend(scan.duplicate.map(|place| (source.topic.name().clone(), place)));
+                self.hidden.extend(scan.hidden.map(|location| (source.topic.name().clone(), location)));
+                self.duplicates.extend(scan.duplicate.map(|location| (source.topic.name().clone(), location)));
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows;
                     *kind = PartKind::Scan(None);
@@ -370,12 +370,11 @@ impl Sources {
         ];
         let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
         let counts = counts.map(|(count, unit, code, cause)| Warning::new(code, cause).counting(count, unit));
-        let hidden = self
-            .hidden
-            .iter()
-            .map(|(topic, place)| hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *place));
+        let hidden = self.hidden.iter().map(|(topic, location)| {
+            hidden_value_warning(&self.service.engine.image(), self.principal(), topic, *location)
+        });
         let duplicates =
-            self.duplicates.iter().map(|(topic, place)| duplicate_warning(self.principal(), topic, *place));
+            self.duplicates.iter().map(|(topic, location)| duplicate_warning(self.principal(), topic, *location));
         lag.into_iter().chain(counts).chain(hidden).chain(duplicates)
     }
 }

@@ -42,9 +42,9 @@ pub(super) struct TableScan {
     pub(super) form: IndexForm,
     /// The locations that it reads next, in the order of their partitions and offsets.
     pub(super) places: VecDeque<KeyLocation>,
-    /// The places after those, if the index has a file.
+    /// The locations after those, if the index has a file.
     pages: Option<LocationPages>,
-    /// The places whose records compaction or retention has removed since the index has read them.
+    /// The locations whose records compaction or retention has removed since the index has read them.
     removed: Vec<KeyLocation>,
     /// Only a bounded query looks for the later records of removed keys. A push query reads them after the scan.
     is_bounded: bool,
@@ -162,12 +162,12 @@ impl TableScan {
         ))
     }
 
-    /// Whether its [places](Self::places) are all selected rows, and no row must be compared with the others.
+    /// Whether its [locations](Self::places) are all selected rows, and no row must be compared with the others.
     pub(super) fn can_skip_rows(&self) -> bool {
         self.pages.is_none() && self.bound.is_none() && self.duplicate_search.is_none()
     }
 
-    /// Whether the file of its index has further places.
+    /// Whether the file of its index has further locations.
     pub(super) fn has_pages(&self) -> bool {
         self.pages.as_ref().is_some_and(|pages| !pages.has_ended())
     }
@@ -211,7 +211,7 @@ impl TableScan {
         }
         let Some(first) = self.places.front().copied() else { return Ok(None) };
         let Some(partition) = self.topic.state().partition(first.partition).cloned() else {
-            self.places.retain(|place| place.partition != first.partition);
+            self.places.retain(|location| location.partition != first.partition);
             return Ok(Some(CallBatch { moment: service.engine.moment(None), sections: Vec::new() }));
         };
         let origin = Origin::new(&self.topic, &partition);
@@ -221,19 +221,19 @@ impl TableScan {
             return Ok(Some(batch));
         }
         let mut last = first.offset;
-        for place in self.places.iter().take(size.records) {
-            if place.partition != first.partition || place.offset.0 - last.0 > GAP_OFFSETS_MAX {
+        for location in self.places.iter().take(size.records) {
+            if location.partition != first.partition || location.offset.0 - last.0 > GAP_OFFSETS_MAX {
                 break;
             }
-            last = place.offset;
+            last = location.offset;
         }
-        // The records between the places do not count for the size, because each read takes whole batches anyway.
+        // The records between the locations do not count for the size, because each read takes whole batches anyway.
         let size = ReadSize { records: MODULE_CALL_RECORDS_MAX.min((last.0 - first.offset.0 + 1) as usize), ..size };
         let stored = service
             .processors
             .read_stored(&self.who, &self.topic, &partition, first.offset..last.advance(1), size)
             .await?;
-        let count = self.places.partition_point(|place| place.at() < (first.partition, stored.next));
+        let count = self.places.partition_point(|location| location.at() < (first.partition, stored.next));
         let places: Vec<_> = self.places.drain(..count).collect();
         let moment = stored.batch.moment;
         let mut form = self.form.keys.clone();
@@ -261,7 +261,7 @@ impl TableScan {
     /// The next records, if the first of them has a copy.
     fn read_copies(&mut self, service: &QueryService, origin: &Origin, size: ReadSize) -> Option<CallBatch> {
         let partition = self.places.front()?.partition;
-        let places = self.places.iter().take(size.records).take_while(|place| place.partition == partition);
+        let places = self.places.iter().take(size.records).take_while(|location| location.partition == partition);
         let mut section = SectionWriter::default();
         let count = service.indexes.read_copies(origin, places, size.bytes, &mut section);
         if count == 0 {
@@ -274,13 +274,13 @@ impl TableScan {
 
     /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
-        let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
+        let keys: Vec<_> = self.removed.iter().map(|location| location.key).collect();
         let found = service.indexes.find(&self.who, &self.topic, &self.form, WantedRows::Keys(&keys)).await?;
         if self.is_at_commit && found.places.rows != self.removed {
             return Err(QueryCause::CommitGone(self.topic.name().clone()));
         }
         let removed = std::mem::take(&mut self.removed);
-        let is_new = |place: &KeyLocation| removed.binary_search_by_key(&place.at(), KeyLocation::at).is_err();
+        let is_new = |location: &KeyLocation| removed.binary_search_by_key(&location.at(), KeyLocation::at).is_err();
         self.places = found.places.rows.into_iter().filter(is_new).collect();
         Ok(())
     }
@@ -315,8 +315,8 @@ impl DuplicateSearch {
     }
 }
 
-/// The records at these places, and the places that no longer have the record of their key. `visit` gets each such
-/// record.
+/// The records at these locations, and the locations that no longer have the record of their key. `visit` gets each
+/// such record.
 fn select(
     batch: &CallBatch,
     places: Vec<KeyLocation>,
@@ -327,16 +327,16 @@ fn select(
     let mut records = batch.records().flatten().peekable();
     let mut wanted = SectionWriter::default();
     let mut removed = Vec::new();
-    for place in places {
-        while records.next_if(|record| record.offset < place.offset).is_some() {}
-        let record = records.next_if(|record| record.offset == place.offset);
-        let record = record.filter(|record| form.key_of(record).is_some_and(|key| hasher.hash(&key) == place.key));
+    for location in places {
+        while records.next_if(|record| record.offset < location.offset).is_some() {}
+        let record = records.next_if(|record| record.offset == location.offset);
+        let record = record.filter(|record| form.key_of(record).is_some_and(|key| hasher.hash(&key) == location.key));
         match record.and_then(|record| Some((record, record.to_record().ok()?.headers))) {
             Some((record, headers)) => {
                 wanted.push(record.offset, record.timestamp, record.key, record.value, &headers);
-                visit(place.key, &record);
+                visit(location.key, &record);
             }
-            None => removed.push(place),
+            None => removed.push(location),
         }
     }
     (wanted, removed)

@@ -132,7 +132,7 @@ impl Consistency {
     fn has_later_rows(&self, source: &Source, scan: &TableScan) -> bool {
         // A commit adds a record and a marker.
         source.cut.is_some_and(|cut| self.start.of(&source.topic, PartitionIndex(0)) > cut.end.advance(1))
-            || !scan.places.iter().all(|place| self.start.cover(&source.topic, place))
+            || !scan.places.iter().all(|location| self.start.cover(&source.topic, location))
     }
 
     /// Lets a scan give the versions that are certain. Returns the keys of the doubtful rows.
@@ -169,8 +169,8 @@ impl Ends {
         self.0.get(&(topic.id(), partition)).map_or(Offset(0), |hidden| hidden.start)
     }
 
-    fn cover(&self, topic: &Topic, place: &KeyLocation) -> bool {
-        place.offset < self.of(topic, place.partition)
+    fn cover(&self, topic: &Topic, location: &KeyLocation) -> bool {
+        location.offset < self.of(topic, location.partition)
     }
 
     /// Whether this node knows of later records, hidden or not.
@@ -258,7 +258,7 @@ impl Sources {
             Some(versions) if scan.has_pages() => {
                 let places = &mut scan.places;
                 let count = places.len();
-                places.retain(|place| source.cut.is_none() || !versions.moved.contains(&place.key));
+                places.retain(|location| source.cut.is_none() || !versions.moved.contains(&location.key));
                 self.doubtful += (count - places.len()) as u64;
             }
             Some(versions) => {
@@ -380,9 +380,9 @@ impl Sources {
             }
             RowSelection::All | RowSelection::Term(_) | RowSelection::Union(_) => None,
         };
-        let old_rows = named.rows.iter().filter(|place| cut.is_some() || start.cover(topic, place));
+        let old_rows = named.rows.iter().filter(|location| cut.is_some() || start.cover(topic, location));
         let mut versions =
-            Versions { rows: old_rows.map(|place| (place.key, *place)).collect(), ..Versions::default() };
+            Versions { rows: old_rows.map(|location| (location.key, *location)).collect(), ..Versions::default() };
         // For each key in the log so far: a hash of its value, if it is a row.
         let mut contents = HashMap::new();
         for partition in topic.state_full().partitions() {

@@ -154,7 +154,7 @@ impl Sources {
             && let Some(notes) = &mut self.sources[*source].notes
         {
             let mut skipped = rows.iter().peekable();
-            scan.places.retain(|place| skipped.next_if_eq(&place).is_none());
+            scan.places.retain(|location| skipped.next_if_eq(&location).is_none());
             notes.keys.extend(rows.iter().map(|row| row.key));
         }
     }
