@@ -63,7 +63,7 @@ pub(super) async fn respond(
     who: &Principal,
     completeness: Completeness,
 ) -> Result<Response, Problem> {
-    if output.query().is_push() {
+    if output.is_push() {
         let detail = format!("CSV is only for a query that runs once: remove LIVE or EMIT, or accept {NDJSON}");
         return Err(Problem::new(ErrorCode::NotAcceptable, detail));
     }

@@ -47,9 +47,17 @@ impl QueryOutput {
         Self { is_admitted: true, ..self }
     }
 
-    /// See [`QueryLines::query`].
-    pub(in crate::routes) fn query(&self) -> &SqlLines {
-        self.lines.query()
+    pub(super) fn is_push(&self) -> bool {
+        self.lines.query().is_push()
+    }
+
+    pub(in crate::routes) fn is_live(&self) -> bool {
+        self.lines.is_live()
+    }
+
+    /// See [`SqlLines::is_synced`].
+    pub(in crate::routes) fn is_synced(&self) -> bool {
+        self.lines.query().is_synced()
     }
 
     /// See [`SqlLines::sync`].
@@ -75,7 +83,7 @@ impl QueryOutput {
         client: String,
         since: Timestamp,
     ) {
-        let topics = self.query().topics().to_vec();
+        let topics = self.lines.query().topics().to_vec();
         if !topics.is_empty() {
             self.registration = Some(state.readers().register(LiveReader {
                 topics,
@@ -146,8 +154,12 @@ impl QueryLines {
         })
     }
 
+    pub(in crate::routes) fn is_live(&self) -> bool {
+        self.query().is_live()
+    }
+
     /// The query, for questions about its kind, its topics and its last `sync`.
-    pub(in crate::routes) fn query(&self) -> &SqlLines {
+    fn query(&self) -> &SqlLines {
         match self {
             Self::Own(lines) => lines,
             Self::Named(lines) => lines.query_lines(),

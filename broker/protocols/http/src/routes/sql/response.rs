@@ -42,7 +42,7 @@ struct Writer {
 
 /// The response with all lines. It says that it is still there after each `heartbeat` without one.
 pub(super) fn stream(output: QueryOutput, framing: Framing, heartbeat: Duration) -> Response {
-    let is_push = output.query().is_push();
+    let is_push = output.is_push();
     let writer = Writer { output, framing, heartbeat, has_begun: false, has_ended: false };
     let pieces = stream::unfold(writer, |mut writer| async move {
         if writer.has_ended {

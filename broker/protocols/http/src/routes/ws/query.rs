@@ -78,7 +78,7 @@ async fn run(
     let mut output = loop {
         tokio::select! {
             started = &mut starting => match started {
-                Ok(lines) if lines.query().is_live() && !knows_versions => {
+                Ok(lines) if lines.is_live() && !knows_versions => {
                     return Some(queue.fail(invalid_field("/versions", NEEDS_VERSIONS)));
                 }
                 Ok(lines) => break QueryOutput::new(lines, channels.throttle.clone()),
@@ -98,7 +98,7 @@ async fn run(
                 return Some(queue.fail(problem));
             },
             next = next_chunk(&mut output, queue.is_empty()) => match next {
-                Ok(chunk) => queue.fill(chunk, output.query().is_synced()),
+                Ok(chunk) => queue.fill(chunk, output.is_synced()),
                 Err(problem) => return Some(queue.fail(problem)),
             },
             command = channels.commands.recv() => if let Some(last) = queue.on_command(*command?) {
@@ -163,7 +163,7 @@ impl LineQueue {
 
     fn begin_sync(&mut self, output: &mut QueryOutput) {
         let number = self.syncs.waiting.take();
-        if output.query().is_live() {
+        if output.is_live() {
             output.sync();
             self.syncs.running = number;
         } else {
