@@ -65,10 +65,7 @@ impl SqlChunk {
 
     /// Adds the deletion of the row with this [key](Self::key_of).
     pub fn push_delete_of(&mut self, key_json: &[u8]) {
-        self.text.extend_from_slice(DELETE_START);
-        self.text.extend_from_slice(key_json);
-        self.text.push(b'}');
-        self.end_line(SqlLineType::Delete);
+        self.push_parts(SqlLineType::Delete, &[DELETE_START, key_json, b"}"]);
     }
 
     /// The key of a table's row or deletion, as a JSON string with its quotes. The line must be from a chunk.

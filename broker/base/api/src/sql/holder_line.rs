@@ -1,7 +1,6 @@
 //! The lines that a ticket's bearer receives from a named query, besides its rows and deletions.
 
 use levada_model::{Warning, WarningCode};
-use serde::Serialize;
 
 use super::{SqlChunk, SqlColumns, SqlLine, SqlLineType, SqlVersion};
 
@@ -37,13 +36,6 @@ pub enum HolderLine<'a> {
     },
 }
 
-#[derive(Serialize)]
-#[serde(tag = "type", rename = "columns")]
-struct ColumnsLine<'a> {
-    #[serde(flatten)]
-    columns: &'a SqlColumns,
-}
-
 impl HolderLine<'_> {
     /// The warning that replaces all warnings about the rows.
     pub fn warning() -> Warning {
@@ -53,11 +45,8 @@ impl HolderLine<'_> {
     /// Adds this line to a chunk.
     pub fn write(self, chunk: &mut SqlChunk) {
         match self {
-            Self::Columns(columns) => {
-                let line = serde_json::to_vec(&ColumnsLine { columns }).expect("a line is plain data");
-                chunk.push_parts(SqlLineType::Columns, &[&line]);
-            }
-            Self::CaughtUp => chunk.push_parts(SqlLineType::CaughtUp, &[br#"{"type":"caught_up"}"#]),
+            Self::Columns(columns) => chunk.push(&SqlLine::Columns(columns.clone())),
+            Self::CaughtUp => chunk.push(&SqlLine::CaughtUp),
             Self::Progress { cursor: Some(cursor) } => {
                 chunk.push_parts(
                     SqlLineType::Progress,

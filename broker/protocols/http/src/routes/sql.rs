@@ -12,7 +12,10 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{CSV, EVENT_STREAM, JSON, NDJSON, SQL};
-use levada_api::{ApplySql, DryRunSchema, ErrorCode, NamedQuery, Problem, ReaderKind, SchemaDryRun, SqlLineFields, SqlPlan, SqlRequest, SqlResult};
+use levada_api::{
+    ApplySql, DryRunSchema, ErrorCode, NamedQuery, Problem, ReaderKind, SchemaDryRun, SqlLineFields, SqlPlan,
+    SqlRequest, SqlResult,
+};
 use levada_engine::Acks;
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
@@ -31,7 +34,8 @@ use crate::openapi::{ApiRouter, operation};
 use crate::problems::sql::{FieldsIn, of_files, problem};
 use crate::problems::transactions;
 use crate::request::{
-    BodyBytes, JsonBody, NoParams, Params, SchemaSubjectPath, accepts, content_type, is_json, last_event_id, read_json, unsupported_media_type, user_agent,
+    BodyBytes, JsonBody, NoParams, Params, SchemaSubjectPath, accepts, content_type, is_json, last_event_id, read_json,
+    unsupported_media_type, user_agent,
 };
 use crate::response::{Json, ProblemResponse};
 use crate::routes::produce::options::{Endpoint, WriteOptions};

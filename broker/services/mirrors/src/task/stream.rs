@@ -43,7 +43,8 @@ impl Stream {
         from: Lsn,
     ) -> Result<Self, Halt> {
         let connection = context.database.connect().await?;
-        let started = connection.start_replication(&context.database.slot, &context.database.document.publication, from).await;
+        let started =
+            connection.start_replication(&context.database.slot, &context.database.document.publication, from).await;
         let replication = started.map_err(Halt::of_stream)?;
         // Until now, another process could advance or replace the slot.
         let slot = catalog.connection().await.slot(&context.database.slot).await?;

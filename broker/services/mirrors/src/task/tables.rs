@@ -260,7 +260,8 @@ impl Tables {
                 "it was dropped or renamed in the database, or has left the publication; publish it again, or run DROP \
                  TABLE \"{name}\" DELETE TOPIC"
             );
-            let status = failed_status(name.to_string(), source_of_name(&context.database.document.prefix, name), cause);
+            let status =
+                failed_status(name.to_string(), source_of_name(&context.database.document.prefix, name), cause);
             self.failed.push((name.clone(), partition.high_watermark(), status));
         }
         Ok(())

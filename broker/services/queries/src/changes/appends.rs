@@ -9,7 +9,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use levada_access::Quota;
-use levada_engine::{Conflicts, Idempotence, Isolation, PartitionHandle, Placed, ProduceError, ProduceRequest, leader_deadline, refresh_marks};
+use levada_engine::{
+    Conflicts, Idempotence, Isolation, PartitionHandle, Placed, ProduceError, ProduceRequest, leader_deadline,
+    refresh_marks,
+};
 use levada_model::{Offset, Warning, WarningCode};
 use tokio::time::Instant;
 

@@ -14,8 +14,8 @@ use levada_sql::{Rank, RoutingTerm};
 
 use crate::error::QueryCause;
 use crate::key_index::{
-    Cut, FoundLocations, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, KeyIndexes, KeyLocation, LocationPages,
-    OrderSelection, Origin, Snapshot, Spelling, TimeSelection, WantedRows,
+    Cut, FoundLocations, IndexForm, IndexedPartition, KeyForm, KeyHash, KeyHasher, KeyIndexes, KeyLocation,
+    LocationPages, OrderSelection, Origin, Snapshot, Spelling, TimeSelection, WantedRows,
 };
 use crate::service::QueryService;
 

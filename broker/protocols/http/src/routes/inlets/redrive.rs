@@ -38,7 +38,9 @@ impl InletDoor<ProblemResponse> for AppState {
         storing.store(&mut contents, &mut stored).await?;
         Ok(match stored.causes.first() {
             _ if stored.new > 0 => Passage::Stored,
-            Some(problem) => Passage::Failed(format!("it has failed again, and is a new dead letter: {}", problem.detail)),
+            Some(problem) => {
+                Passage::Failed(format!("it has failed again, and is a new dead letter: {}", problem.detail))
+            }
             None if stored.repeated > 0 => Passage::Repeated,
             None => Passage::Stored,
         })
