@@ -9,12 +9,12 @@ mod keys;
 mod view_layout;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, ValueFormatWord};
-use levada_model::{Needs, json};
+use levada_model::Needs;
 
 use crate::error::{Span, SqlError};
 use crate::syntax::{ColumnDefinition, ColumnRole, PartParser};
 use crate::types::Type;
-use crate::value::Value;
+use crate::value::{Value, write_object};
 
 pub use key_columns::KeyColumns;
 pub(crate) use keys::{KeyLayout, format_name, read_text_key, read_window, write_partition_key, write_text_key};
@@ -111,18 +111,7 @@ impl ValueLayout {
     /// Writes the value with these names, types and values. Returns false if there is none: a single column is NULL.
     pub(crate) fn write(self, columns: &mut dyn Iterator<Item = (&str, &Type, &Value<'_>)>, out: &mut Vec<u8>) -> bool {
         match self {
-            Self::Object => {
-                out.push(b'{');
-                for (index, (name, _, value)) in columns.enumerate() {
-                    if index > 0 {
-                        out.push(b',');
-                    }
-                    json::write_string(name, out);
-                    out.push(b':');
-                    value.write_json(out);
-                }
-                out.push(b'}');
-            }
+            Self::Object => write_object(columns.map(|(name, _, value)| (name, value)), out, Value::write_json),
             Self::Delimited(delimiter) => {
                 delimited::write(&mut columns.map(|column| column.2), delimited::LineRole::Value, delimiter, out)
             }

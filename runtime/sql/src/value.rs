@@ -305,16 +305,8 @@ impl<'a> Value<'a> {
             Self::Json(text) => return json::write_compact(text, out),
             Self::Array(values) => return write_array(values.iter(), is_key, out),
             Self::Map(members) | Self::Struct(members) => {
-                out.push(b'{');
-                for (index, (name, value)) in members.iter().enumerate() {
-                    if index > 0 {
-                        out.push(b',');
-                    }
-                    json::write_string(name, out);
-                    out.push(b':');
-                    value.write(is_key, out);
-                }
-                out.write_all(b"}")
+                let members = members.iter().map(|(name, value)| (&**name, value));
+                return write_object(members, out, |value, out| value.write(is_key, out));
             }
         };
         written.expect("a vector takes all bytes");
@@ -323,14 +315,37 @@ impl<'a> Value<'a> {
 
 /// Writes the array of these values, as [`Value::write_key`] or [`Value::write_json`] does.
 pub(crate) fn write_array<'a>(values: impl Iterator<Item = &'a Value<'a>>, is_key: bool, out: &mut Vec<u8>) {
+    write_list(values, out, |value, out| value.write(is_key, out));
+}
+
+/// Writes a JSON array. `write` writes one element.
+pub(crate) fn write_list<T>(elements: impl Iterator<Item = T>, out: &mut Vec<u8>, write: impl Fn(T, &mut Vec<u8>)) {
     out.push(b'[');
-    for (index, value) in values.enumerate() {
+    for (index, element) in elements.enumerate() {
         if index > 0 {
             out.push(b',');
         }
-        value.write(is_key, out);
+        write(element, out);
     }
     out.push(b']');
+}
+
+/// Writes a JSON object. `write` writes the value of one field.
+pub(crate) fn write_object<'a, T>(
+    fields: impl Iterator<Item = (&'a str, T)>,
+    out: &mut Vec<u8>,
+    write: impl Fn(T, &mut Vec<u8>),
+) {
+    out.push(b'{');
+    for (index, (name, value)) in fields.enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        json::write_string(name, out);
+        out.push(b':');
+        write(value, out);
+    }
+    out.push(b'}');
 }
 
 /// The narrowest number for a decimal text, such as `-7`, `+007`, `.5` or `1e3`. One beyond all doubles is the largest

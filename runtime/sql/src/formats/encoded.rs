@@ -7,7 +7,7 @@ use levada_model::{Timestamp, json};
 use crate::calendar::DAY_MS;
 use crate::syntax::Name;
 use crate::types::Type;
-use crate::value::Value;
+use crate::value::{Value, write_list, write_object};
 
 /// Writes a record with these fields. `as_text` is that of the schema.
 pub(crate) fn write_record<'a>(
@@ -15,7 +15,8 @@ pub(crate) fn write_record<'a>(
     as_text: &[String],
     out: &mut Vec<u8>,
 ) {
-    write_object(fields.map(|(name, value)| (name, value, as_text.iter().any(|field| field == name))), out);
+    let fields = fields.map(|(name, value)| (name, (value, as_text.iter().any(|field| field == name))));
+    write_object(fields, out, |(value, is_json_text), out| write(value, is_json_text, out));
 }
 
 /// Writes one value. A time beyond the calendar stays a number.
@@ -27,18 +28,10 @@ pub(crate) fn write(value: &Value<'_>, is_json_text: bool, out: &mut Vec<u8>) {
         Value::Date(..) | Value::Time(_) | Value::Json(_) => {
             value.borrowed().cast(&Type::String).unwrap_or_default().write_json(out)
         }
-        Value::Array(values) => {
-            out.push(b'[');
-            for (index, value) in values.iter().enumerate() {
-                if index > 0 {
-                    out.push(b',');
-                }
-                write(value, is_json_text, out);
-            }
-            out.push(b']');
-        }
+        Value::Array(values) => write_list(values.iter(), out, |value, out| write(value, is_json_text, out)),
         Value::Map(members) | Value::Struct(members) => {
-            write_object(members.iter().map(|(name, value)| (&**name, value, is_json_text)), out);
+            let members = members.iter().map(|(name, value)| (&**name, value));
+            write_object(members, out, |value, out| write(value, is_json_text, out));
         }
         _ => value.write_json(out),
     }
@@ -48,17 +41,4 @@ pub(crate) fn write(value: &Value<'_>, is_json_text: bool, out: &mut Vec<u8>) {
 pub(crate) fn field_of<'a>(schema: &'a SinkSchema, column: &str) -> Option<&'a str> {
     let name = Name { is_quoted: false, ..Name::exact(column) };
     Some(&schema.fields[name.find(schema.fields.iter().map(String::as_str)).ok()??])
-}
-
-fn write_object<'a>(members: impl Iterator<Item = (&'a str, &'a Value<'a>, bool)>, out: &mut Vec<u8>) {
-    out.push(b'{');
-    for (index, (name, value, is_json_text)) in members.enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        json::write_string(name, out);
-        out.push(b':');
-        write(value, is_json_text, out);
-    }
-    out.push(b'}');
 }

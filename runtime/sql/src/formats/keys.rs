@@ -13,7 +13,7 @@ use crate::error::SqlError;
 use crate::faults::excerpt;
 use crate::time_units::Doubts;
 use crate::types::Type;
-use crate::value::{Failure, Value};
+use crate::value::{Failure, Value, write_list, write_object};
 
 /// The key of a partition whose only value is NULL. It is no character, so no text has it.
 const NULL_KEY: &str = "\u{FFFE}";
@@ -159,13 +159,7 @@ impl KeyLayout {
             },
             (KeyFormatWord::Json, [value]) => write_key_json(value, out),
             (KeyFormatWord::Json, _) => {
-                for (index, (column, value)) in self.columns.iter().zip(values).enumerate() {
-                    out.push(if index == 0 { b'{' } else { b',' });
-                    json::write_string(&column.0, out);
-                    out.push(b':');
-                    write_key_json(value, out);
-                }
-                out.push(b'}');
+                write_object(self.columns.iter().map(|column| &*column.0).zip(values), out, write_key_json);
             }
         }
         true
@@ -296,14 +290,7 @@ pub(crate) fn write_text_key(values: &[Value<'_>], out: &mut Vec<u8>) {
     if let [value] = values {
         return delimited::write_text(value, write_key_json, out);
     }
-    out.push(b'[');
-    for (index, value) in values.iter().enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        write_key_json(value, out);
-    }
-    out.push(b']');
+    write_list(values.iter(), out, write_key_json);
 }
 
 /// Writes the key of a partition, which may be NULL, in the format `TEXT`.
