@@ -21,7 +21,7 @@ const WORK_STEP_BYTES: usize = 64 << 10;
 pub(crate) const READ_BYTES_PER_BYTE: usize = 8;
 
 /// What goes wrong in one batch. It also has the time of the batch, and limits the work for each record.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Faults {
     now: Timestamp,
     offset: Offset,
@@ -76,16 +76,7 @@ struct Excerpt {
 impl Faults {
     /// Creates the counts for a batch. `NOW()` returns `now` in that batch.
     pub fn new(now: Timestamp) -> Self {
-        Self {
-            now,
-            offset: Offset(0),
-            work_bytes: 0,
-            too_large: None,
-            entries: Vec::new(),
-            stated_times: StatedTimes::default(),
-            watched_digits: WatchedDigits::default(),
-            kinds: Vec::new(),
-        }
+        Self { now, ..Self::default() }
     }
 
     pub(crate) fn watching(self, watched_digits: WatchedDigits) -> Self {

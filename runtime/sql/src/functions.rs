@@ -188,13 +188,12 @@ impl FunctionInfo {
         ALIASES.iter().filter(|(_, name, _)| *name == self.name).map(|(alias, ..)| *alias)
     }
 
-    fn check_count(&self, count: usize) -> Result<(), String> {
-        match self.arguments.contains(&count) {
-            true => Ok(()),
-            false => {
-                Err(format!("wrong number of arguments for {}: expected {}", self.name, self.signatures.join(" or ")))
-            }
+    fn check_count(&self, count: usize, span: Span) -> Result<(), SqlError> {
+        if self.arguments.contains(&count) {
+            return Ok(());
         }
+        let expected = self.signatures.join(" or ");
+        Err(SqlError::invalid(span, format!("wrong number of arguments for {}: expected {expected}", self.name)))
     }
 }
 
@@ -247,7 +246,7 @@ pub(crate) fn aggregate(name: &Name, count: usize, span: Span) -> Result<Option<
     let Some(function @ FunctionInfo { code: Code::Aggregate(aggregate), .. }) = find(&name.text) else {
         return Ok(None);
     };
-    function.check_count(count).map_err(|detail| SqlError::invalid(span, detail))?;
+    function.check_count(count, span)?;
     Ok(Some(*aggregate))
 }
 
@@ -306,7 +305,7 @@ pub(crate) fn needs_of(name: &Name) -> Needs {
 /// Checks a call that the scope has not resolved.
 pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let function = find(call.name()).ok_or_else(|| unknown_function(call.name, &[]).at(call.span))?;
-    function.check_count(call.len()).map_err(|detail| call.error(None, detail))?;
+    function.check_count(call.len(), call.span)?;
     call.needs.merge(needs_of(call.name));
     let detail = match function.code {
         Code::Scalar(bind) => return bind(call),

@@ -201,9 +201,9 @@ impl SqlAggregator {
             if matches!(tails, Tails::None) {
                 check_no_set(&state).map_err(|error| of_group(error, &group.key))?;
             }
-            for place in &group.records {
-                let record = records.get(*place as usize);
-                let record = record.ok_or_else(|| failed(format!("a group contains the unknown record {place}")))?;
+            for index in &group.records {
+                let record = records.get(*index as usize);
+                let record = record.ok_or_else(|| failed(format!("a group contains the unknown record {index}")))?;
                 self.apply(change, &mut state, *record, &mut row, &mut tails, &mut faults)?;
                 if each_record {
                     answers.push(&state, &group.key)?;

@@ -80,9 +80,9 @@ impl SqlAggregator {
             if let Some(total) = layout.lists[index].total {
                 merged.sums[total.index()] = mem::take(&mut totals[total.index()]);
             }
-            for place in 0..others.len() {
+            for item in 0..others.len() {
                 levada_model::cancellation_point();
-                let (count, value) = others.get(place, &layout.lists[index])?;
+                let (count, value) = others.get(item, &layout.lists[index])?;
                 merged.whole_list(index, layout, tails).add(&value, count)?;
             }
         }

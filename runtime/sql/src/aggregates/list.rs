@@ -98,23 +98,23 @@ impl ValueList {
     }
 
     pub(super) fn add(&mut self, value: &Value<'_>, offset: u64, rule: &ListRule) -> Result<(), StateError> {
-        let (place, number) = match rule.order {
+        let (position, number) = match rule.order {
             Order::Arrival if self.len() == 0 => (Err(0), offset),
             Order::Arrival => (Err(self.len()), offset.max(self.item(self.len() - 1)?.0)),
             Order::Sorted { .. } => (self.search(value, rule)?, 1),
         };
-        self.add_at(place, value, number, rule)
+        self.add_at(position, value, number, rule)
     }
 
-    /// `place` is as from [`search`](Self::search).
+    /// `position` is as from [`search`](Self::search).
     pub(super) fn add_at(
         &mut self,
-        place: Result<usize, usize>,
+        position: Result<usize, usize>,
         value: &Value<'_>,
         number: u64,
         rule: &ListRule,
     ) -> Result<(), StateError> {
-        let index = match place {
+        let index = match position {
             Ok(index) if rule.is_counted() => return self.change_count(index, number.cast_signed()),
             Ok(_) => return Ok(()),
             Err(index) => index,

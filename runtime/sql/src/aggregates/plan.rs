@@ -22,6 +22,7 @@ use crate::syntax::{Expr, ExprKind, Name, PartParser, SelectItem};
 use crate::types::Type;
 
 /// The aggregation of a query, with its aggregates inside the expressions.
+#[derive(Default)]
 pub(crate) struct AggregateQuery {
     /// The columns of the rows that it gets.
     pub(crate) input: Vec<(String, Type)>,
@@ -315,9 +316,9 @@ impl<'a> GroupScope<'a> {
         let names = keys.iter().map(|key| &*key.0).chain(self.named.iter().map(|call| &*call.0));
         let problem = match name.find(names.clone())? {
             Some(index) if index < keys.len() => return Ok((index, keys[index].1.clone())),
-            Some(index) => return Ok(self.place(self.named[index - keys.len()].1)),
-            None if self.is_windowed && name.is("WINDOWSTART") => return Ok(self.place(Slot::WindowStart)),
-            None if self.is_windowed && name.is("WINDOWEND") => return Ok(self.place(Slot::WindowEnd)),
+            Some(index) => return Ok(self.slot_column(self.named[index - keys.len()].1)),
+            None if self.is_windowed && name.is("WINDOWSTART") => return Ok(self.slot_column(Slot::WindowStart)),
+            None if self.is_windowed && name.is("WINDOWEND") => return Ok(self.slot_column(Slot::WindowEnd)),
             None if name.is("WINDOWSTART") || name.is("WINDOWEND") => {
                 format!("{name} needs a window: add a WINDOW clause")
             }
@@ -332,7 +333,7 @@ impl<'a> GroupScope<'a> {
     }
 
     /// Returns the slot's index in the row of a group, and its type.
-    fn place(&mut self, slot: Slot) -> (usize, Type) {
+    fn slot_column(&mut self, slot: Slot) -> (usize, Type) {
         let Input { keys, calls, module_calls, slots, .. } = &mut self.input;
         let index = slots.iter().position(|known| *known == slot).unwrap_or_else(|| {
             slots.push(slot);
@@ -362,7 +363,7 @@ impl Scope for GroupScope<'_> {
             None => self.built_in_call(expr)?,
             slot => slot,
         };
-        Ok(slot.map(|slot| self.place(slot)))
+        Ok(slot.map(|slot| self.slot_column(slot)))
     }
 }
 

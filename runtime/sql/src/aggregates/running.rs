@@ -19,7 +19,8 @@ impl SqlAggregator {
         entries: Option<&mut dyn Entries>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        self.apply(Change::Add, state, row, &mut Vec::new(), &mut tails(entries), faults)
+        let mut tails = entries.map_or(Tails::Memory, Tails::Entries);
+        self.apply(Change::Add, state, row, &mut Vec::new(), &mut tails, faults)
     }
 
     pub(crate) fn subtract_oldest(
@@ -29,7 +30,8 @@ impl SqlAggregator {
         entries: Option<&mut dyn Entries>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        self.apply(Change::SubtractOldest, state, (Offset(0), row), &mut Vec::new(), &mut tails(entries), faults)
+        let mut tails = entries.map_or(Tails::Memory, Tails::Entries);
+        self.apply(Change::SubtractOldest, state, (Offset(0), row), &mut Vec::new(), &mut tails, faults)
     }
 
     pub(crate) fn read_state(&self, state: &mut GroupState, accumulator: &[u8]) -> Result<(), StateError> {
@@ -39,12 +41,5 @@ impl SqlAggregator {
     pub(crate) fn write_state(&self, state: &GroupState) -> Result<Vec<u8>, StateError> {
         let mut accumulator = Vec::new();
         state.write(self.layout(), None, &mut accumulator).and(Ok(accumulator))
-    }
-}
-
-fn tails(entries: Option<&mut dyn Entries>) -> Tails<'_> {
-    match entries {
-        Some(entries) => Tails::Entries(entries),
-        None => Tails::Memory,
     }
 }

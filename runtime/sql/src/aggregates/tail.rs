@@ -57,13 +57,13 @@ impl GroupTails {
 impl WholeList<'_, '_> {
     /// Adds a value `count` times.
     pub(super) fn add(&mut self, value: &Value<'_>, count: u64) -> Result<(), StateError> {
-        let place = self.head.search(value, self.rule)?;
+        let position = self.head.search(value, self.rule)?;
         let different = self.head.different();
-        if self.is_in_tail(place) {
+        if self.is_in_tail(position) {
             let text = if self.shown() > 0 { value.to_json() } else { String::new() };
             self.add_to_tail(self.key(value), count, text.as_bytes())?;
         } else {
-            self.head.add_at(place, value, count, self.rule)?;
+            self.head.add_at(position, value, count, self.rule)?;
         }
         self.change_total(value, count.into(), different)
     }
@@ -81,13 +81,13 @@ impl WholeList<'_, '_> {
 
     /// Subtracts a value `count` times, and returns how many values have moved to the head.
     pub(super) fn subtract(&mut self, value: &Value<'_>, count: u64) -> Result<usize, StateError> {
-        let place = self.head.search(value, self.rule)?;
+        let position = self.head.search(value, self.rule)?;
         let different = self.head.different();
-        if self.is_in_tail(place) {
+        if self.is_in_tail(position) {
             self.subtract_from_tail(value, count)?;
             return self.change_total(value, -i128::from(count), different).map(|()| 0);
         }
-        let index = place.map_err(|_| StateError::NotAdded)?;
+        let index = position.map_err(|_| StateError::NotAdded)?;
         self.head.change_count(index, -i64::try_from(count).map_err(|_| StateError::Damaged)?)?;
         self.change_total(value, -i128::from(count), different)?;
         if self.head.tail == 0 || self.head.len() >= self.shown() {
@@ -138,9 +138,9 @@ impl WholeList<'_, '_> {
         }
     }
 
-    /// `place` is the result of a search in the head.
-    fn is_in_tail(&self, place: Result<usize, usize>) -> bool {
-        self.head.tail > 0 && place == Err(self.head.len())
+    /// `position` is the result of a search in the head.
+    fn is_in_tail(&self, position: Result<usize, usize>) -> bool {
+        self.head.tail > 0 && position == Err(self.head.len())
     }
 
     fn key(&self, value: &Value<'_>) -> Vec<u8> {

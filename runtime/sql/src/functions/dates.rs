@@ -358,11 +358,11 @@ fn named_part(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 /// A part of the last argument.
 fn part(call: &mut Call<'_>, name: &str) -> Result<Function, SqlError> {
-    let Some(place) = PARTS.iter().position(|part| part.0.contains(&name)) else {
+    let Some(position) = PARTS.iter().position(|part| part.0.contains(&name)) else {
         let names = PARTS.map(|part| part.0[0]).join(", ");
         return Err(call.error(Some(0), format!("unknown part of a time: expected {names} or EPOCH")));
     };
-    let (_, of_time, of_interval) = PARTS[place];
+    let (_, of_time, of_interval) = PARTS[position];
     let index = call.len() - 1;
     let operand = &mut call.operands[index];
     if operand.is_interval() {
@@ -370,7 +370,7 @@ fn part(call: &mut Call<'_>, name: &str) -> Result<Function, SqlError> {
             of_interval.ok_or_else(|| operand.error(&format!("an interval has no {name}: use DATEDIFF")))?;
         return Ok(Function::new(Type::BigInt, move |args| Ok(Value::Int(of_interval(args.interval(index)?)))));
     }
-    if operand.expect_time()? == Type::Time && place >= PARTS_OF_DAY {
+    if operand.expect_time()? == Type::Time && position >= PARTS_OF_DAY {
         return Err(operand.error(&format!("a time of day has no {name}")));
     }
     Ok(Function::new(Type::BigInt, move |args| Ok(Value::Int(of_time(civil(args.int(index)?)?).into()))))

@@ -264,13 +264,13 @@ fn concatenated(texts: &[String]) -> Result<Value<'_>, Failure> {
 /// The members of these objects. Each name has its first place, and its last value.
 fn merged<'a>(objects: impl IntoIterator<Item = &'a str>) -> Vec<(Cow<'a, str>, Value<'a>)> {
     let mut members = Vec::new();
-    let mut places = HashMap::new();
+    let mut indexes = HashMap::new();
     for (name, value) in objects.into_iter().flat_map(json::members) {
-        let place = *places.entry(name.clone()).or_insert(members.len());
-        if place == members.len() {
+        let index = *indexes.entry(name.clone()).or_insert(members.len());
+        if index == members.len() {
             members.push((name, Value::Null));
         }
-        members[place].1 = Value::json(value);
+        members[index].1 = Value::json(value);
     }
     members
 }

@@ -148,6 +148,6 @@ pub(crate) enum OverFunction {
 /// Returns the function with this name, if it needs `OVER` and a call with `count` arguments fits it.
 pub(crate) fn over_function(name: &Name, count: usize, span: Span) -> Result<Option<OverFunction>, SqlError> {
     let Some(info @ FunctionInfo { code: Code::Over(function), .. }) = find(&name.text) else { return Ok(None) };
-    info.check_count(count).map_err(|detail| SqlError::invalid(span, detail))?;
+    info.check_count(count, span)?;
     Ok(Some(*function))
 }

@@ -258,7 +258,8 @@ fn from_unix_time(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn format_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.operands[0].expect_timestamp()?;
-    let (pattern, zone) = pattern_and_zone(call)?;
+    let pattern = Prepared::new(call, 1, INVALID_PATTERN, TimePattern::new)?;
+    let zone = zone(call, 2)?;
     Ok(Function::new(Type::String, move |args| {
         let ms = args.int(0)?;
         let pattern = pattern.get(args)?;
@@ -278,10 +279,15 @@ fn date_format(call: &mut Call<'_>) -> Result<Function, SqlError> {
         Err(detail) if !text.contains('%') => Err(detail),
         _ => Err("DATE_FORMAT has Flink's patterns, and not MySQL's: write one such as 'yyyy-MM-dd HH:mm'".to_owned()),
     })?;
-    Ok(Function::new(Type::String, move |args| {
-        let ms = args.int(0)?;
+    Ok(format_in_utc(pattern, 1))
+}
+
+/// Formats the first argument, whose unit has `unit_ms` milliseconds.
+fn format_in_utc(pattern: Prepared<TimePattern>, unit_ms: i64) -> Function {
+    Function::new(Type::String, move |args| {
+        let ms = args.int(0)? * unit_ms;
         Ok(Value::String(pattern.get(args)?.format(ms, &TimeZone::UTC)?.into()))
-    }))
+    })
 }
 
 /// The planner passes a difference of times as an interval too.
@@ -307,7 +313,8 @@ fn to_char(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn parse_timestamp(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
-    let (pattern, zone) = pattern_and_zone(call)?;
+    let pattern = Prepared::new(call, 1, INVALID_PATTERN, TimePattern::new)?;
+    let zone = zone(call, 2)?;
     Ok(Function::new(ty.clone(), move |args| {
         let text = args.text(0)?;
         let pattern = pattern.get(args)?;
@@ -318,11 +325,7 @@ fn parse_timestamp(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> 
 
 fn format_date(call: &mut Call<'_>, days: &Type) -> Result<Function, SqlError> {
     call.expect(0, days)?;
-    let pattern = date_pattern(call)?;
-    Ok(Function::new(Type::String, move |args| {
-        let ms = args.int(0)? * DAY_MS;
-        Ok(Value::String(pattern.get(args)?.format(ms, &TimeZone::UTC)?.into()))
-    }))
+    Ok(format_in_utc(date_pattern(call)?, DAY_MS))
 }
 
 fn parse_date(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> {
@@ -337,11 +340,7 @@ fn parse_date(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> {
 
 fn format_time(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::Time)?;
-    let pattern = time_pattern(call)?;
-    Ok(Function::new(Type::String, move |args| {
-        let ms = args.int(0)?;
-        Ok(Value::String(pattern.get(args)?.format(ms, &TimeZone::UTC)?.into()))
-    }))
+    Ok(format_in_utc(time_pattern(call)?, 1))
 }
 
 fn parse_time(call: &mut Call<'_>) -> Result<Function, SqlError> {
@@ -371,11 +370,6 @@ fn unix_date(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn from_days(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::BigInt)?;
     Ok(Function::new(Type::Date, |args| shifted(Value::EPOCH_DATE, Interval::of_ms(DAY_MS).repeated(args.int(0)?)?)))
-}
-
-fn pattern_and_zone(call: &mut Call<'_>) -> Result<(Prepared<TimePattern>, Prepared<TimeZone>), SqlError> {
-    let pattern = Prepared::new(call, 1, INVALID_PATTERN, TimePattern::new)?;
-    Ok((pattern, zone(call, 2)?))
 }
 
 /// UTC if the call lacks the argument.

@@ -11,7 +11,7 @@ use crate::over::{Cursors, OverPlan, Partition, PlacedRow};
 
 pub(super) struct Partitions {
     plan: OverPlan,
-    places: HashMap<Box<[u8]>, usize>,
+    indexes: HashMap<Box<[u8]>, usize>,
     /// The waiting partitions, in the order of their first rows.
     waiting: VecDeque<Rows>,
     /// The one that gives its results, and how many it has given.
@@ -37,7 +37,7 @@ struct OrderedRow {
 
 impl Partitions {
     pub(super) fn new(plan: OverPlan) -> Self {
-        Self { plan, places: HashMap::new(), waiting: VecDeque::new(), current: None, bytes: 0 }
+        Self { plan, indexes: HashMap::new(), waiting: VecDeque::new(), current: None, bytes: 0 }
     }
 }
 
@@ -49,14 +49,14 @@ impl Operator for Partitions {
         let values = plan.decode(&row.value, step.faults);
         let mut group = Vec::new();
         plan.write_group(&values, &mut group, step.faults);
-        let place = self.places.get(&group[..]).copied().unwrap_or_else(|| {
+        let index = self.indexes.get(&group[..]).copied().unwrap_or_else(|| {
             // Both tables may be half empty.
             self.bytes += 2 * (size_of::<Rows>() + size_of::<(Box<[u8]>, usize)>()) + group.len();
-            self.places.insert(group.into(), self.waiting.len());
+            self.indexes.insert(group.into(), self.waiting.len());
             self.waiting.push_back(Rows { rows: Vec::with_capacity(1), kept: 0 });
             self.waiting.len() - 1
         });
-        let partition = &mut self.waiting[place];
+        let partition = &mut self.waiting[index];
         let limit = plan.top().map_or(usize::MAX, |top| top.limit as usize);
         if plan.keeps_first_rows() && partition.rows.len() >= limit {
             return Ok(());

@@ -189,15 +189,8 @@ fn aggregate(name: &str, call: &OverCall, frame: Frame, decoder: &RowDecoder) ->
     if result_type(&value, &mut RowDecoder::new(&input))?.is_none() {
         return Err(no_function(call));
     }
-    let mut query = AggregateQuery {
-        input,
-        keys: Vec::new(),
-        columns: vec![SelectItem::Value { value, alias: Some(Name::exact(name)) }],
-        having: None,
-        is_windowed: false,
-        subtracts: frame.start.is_finite(),
-        modules: Vec::new(),
-    };
+    let columns = vec![SelectItem::Value { value, alias: Some(Name::exact(name)) }];
+    let mut query = AggregateQuery { input, columns, subtracts: frame.start.is_finite(), ..AggregateQuery::default() };
     let plan = AggregatePlan::new(&query).or_else(|_| {
         query.subtracts = false;
         AggregatePlan::new(&query)

@@ -69,13 +69,11 @@ struct Current<'a> {
 
 impl Cursors {
     pub(crate) fn new(plan: &OverPlan) -> Self {
-        let frames = plan.added.iter().map(|column| match &column.function {
-            Function::Aggregate { aggregator, .. } => {
-                FrameCursor { start: 0, end: 0, state: Some(aggregator.new_state()) }
-            }
-            _ => FrameCursor { start: 0, end: 0, state: None },
+        let states = plan.added.iter().map(|column| match &column.function {
+            Function::Aggregate { aggregator, .. } => Some(aggregator.new_state()),
+            _ => None,
         });
-        Self { next: 0, peers: (0, 0), frames: frames.collect() }
+        Self { next: 0, peers: (0, 0), frames: states.map(|state| FrameCursor { start: 0, end: 0, state }).collect() }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -44,6 +44,7 @@ enum Answer {
 }
 
 /// The state of `EXISTS` or `IN`.
+#[derive(Default)]
 struct ExistsState {
     /// The start of a JSON object with the column.
     start: Vec<u8>,
@@ -93,9 +94,7 @@ impl Subquery {
             start,
             members: partners.bind_key(values)?,
             is_member: if values.len() > 1 { partners.bind_all(equalities.collect())? } else { None },
-            with_members: Index::default(),
-            with_null: Index::default(),
-            seen: Index::default(),
+            ..ExistsState::default()
         };
         Ok(Self::new(partners, Answer::Exists(exists.into())))
     }
@@ -111,12 +110,8 @@ impl Subquery {
             calls.iter().map(|(name, call)| SelectItem::Value { value: call.clone(), alias: Some(Name::exact(name)) });
         let aggregates = AggregatePlan::new(&AggregateQuery {
             input: [left.columns(), right.columns()].concat(),
-            keys: Vec::new(),
             columns: items.collect(),
-            having: None,
-            is_windowed: false,
-            subtracts: false,
-            modules: Vec::new(),
+            ..AggregateQuery::default()
         })?;
         let aggregates = Aggregates {
             aggregator: aggregates.aggregator(None),
