@@ -11,13 +11,12 @@ use super::ending::Fencing;
 use super::epochs::EpochStatus;
 use super::{Context, Entry};
 use crate::{
-    InitError, Producer, Progress, ResolveError, TransactionError, TransactionOptions, TransactionOutcome,
-    TransactionUse, TransactionalIdView,
+    Producer, Progress, TransactionError, TransactionOptions, TransactionOutcome, TransactionUse, TransactionalIdView,
 };
 
 impl Entry {
     /// Checks the pair of a producer that wants a new epoch. Returns the client pair if the request is a retry.
-    pub(in super::super) fn check_replaced(&self, old: Producer) -> Result<Option<Producer>, InitError> {
+    pub(in super::super) fn check_replaced(&self, old: Producer) -> Result<Option<Producer>, TransactionError> {
         let ClientPairs { client, replaced } = self.record.pairs();
         if replaced == Some(old) {
             return Ok(client);
@@ -28,7 +27,7 @@ impl Entry {
             EpochStatus::Ended(_, next) => next == self.record.producer && !self.is_open(),
             EpochStatus::Fenced | EpochStatus::Unknown => false,
         };
-        if is_newest || client == Some(old) { Ok(None) } else { Err(InitError::ProducerFenced) }
+        if is_newest || client == Some(old) { Ok(None) } else { Err(TransactionError::ProducerFenced) }
     }
 
     /// Stores the pairs of a Kafka client that starts.
@@ -44,17 +43,17 @@ impl Entry {
         &mut self,
         pair: Producer,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Producer>, ResolveError> {
+    ) -> Result<Progress<Producer>, TransactionError> {
         if !self.producer_ids().contains(&pair.id) {
-            return Err(ResolveError::UnknownProducer);
+            return Err(TransactionError::UnknownProducer(pair));
         }
         if self.is_ending_before(pair) {
             return Ok(self.wait());
         }
         match self.epoch_status(pair) {
-            EpochStatus::Current => self.reserve_successor(spare).ok_or(ResolveError::NeedsProducerId)?,
+            EpochStatus::Current => self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?,
             EpochStatus::Ending(_) | EpochStatus::Ended(..) => {}
-            EpochStatus::Fenced | EpochStatus::Unknown => return Err(TransactionError::ProducerFenced.into()),
+            EpochStatus::Fenced | EpochStatus::Unknown => return Err(TransactionError::ProducerFenced),
         }
         Ok(Progress::Done(pair))
     }
@@ -66,19 +65,19 @@ impl Entry {
         pair: Producer,
         purpose: TransactionUse,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Producer>, ResolveError> {
+    ) -> Result<Progress<Producer>, TransactionError> {
         if self.record.pairs().client != Some(pair) {
-            return Err(TransactionError::ProducerFenced.into());
+            return Err(TransactionError::ProducerFenced);
         }
         match (purpose, &self.record.phase) {
             (TransactionUse::End(outcome), _) => return Ok(Progress::Done(self.end_older(ctx, outcome)?)),
             (TransactionUse::Extend, Phase::Ending { .. }) => return Ok(self.wait()),
-            (TransactionUse::Extend, _) => self.reserve_successor(spare).ok_or(ResolveError::NeedsProducerId)?,
+            (TransactionUse::Extend, _) => self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?,
             (TransactionUse::Produce(at), Phase::Open(open)) if open.participants.partitions.contains(&at) => {}
             (TransactionUse::CommitOffsets(group), Phase::Open(open)) if open.participants.groups.contains(&group) => {}
             // A late request must not begin a transaction.
             (TransactionUse::Produce(_) | TransactionUse::CommitOffsets(_), _) => {
-                return Err(TransactionError::UnknownTransaction.into());
+                return Err(TransactionError::UnknownTransaction);
             }
         }
         Ok(Progress::Done(self.record.producer))
