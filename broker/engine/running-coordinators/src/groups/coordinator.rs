@@ -123,7 +123,7 @@ coordinator_calls! {
         -> QueueResult<bool>;
     OncePerEpoch ConfigureQueue = configure_queue(
         queue: GroupName, principal: Arc<str>, known: QueueConfig, config: QueueConfig, dry_run: bool
-    ) -> QueueResult<bool>;
+    ) -> QueueResult<bool> => replace_config(queue, principal, None, known, config, dry_run);
     OncePerEpoch PauseQueue = pause_queue(queue: GroupName, is_paused: bool) -> QueueResult<()>;
     OncePerEpoch ResetQueue = reset_queue(queue: GroupName, new: Option<NewQueue>, starts: Vec<QueueStart>)
         -> QueueResult<()>;
@@ -139,7 +139,8 @@ coordinator_calls! {
 
     OncePerEpoch Receive = receive(queue: GroupName, outcomes: Outcomes, request: QueueReceive, is_last: bool)
         -> QueueResult<ReceiveReply>;
-    OncePerEpoch Acknowledge = acknowledge(queue: GroupName, outcomes: Outcomes) -> QueueResult<Refusals>;
+    OncePerEpoch Acknowledge = acknowledge(queue: GroupName, outcomes: Outcomes) -> QueueResult<Refusals>
+        => step(|machine, now, _| outcomes.apply(machine, now, &queue));
     Unconfirmed WaitForRecords = wait_for_records(queue: GroupName, scope: QueueScope, most: u64) -> u64;
     Idempotent ExpireLocks = expire_locks(queue: GroupName, lock: LockId) -> ()
         => step(|machine, now, _| machine.expire_locks(now, &queue, lock));
@@ -151,10 +152,10 @@ coordinator_calls! {
     Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>
         => read_durable(|machine| machine.share_members(&queue));
 
-    // This needs `Feature::WorkOwners`.
+    // This is for a change that names the dead letter topic. It needs `Feature::WorkOwners`.
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
         queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
-    ) -> QueueResult<bool>;
+    ) -> QueueResult<bool> => replace_config(queue, owner.name.clone(), Some(owner), known, config, dry_run);
 
     // This needs `Feature::QueueRedrives`.
     OncePerEpoch ReturnRecord = return_record(queue: GroupName, record: ReturnedRecord) -> QueueResult<bool>
@@ -166,23 +167,20 @@ impl GroupCoordinator {
         let names = member.topics.clone();
         self.context().learn_topics(&names).await?;
         if member.start != Start::Earliest {
-            let unstarted = self.unstarted(&group, &self.topic_ids(&names), |topic| *topic).await?;
+            let ids: Vec<_> = names.iter().filter_map(|name| Some(self.context().catalog.get(name)?.id())).collect();
+            let unstarted = self.unstarted(&group, &ids, |topic| *topic).await?;
             refresh_marks(&unstarted).await?;
         }
         let step = self.step(|machine, now, topics| {
             // The previous coordinator may have stored this join.
-            if machine.member_view(&group, &member.member_id).is_some() {
-                return with_time(
-                    now,
-                    machine.heartbeat(now, &group, &member.member_id).map(|result| result.map_err(member_error)),
-                );
-            }
-            with_time(
-                now,
+            let step = if machine.member_view(&group, &member.member_id).is_some() {
+                machine.heartbeat(now, &group, &member.member_id).map(|result| result.map_err(member_error))
+            } else {
                 machine
                     .join(now, topics, &group, member)
-                    .map(|result| result.map_err(|error| join_error(error, &names))),
-            )
+                    .map(|result| result.map_err(|error| join_error(error, &names)))
+            };
+            with_time(now, step)
         });
         let (now, view) = step.await?;
         Ok((now, view?))
@@ -338,10 +336,6 @@ impl GroupCoordinator {
             partitions.extend(topic.state().partitions().cloned());
         }
         Ok(partitions)
-    }
-
-    fn topic_ids(&self, names: &[TopicName]) -> Vec<TopicId> {
-        names.iter().filter_map(|name| Some(self.context().catalog.get(name)?.id())).collect()
     }
 }
 

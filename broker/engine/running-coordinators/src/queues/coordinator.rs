@@ -34,31 +34,8 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, topics| machine.put_queue(now, topics, &queue, new, config, &start)).await?)
     }
 
-    pub(crate) async fn configure_queue(
-        &self,
-        queue: GroupName,
-        principal: Arc<str>,
-        known: QueueConfig,
-        config: QueueConfig,
-        dry_run: bool,
-    ) -> Result<QueueResult<bool>, GroupError> {
-        self.replace_config(queue, principal, None, known, config, dry_run).await
-    }
-
-    /// Configures a queue with its owner, for a change that names the dead letter topic.
-    pub(crate) async fn configure_owned_queue(
-        &self,
-        queue: GroupName,
-        owner: QueueOwner,
-        known: QueueConfig,
-        config: QueueConfig,
-        dry_run: bool,
-    ) -> Result<QueueResult<bool>, GroupError> {
-        self.replace_config(queue, owner.name.clone(), Some(owner), known, config, dry_run).await
-    }
-
     /// Returns false, and changes nothing, if the settings are no longer `known`.
-    async fn replace_config(
+    pub(crate) async fn replace_config(
         &self,
         queue: GroupName,
         principal: Arc<str>,

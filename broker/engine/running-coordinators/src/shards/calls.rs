@@ -47,10 +47,11 @@ pub enum Delivery {
 ///
 /// A call that is one step or one read of the machine needs no such method. Its declaration ends with
 /// `=> step(closure)`, `=> read_durable(closure)` or `=> read_latest(closure)`, and the closure uses the arguments.
+/// Calls that share another method name it in the same way.
 macro_rules! coordinator_calls {
     ($kind:ty: $calls:ident -> $replies:ident;
      $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty
-       $(=> $access:ident($closure:expr))?;)*) => {
+       $(=> $shared:ident $arguments:tt)?;)*) => {
         #[derive(Clone, serde::Serialize, serde::Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum $calls {
@@ -78,7 +79,7 @@ macro_rules! coordinator_calls {
             ) -> futures_util::future::BoxFuture<'_, $crate::shards::CallResult<$kind>> {
                 match self {
                     $(Self::$variant(($($name,)*)) => Box::pin(async move {
-                        let result = coordinator_calls!(@run coordinator.$method($($name),*) $($access($closure))?);
+                        let result = coordinator_calls!(@run coordinator.$method($($name),*) $($shared $arguments)?);
                         Ok($replies::$variant(result.await?))
                     }),)*
                 }
@@ -90,8 +91,8 @@ macro_rules! coordinator_calls {
     (@run $coordinator:ident.$method:ident($($name:ident),*)) => {
         $coordinator.$method($($name),*)
     };
-    (@run $coordinator:ident.$method:ident($($name:ident),*) $access:ident($closure:expr)) => {
-        $coordinator.$access($closure)
+    (@run $coordinator:ident.$method:ident($($name:ident),*) $shared:ident($($argument:expr),*)) => {
+        $coordinator.$shared($($argument),*)
     };
     (@Gathered $kind:ty, $calls:ident, $replies:ident, $variant:ident,
      $method:ident($($name:ident: $type:ty),*) -> $result:ty) => {

@@ -33,7 +33,8 @@ type InitStep = TransactionStep<Result<Progress<Producer>, Rejection>>;
 coordinator_calls! {
     TransactionKind: TransactionCall -> TransactionReply;
 
-    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply;
+    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply
+        => start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare));
     Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool
         => read_latest(|machine| machine.knows_producer(id));
     // A producer id never gets another transactional id.
@@ -43,7 +44,8 @@ coordinator_calls! {
     // This was decided when the producer id was assigned, and never changes.
     Unconfirmed IsInternal = is_internal(id: ProducerId) -> bool => read_latest(|machine| machine.is_internal(id));
     Unconfirmed AddPartitions = add_partitions(transaction: TransactionHandle, partitions: Vec<TopicPartition>) -> ();
-    Unconfirmed AddGroup = add_group(transaction: TransactionHandle, group: GroupName) -> ();
+    Unconfirmed AddGroup = add_group(transaction: TransactionHandle, group: GroupName) -> ()
+        => add(transaction, Durability::Required, |machine, now| machine.add_offsets(now, transaction, &group));
     Idempotent End = end(transaction: TransactionHandle, outcome: TransactionOutcome, kept: Option<KeptResult>) -> Producer;
     Repeatable WaitForMarkers = wait_for_markers(id: TransactionalId) -> ();
 
@@ -52,14 +54,17 @@ coordinator_calls! {
 
     Gathered OpenIds = open_ids(after: Option<TransactionalId>, limit: usize) -> Vec<TransactionalId>
         => read_durable(|machine| machine.open_ids(after.as_ref(), limit));
-    Repeatable Views = views(ids: Vec<TransactionalId>) -> Vec<TransactionView>;
+    Repeatable Views = views(ids: Vec<TransactionalId>) -> Vec<TransactionView> => read_durable(|machine| {
+        ids.iter().filter_map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX)).collect()
+    });
     Gathered ListIds = list_ids() -> Vec<TransactionalIdView> => read_durable(TransactionCoordinator::list_ids);
     Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>
         => read_durable(|machine| machine.describe_id(&id));
 
     OncePerEpoch StartKafkaProducer = start_kafka_producer(
         id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: LastChange<Producer>
-    ) -> StartReply;
+    ) -> StartReply
+        => start_after(&id, last, |machine, now, spare| machine.init_kafka(now, &id, timeout_ms, old, spare));
     Repeatable Resolve = resolve(transaction: KafkaTransaction, pair: Producer, purpose: TransactionUse)
         -> TransactionHandle;
     // The pair of an older client also names its next transaction.
@@ -67,15 +72,6 @@ coordinator_calls! {
 }
 
 impl TransactionsCoordinator {
-    async fn start_producer(
-        &self,
-        id: TransactionalId,
-        timeout_ms: u64,
-        last: LastChange<Producer>,
-    ) -> Result<StartReply, TransactionError> {
-        self.start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare)).await
-    }
-
     async fn id_of_producer(&self, id: ProducerId) -> Result<TransactionalId, TransactionError> {
         self.read_latest(|machine| machine.id_of_producer(id).cloned()).await?.ok_or(TransactionError::NotFound)
     }
@@ -102,10 +98,6 @@ impl TransactionsCoordinator {
             known.add(transaction, &partitions);
         }
         Ok(())
-    }
-
-    async fn add_group(&self, transaction: TransactionHandle, group: GroupName) -> Result<(), TransactionError> {
-        self.add(transaction, Durability::Required, |machine, now| machine.add_offsets(now, transaction, &group)).await
     }
 
     async fn end(
@@ -156,23 +148,6 @@ impl TransactionsCoordinator {
             machine.executed(now, &id, body).map(|result| Ok(execute_reply(true, result?)))
         });
         Ok(self.take_over(&id, request).await?.map(Base64Bytes))
-    }
-
-    async fn views(&self, ids: Vec<TransactionalId>) -> Result<Vec<TransactionView>, TransactionError> {
-        let views = self.read_durable(|machine| {
-            ids.iter().filter_map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX)).collect()
-        });
-        Ok(views.await?)
-    }
-
-    async fn start_kafka_producer(
-        &self,
-        id: TransactionalId,
-        timeout_ms: u64,
-        old: Option<Producer>,
-        last: LastChange<Producer>,
-    ) -> Result<StartReply, TransactionError> {
-        self.start_after(&id, last, |machine, now, spare| machine.init_kafka(now, &id, timeout_ms, old, spare)).await
     }
 
     async fn resolve(

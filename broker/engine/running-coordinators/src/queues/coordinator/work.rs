@@ -20,7 +20,7 @@ impl Outcomes {
         Self::Receipts(Vec::new())
     }
 
-    fn apply(self, machine: &mut Coordinator, now: Now, queue: &GroupName) -> Step<QueueResult<Refusals>> {
+    pub(crate) fn apply(self, machine: &mut Coordinator, now: Now, queue: &GroupName) -> Step<QueueResult<Refusals>> {
         let config = machine.queue_config(queue);
         let (lock_ms, allows_renew) = config.map(|config| (config.lock_ms, config.allows_renew)).unwrap_or_default();
         match self {
@@ -43,24 +43,15 @@ impl Outcomes {
 }
 
 impl GroupCoordinator {
-    pub(crate) async fn acknowledge(
-        &self,
-        queue: GroupName,
-        outcomes: Outcomes,
-    ) -> Result<QueueResult<Refusals>, GroupError> {
-        Ok(self.step(|machine, now, _| outcomes.apply(machine, now, &queue)).await?)
-    }
-
     /// Applies the outcomes and locks records, usually in one batch. If `is_last`, the worker gets an empty result, so
     /// the leaders must confirm that there are no records.
     pub(crate) async fn receive(
         &self,
         queue: GroupName,
-        outcomes: Outcomes,
+        mut outcomes: Outcomes,
         request: QueueReceive,
         is_last: bool,
     ) -> Result<QueueResult<ReceiveReply>, GroupError> {
-        let mut outcomes = outcomes;
         let mut refusals = None;
         let mut must_confirm = is_last;
         let mut receipts = Vec::new();
@@ -130,12 +121,8 @@ impl GroupCoordinator {
             wanted.retain(|wanted| wanted.request.spans_max > 0);
             let _waiters: Vec<_> = wanted
                 .iter()
-                .map(|outline| {
-                    outline.partition.waiters().register(
-                        isolation_of(&outline.request.form),
-                        outline.request.from,
-                        &woken,
-                    )
+                .map(|WantedOutline { request, partition }| {
+                    partition.waiters().register(isolation_of(&request.form), request.from, &woken)
                 })
                 .collect();
             let has_failed = obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::Failed(..)));
