@@ -52,7 +52,7 @@ pub use outlooks::ReadOutlooks;
 pub(crate) use pages::{first_of_all, page_of};
 pub use resets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use settings::GroupSettingError;
-pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsetsError};
+pub(crate) use transaction_offsets::EndTransactionError;
 pub use transaction_offsets::{PendingOffsets, pending_error};
 pub use types::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,

@@ -23,7 +23,7 @@ use levada_node_context::Context;
 use levada_threads::boxed;
 use parking_lot::Mutex;
 
-use crate::groups::{Groups, PendingOffsets, PendingOffsetsError};
+use crate::groups::{Groups, PendingOffsets};
 use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
 
 pub use coordinator::KeptResult;
@@ -145,11 +145,11 @@ impl Transactions {
     pub async fn add_offsets(
         &self,
         transaction: TransactionHandle,
-        offsets: PendingOffsets,
+        pending: PendingOffsets,
     ) -> Result<(), TransactionError> {
-        let group = offsets.group().clone();
+        let group = pending.offsets.group.clone();
         self.add_group(transaction, &group).await?;
-        let added = self.groups.add_pending(producer_of(transaction), offsets).await;
+        let added = self.groups.add_pending(producer_of(transaction), pending).await;
         self.explain_pending(transaction, &group, added).await
     }
 
@@ -159,18 +159,13 @@ impl Transactions {
         &self,
         transaction: TransactionHandle,
         group: &GroupName,
-        added: Result<(), PendingOffsetsError>,
+        added: Result<(), TransactionError>,
     ) -> Result<(), TransactionError> {
-        match added {
-            Ok(()) => Ok(()),
+        if matches!(added, Err(TransactionError::ProducerFenced)) {
             // The group only knows that the transaction has ended. Its coordinator knows how.
-            Err(PendingOffsetsError::ProducerFenced) => {
-                self.add_group(transaction, group).await?;
-                Err(TransactionError::ProducerFenced)
-            }
-            Err(PendingOffsetsError::TransactionOpen) => Err(TransactionError::ConcurrentTransactions),
-            Err(PendingOffsetsError::Group(error)) => Err(error.into()),
+            self.add_group(transaction, group).await?;
         }
+        added
     }
 
     /// The transactional id of a transaction. Nodes of earlier versions cannot be asked for it.

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::Groups;
 use super::assignors::{self, UnknownAssignor};
-use super::transaction_offsets::{PendingOffsetsError, pending_error};
+use super::transaction_offsets::pending_error;
 use crate::pattern::PatternError;
 use crate::shards::ShardError;
 
@@ -175,7 +175,7 @@ impl Groups {
         caller: Option<&KafkaCaller>,
         transaction: Producer,
         commits: Vec<KafkaCommit>,
-    ) -> Result<Result<(), PendingOffsetsError>, KafkaGroupError> {
+    ) -> Result<Result<(), TransactionError>, KafkaGroupError> {
         check_limit("offsets", commits.len(), limits::GROUP_OFFSETS_MAX)?;
         let coordinator = self.existing_coordinator(group).await?;
         let added = coordinator.call_in_order(|last| {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use levada_coordinator::{AddOffsetsError, Committed, MarkerError, OffsetsMarker, Producer, Refusal};
-use levada_engine_errors::{GroupCommitted, GroupError};
+use levada_engine_errors::{GroupCommitted, GroupError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_model::GroupName;
 use levada_threads::boxed;
@@ -27,30 +27,11 @@ pub(crate) enum EndTransactionError {
     Marker(#[from] MarkerError),
 }
 
-/// Why offsets were not added to a transaction.
-#[derive(Debug, Error)]
-pub enum PendingOffsetsError {
-    /// The transaction has ended, or its producer was fenced.
-    #[error("a later epoch of this producer was assigned")]
-    ProducerFenced,
-    /// The producer's previous transaction has not ended in this group.
-    #[error("the producer's previous transaction is still being ended")]
-    TransactionOpen,
-    #[error(transparent)]
-    Group(#[from] GroupError),
-}
-
 /// Offsets that were checked, except whether the member still holds the partitions.
 pub struct PendingOffsets {
     coordinator: GroupRoute,
-    offsets: TransactionOffsets,
+    pub(crate) offsets: TransactionOffsets,
     commits: Vec<(TopicPartition, Committed)>,
-}
-
-impl PendingOffsets {
-    pub(crate) fn group(&self) -> &GroupName {
-        &self.offsets.group
-    }
 }
 
 impl Groups {
@@ -121,7 +102,7 @@ impl Groups {
         &self,
         transaction: Producer,
         pending: PendingOffsets,
-    ) -> Result<(), PendingOffsetsError> {
+    ) -> Result<(), TransactionError> {
         let PendingOffsets { coordinator, offsets: TransactionOffsets { group, member_id, offsets }, commits } =
             pending;
         let added = coordinator.call_in_order(|last| {
@@ -160,10 +141,10 @@ fn not_held(offsets: &[TransactionOffset], indexes: &[usize]) -> GroupError {
 }
 
 /// Why the coordinator rejected these offsets of a transaction.
-pub fn pending_error(error: AddOffsetsError, offsets: &[TransactionOffset]) -> PendingOffsetsError {
-    PendingOffsetsError::Group(match error {
-        AddOffsetsError::ProducerFenced => return PendingOffsetsError::ProducerFenced,
-        AddOffsetsError::TransactionOpen(_) => return PendingOffsetsError::TransactionOpen,
+pub fn pending_error(error: AddOffsetsError, offsets: &[TransactionOffset]) -> TransactionError {
+    TransactionError::Group(match error {
+        AddOffsetsError::ProducerFenced => return TransactionError::ProducerFenced,
+        AddOffsetsError::TransactionOpen(_) => return TransactionError::ConcurrentTransactions,
         AddOffsetsError::Member(error) => member_error(error),
         AddOffsetsError::Standalone(error) => super::standalone_error(error),
         AddOffsetsError::NotOwned(indexes) => not_held(offsets, &indexes),
