@@ -103,7 +103,7 @@ pub struct CoordinatorRecord {
 
 impl CoordinatorRecord {
     /// Bytes of key and value.
-    pub(crate) fn size_bytes(&self) -> usize {
+    pub fn size_bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }

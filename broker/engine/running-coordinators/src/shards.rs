@@ -51,7 +51,7 @@ pub(crate) use route::Gathered;
 pub use route::Route;
 pub use serving::{LeaderEpochs, ShardCall};
 pub use shard::RELOAD_BACKOFF;
-pub(crate) use shard::{Shard, Stepped};
+pub(crate) use shard::{Shard, Stepped, Storing};
 pub(crate) use waiting::{Receipt, Watch};
 
 /// Compaction rolls a segment earlier if it has outgrown the rest of its log.

@@ -2,7 +2,7 @@
 //! them.
 
 use levada_api::{Queue, RefusedReceipt};
-use levada_coordinator::Start;
+use levada_coordinator::{QueueScope, Start};
 use levada_engine_errors::QueueError;
 use levada_model::{GroupName, LockId, Principal};
 use levada_running_coordinators::{Acknowledge, PutQueue, Receive, Received};
@@ -67,7 +67,7 @@ impl Engine {
     /// the future is dropped while it waits, nothing is locked.
     #[boxed]
     pub async fn receive(&self, who: &Principal, queue: &GroupName, receive: Receive) -> Result<Received, QueueError> {
-        self.parts.queues.receive(who, queue, receive).await
+        self.parts.queues.receive_in(who, queue, QueueScope::Topic, receive).await
     }
 
     /// Acknowledges records, durably and each for itself. Returns the receipts that were refused.

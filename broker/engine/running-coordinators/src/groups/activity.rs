@@ -2,7 +2,7 @@
 //! durable or not.
 //!
 //! A sample has only the groups with the highest lag. So each second a node checks those, the groups with members, and
-//! a part of the others in turns.
+//! a rotating part of the others.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,12 +89,8 @@ impl Groups {
     pub async fn activity(&self, selection: &GroupSelection) -> SelectedGroups {
         let (mut all, mut count) = self.activity_here(selection);
         let answers: Vec<_> = if self.context.metadata.image().nodes.has(Feature::NodeReports) {
-            self.context
-                .ask_others(selection, ANSWER_WAIT)
-                .await
-                .into_iter()
-                .filter_map(|(_, answer)| answer.ok())
-                .collect()
+            let answers = self.context.ask_others(selection, ANSWER_WAIT).await;
+            answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
         } else {
             let answers = self.context.ask_others(&ReadGroupActivity, ANSWER_WAIT).await;
             let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok());

@@ -126,17 +126,17 @@ impl MemberFetch<'_> {
                 read => read?,
             };
             // Records that come from the store exist already, so the fetch waits for them after its deadline too.
-            let deadline = if deadline.is_some() && reader.is_loading() { None } else { deadline };
+            let deadline = if deadline.is_some() && reader.set.is_loading() { None } else { deadline };
             rounds_left = rounds_left.saturating_sub(1);
             // The fetch also ends if there is always news, but never a record that counts.
-            let is_late =
-                deadline.is_some_and(|deadline| deadline <= Instant::now()) && (rounds_left == 0 || !reader.has_news());
+            let is_late = deadline.is_some_and(|deadline| deadline <= Instant::now())
+                && (rounds_left == 0 || !reader.set.has_news());
             let has_result = !parts.is_empty() || known.is_changed(&view);
             let mut is_over = is_late || has_result;
             let mut has_news = false;
             if !is_over {
-                let _waiters = reader.register(&woken);
-                if !reader.has_news() && !watch.as_ref().is_some_and(Watch::has_news) {
+                let _waiters = reader.set.register(&woken);
+                if !reader.set.has_news() && !watch.as_ref().is_some_and(Watch::has_news) {
                     tokio::select! {
                         biased;
                         is_in_time = wait_until(&woken, deadline, renew_at) => is_over = !is_in_time,
@@ -147,7 +147,7 @@ impl MemberFetch<'_> {
             }
             if is_over && !has_result && !std::mem::replace(&mut is_refreshed, true) {
                 reader.refresh().await;
-                is_over = !reader.has_news();
+                is_over = !reader.set.has_news();
             }
             if is_over {
                 let (cursor, resets) = reader.finish(self.group);
@@ -170,10 +170,7 @@ impl MemberFetch<'_> {
     async fn follow(&self, reader: &mut MemberReader, view: &mut MemberView) -> Result<usize, GroupError> {
         let mut unclean_count = self.count_unclean(view);
         if unclean_count > 0 {
-            let mut checks = Vec::new();
-            for holding in &view.owned_partitions {
-                checks.push(self.correction(holding));
-            }
+            let checks: Vec<_> = view.owned_partitions.iter().map(|holding| self.correction(holding)).collect();
             let corrections = join_all(checks).await;
             for (holding, correction) in view.owned_partitions.iter_mut().zip(corrections) {
                 match correction {
@@ -241,11 +238,8 @@ impl MemberFetch<'_> {
     /// Authorizes the fetch by the view: only the coordinator knows the member's topics, and they can change meanwhile.
     fn check_access(&self, view: &MemberView) -> Result<(), Denied> {
         self.context.authorize(self.who, Operation::Read, Resource::Group(self.group))?;
-        self.context.authorize_topics(
-            self.who,
-            Operation::Read,
-            view.owned_partitions.iter().map(|holding| &holding.topic),
-        )
+        let topics = view.owned_partitions.iter().map(|holding| &holding.topic);
+        self.context.authorize_topics(self.who, Operation::Read, topics)
     }
 }
 

@@ -20,7 +20,7 @@ use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
 use crate::queue_types::{OutlineErrors, OwnWorkers};
-use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, outcome_of, transaction_end};
+use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, Storing, outcome_of, transaction_end};
 
 /// The kind of the coordinators of groups.
 pub struct GroupKind {
@@ -183,6 +183,6 @@ fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
             return;
         };
         let assignment = assignors::assign(&modules, &who, &assignor, input).await;
-        machine.step(|machine, now, _| machine.assigned(now, &group, token, assignment)).await;
+        machine.step(Storing::Now, |machine, now, _| machine.assigned(now, &group, token, assignment)).await;
     });
 }

@@ -19,10 +19,9 @@ use levada_log::StorageError;
 use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Principal, TopicName};
 use levada_node_context::Context;
-use levada_partition::{Isolation, PartitionKey, WaitingReader};
+use levada_partition::{Isolation, PartitionKey};
 use levada_reads::{PartitionReader, PartitionSet};
 use levada_topic_catalog::{PartitionHandle, Topic};
-use tokio::sync::Notify;
 
 use super::marks::refresh_soon;
 use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset};
@@ -32,7 +31,7 @@ pub(super) struct MemberReader {
     context: Arc<Context>,
     who: Principal,
     /// The partitions that are read.
-    set: PartitionSet,
+    pub(super) set: PartitionSet,
     /// All partitions that the member holds.
     held: BTreeMap<PartitionKey, Held>,
     /// The positions that were delivered before this fetch, and those of partitions that are not read any more.
@@ -114,21 +113,6 @@ impl MemberReader {
                 Err((_, error)) => return Err(read_error(error)),
             }
         }
-    }
-
-    /// See [`PartitionSet::register`].
-    pub(super) fn register(&self, woken: &Arc<Notify>) -> Vec<WaitingReader> {
-        self.set.register(woken)
-    }
-
-    /// See [`PartitionSet::has_news`].
-    pub(super) fn has_news(&self) -> bool {
-        self.set.has_news()
-    }
-
-    /// See [`PartitionSet::is_loading`].
-    pub(super) fn is_loading(&self) -> bool {
-        self.set.is_loading()
     }
 
     /// The cursor and the resets of this fetch.

@@ -15,13 +15,7 @@ use super::{Acknowledge, DEFAULT_REJECT_REASON, Queues, Receive, Received, Recei
 use crate::queue_types::Outcomes;
 
 impl Queues {
-    /// Locks records for a worker, and reads them.
-    #[boxed]
-    pub async fn receive(&self, who: &Principal, queue: &GroupName, request: Receive) -> Result<Received, QueueError> {
-        self.receive_in(who, queue, QueueScope::Topic, request).await
-    }
-
-    /// Works like [`receive`](Self::receive), for the records of a scope.
+    /// Locks records of a scope for a worker, and reads them.
     #[boxed]
     pub async fn receive_in(
         &self,

@@ -63,20 +63,7 @@ impl<K: Kind> ShardContext<'_, K> {
 impl<K: Kind> MachineRef<K> {
     /// Runs a step when the partition's queue has room. Returns none if the machine was unloaded, or can store nothing.
     /// Does not wait until the step is durable, and keeps no engine alive while it waits.
-    pub(crate) async fn step<T>(&self, step: impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>) -> Option<T> {
-        self.step_storing(Storing::Now, step).await
-    }
-
-    /// Works like `step`, for records that may be stored later: the machine gets the same state after a load without
-    /// them, from records that are durable already.
-    pub(crate) async fn step_deferred<T>(
-        &self,
-        step: impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>,
-    ) -> Option<T> {
-        self.step_storing(Storing::Later, step).await
-    }
-
-    async fn step_storing<T>(
+    pub(crate) async fn step<T>(
         &self,
         storing: Storing,
         step: impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>,

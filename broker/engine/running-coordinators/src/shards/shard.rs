@@ -6,7 +6,7 @@
 //! it is. In this case, and when a step panics, the machine is dropped and loaded again. A result is returned when
 //! everything is durable that the machine knew when it created the result.
 //!
-//! Records that only follow from durable ones may be [deferred](super::context::MachineRef::step_deferred): they are
+//! Records that only follow from durable ones may be [deferred](Storing::Later): they are
 //! stored with the next entry, or after a while, and no request waits for them.
 //!
 //! The file is long because it has all code that takes the shard's lock.
@@ -127,9 +127,10 @@ type AnyStep<'a, K> = dyn FnMut(&mut <K as Kind>::Machine, Now, &Catalog) -> Ste
 
 /// When the records of a step are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Storing {
+pub(crate) enum Storing {
     Now,
-    /// The records are stored with the next entry, or after a while.
+    /// The records are stored with the next entry, or after a while. The machine must get the same state after a load
+    /// without them, from records that are durable already.
     Later,
 }
 
@@ -308,21 +309,14 @@ impl<K: Kind> Shard<K> {
         let mut step = Some(step);
         let mut result = None;
         let stepped = self.run_step(set, state, storing, &mut |machine, now, catalog| {
-            let parts = K::parts(step.take().expect("a step runs once")(machine, now, catalog));
-            result = Some(parts.result);
-            StepParts {
-                result: (),
-                entry: parts.entry,
-                producer: parts.producer,
-                news: parts.news,
-                effects: parts.effects,
-            }
+            let step = step.take().expect("a step runs once");
+            let StepParts { result: of_step, entry, producer, news, effects } = K::parts(step(machine, now, catalog));
+            result = Some(of_step);
+            StepParts { result: (), entry, producer, news, effects }
         });
-        Some(stepped?.map(|Stepped { receipt, has_entry, .. }| Stepped {
-            result: result.expect("the step has run"),
-            receipt,
-            has_entry,
-        }))
+        let stepped = stepped?;
+        let result = result.expect("the step has run");
+        Some(stepped.map(|Stepped { receipt, has_entry, .. }| Stepped { result, receipt, has_entry }))
     }
 
     /// The part of [`step`](Self::step) that is compiled once for all steps and all crates.
@@ -383,7 +377,7 @@ impl<K: Kind> Shard<K> {
         now: Now,
     ) -> Result<(), PartitionError> {
         loaded.deferred.extend(records);
-        if size_bytes(&loaded.deferred) > DEFERRED_BYTES_MAX {
+        if loaded.deferred.iter().map(CoordinatorRecord::size_bytes).sum::<usize>() > DEFERRED_BYTES_MAX {
             return loaded.push(Entry::Records(Vec::new()), false, now.time.latest);
         }
         if !std::mem::replace(&mut loaded.has_timer, true) {
@@ -550,8 +544,4 @@ impl<K: Kind> LoadedShard<K> {
     pub(super) fn receipt(&self) -> Receipt {
         self.progress.receipt(self.next_offset)
     }
-}
-
-fn size_bytes(records: &[CoordinatorRecord]) -> usize {
-    records.iter().map(|record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len())).sum()
 }

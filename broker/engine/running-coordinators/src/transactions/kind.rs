@@ -16,7 +16,7 @@ use super::coordinator::TransactionCall;
 use super::elections::ImageElections;
 use super::markers::{MarkerSender, Sent};
 use super::participants::KnownPartitions;
-use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored};
+use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, Storing};
 
 /// The kind of the coordinators of transactions.
 pub struct TransactionKind {
@@ -140,14 +140,11 @@ fn send_markers(shard: &ShardContext<'_, TransactionKind>, markers: WriteMarkers
         if !written.is_empty() {
             // The end of the transaction follows from its outcome and its markers, which are durable. But a new
             // producer id is only in the record of this step.
-            if keeps_id {
-                machine.step_deferred(|machine, now, _| machine.markers_written(now, transaction, &written)).await;
-            } else {
-                machine.step(|machine, now, _| machine.markers_written(now, transaction, &written)).await;
-            }
+            let storing = if keeps_id { Storing::Later } else { Storing::Now };
+            machine.step(storing, |machine, now, _| machine.markers_written(now, transaction, &written)).await;
         }
         if !failed.is_empty() {
-            machine.step(|machine, now, _| machine.markers_failed(now, transaction, &failed)).await;
+            machine.step(Storing::Now, |machine, now, _| machine.markers_failed(now, transaction, &failed)).await;
         }
     });
 }
