@@ -12,7 +12,6 @@ mod producers;
 mod queue;
 mod records;
 mod saved;
-mod step;
 mod timers;
 mod tracked;
 mod transactions;

@@ -4,11 +4,9 @@
 //! records of a transaction and transactions of one request (the engine's `write`).
 
 mod coordinator;
-mod elections;
 mod kafka;
 mod kind;
 mod markers;
-mod participants;
 mod requests;
 
 use std::collections::BTreeMap;

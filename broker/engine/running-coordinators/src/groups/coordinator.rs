@@ -30,7 +30,7 @@ use super::assignors::{AssignorVote, votes_of};
 use super::kind::Watched;
 use super::marks::refresh_soon;
 use super::members::{member_error, with_time};
-use super::resets::{highest_reset_epoch, remove_outdated};
+use super::offsets::{highest_reset_epoch, remove_outdated};
 use super::{GroupCoordinator, GroupKind, delete_error, standalone_error};
 use crate::pattern::PatternError;
 use crate::queue_types::{Outcomes, QueueReport, QueueResult, ReceiveReply, Refusals};

@@ -3,6 +3,7 @@
 //!
 //! A call that names a transaction can be repeated at any time, because a handle never names a later transaction.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::identity;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,11 +18,15 @@ use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Feature, GroupName, ProducerId, TransactionalId, limits};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::requests::{Durability, Reply, end_reply, execute_reply, progress_reply, unless_waiting};
 use super::{TransactionKind, TransactionsCoordinator, producer_of};
 use crate::shards::{LastChange, OrderedReply, coordinator_calls};
+
+/// The most transactions of one coordinator in [`KnownPartitions`].
+const KNOWN_MAX: usize = 10_000;
 
 /// The digest of a request with an `Idempotency-Key`, and the result that is stored with its commit.
 pub type KeptResult = (BodyDigest, Base64Bytes);
@@ -225,5 +230,42 @@ impl TransactionsCoordinator {
             drop(self.step(|machine, now, _| machine.end(now, earlier.transaction, TransactionOutcome::Abort)).await?);
         }
         request.await
+    }
+}
+
+type Known = BTreeMap<TransactionHandle, BTreeSet<TopicPartition>>;
+
+/// The partitions that open transactions have durably, by the number of their coordinator, so that a producer does not
+/// wait for the disk when it writes to them again. It may forget them at any time.
+pub(super) struct KnownPartitions(Vec<Mutex<Known>>);
+
+impl Default for KnownPartitions {
+    fn default() -> Self {
+        Self((0..limits::TRANSACTION_STATE_PARTITIONS).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl KnownPartitions {
+    fn of(&self, transaction: TransactionHandle) -> MutexGuard<'_, Known> {
+        self.0[transaction.coordinator.0 as usize].lock()
+    }
+
+    fn has(&self, transaction: TransactionHandle, partitions: &[TopicPartition]) -> bool {
+        let all = self.of(transaction);
+        all.get(&transaction).is_some_and(|known| partitions.iter().all(|partition| known.contains(partition)))
+    }
+
+    fn add(&self, transaction: TransactionHandle, partitions: &[TopicPartition]) {
+        let mut all = self.of(transaction);
+        // Transactions that ended before this call stay, so their number has a limit.
+        if all.len() >= KNOWN_MAX {
+            all.clear();
+        }
+        all.entry(transaction).or_default().extend(partitions);
+    }
+
+    /// Removes a transaction whose outcome is decided.
+    pub(super) fn remove(&self, transaction: TransactionHandle) {
+        self.of(transaction).remove(&transaction);
     }
 }

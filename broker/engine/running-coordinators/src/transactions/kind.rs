@@ -1,22 +1,24 @@
-//! Transactions as a kind of coordinators: the machine, its topic, and the markers that it sends.
+//! Transactions as a kind of coordinators: the machine, its topic, its views of the metadata, and the markers that it
+//! sends.
 
 use std::sync::{Arc, Weak};
 
 use levada_coordinator::{
-    Now, ProcessorsView, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
+    ElectionsView, Now, Participants, ProcessorsView, TransactionCoordinator, TransactionCounts, TransactionOptions,
+    TransactionStep, UncleanElections, WriteMarkers,
 };
 use levada_engine_errors::TransactionError;
+use levada_extension::TopicPartition;
 use levada_model::{
-    LeaderEpoch, PartitionIndex, ProcessorName, ProducerEpoch, Tick, TopicName, TransactionalId, limits,
+    Feature, LeaderEpoch, PartitionIndex, ProcessorName, ProducerEpoch, Tick, TopicName, TransactionalId, limits,
 };
 use levada_node_context::Context;
 use levada_topic_catalog::Catalog;
 
-use super::coordinator::TransactionCall;
-use super::elections::ImageElections;
+use super::coordinator::{KnownPartitions, TransactionCall};
 use super::markers::{MarkerSender, Sent};
-use super::participants::KnownPartitions;
-use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, Storing};
+use crate::groups::GroupKind;
+use crate::shards::{Entry, Kind, ShardContext, ShardSet, StepParts, Stored, Storing, index_of};
 
 /// The kind of the coordinators of transactions.
 pub struct TransactionKind {
@@ -33,6 +35,37 @@ impl ProcessorsView for ImageProcessors {
     fn exists(&self, name: &str) -> bool {
         let Some(context) = self.0.upgrade() else { return true };
         ProcessorName::new(name).is_ok_and(|name| context.metadata.image().processors.contains_key(&name))
+    }
+}
+
+/// The unclean elections of a transaction's participants, in this node's image.
+#[derive(Debug)]
+struct ImageElections {
+    context: Weak<Context>,
+    /// The partition of `__transaction_state`. Its election counts too, because it can lose a part of the list of
+    /// participants.
+    coordinator: PartitionIndex,
+}
+
+impl ElectionsView for ImageElections {
+    fn last_unclean(&self, participants: &Participants) -> UncleanElections {
+        let Some(context) = self.context.upgrade() else { return UncleanElections::new() };
+        let image = context.metadata.image();
+        let of_groups = participants.groups.iter().filter_map(|group| {
+            let topic = image.topics.get(&GroupKind::topic())?.id;
+            Some(TopicPartition { topic, partition: index_of::<GroupKind>(group.as_str()) })
+        });
+        let own = image.topics.get(&TransactionKind::topic());
+        let own = own.map(|topic| TopicPartition { topic: topic.id, partition: self.coordinator });
+        let elections = participants.partitions.iter().copied().chain(of_groups).chain(own).filter_map(|at| {
+            let (_, topic) = image.topics.by_id(at.topic)?;
+            Some((at, topic.partitions.get(at.partition.0 as usize)?.unclean?))
+        });
+        elections.collect()
+    }
+
+    fn may_store(&self) -> bool {
+        self.context.upgrade().is_some_and(|context| context.metadata.image().nodes.has(Feature::TransactionElections))
     }
 }
 
