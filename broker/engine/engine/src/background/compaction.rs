@@ -17,10 +17,10 @@ use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, Journal, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital, ordered};
 use levada_node_context::Context;
-use levada_partition::{CompactError, FenceError, Partition, remedy};
+use levada_partition::{CompactError, FenceError, Partition, remedy, PassFailure};
 use levada_running_coordinators::{GroupKind, Kind, TransactionKind};
 use levada_threads::{run_blocking, spawn_task};
-use levada_topic_catalog::Topic;
+use levada_topic_catalog::{Topic, TopicState};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -120,30 +120,17 @@ impl Compaction {
             let directory = self.context.directory.clone();
             run_blocking(move || directory.empty_journal(Journal::erase)).await;
         }
-        match failed.into_iter().find_map(|(partition, error)| self.topic_error(&topic, &partition, error)) {
-            None => Ok(compacted),
-            Some(error) => Err(error),
-        }
+        let error = failed.into_iter().find_map(|(partition, error)| self.topic_error(&topic, &partition, error));
+        error.map_or(Ok(compacted), Err)
     }
 
-    /// How far the partitions of a topic are compacted, by number; empty if the topic is not compacted.
-    ///
-    /// # Errors
-    /// [`TopicError::NotFound`].
-    pub(crate) async fn states(
-        &self,
-        name: &TopicName,
-    ) -> Result<Vec<(PartitionIndex, PartitionCompaction)>, TopicError> {
-        let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
-        let state = topic.state_full();
+    /// How far this node's replicas of a topic are compacted, by number; empty if the topic is not compacted.
+    async fn states(&self, state: Arc<TopicState>) -> Vec<(PartitionIndex, PartitionCompaction)> {
         if !state.config.cleanup.compact {
-            return Ok(Vec::new());
+            return Vec::new();
         }
         let context = self.context.clone();
-        Ok(run_blocking(move || {
-            state.replicas().filter_map(|partition| partition_compaction(&context, &partition)).collect()
-        })
-        .await)
+        run_blocking(move || state.replicas().filter_map(|replica| partition_compaction(&context, &replica)).collect()).await
     }
 
     /// Compacts the logs that need it now, as the task does at every interval. Blocks.
@@ -283,14 +270,19 @@ fn partition_compaction(
     context: &Context,
     partition: &Arc<Partition>,
 ) -> Option<(PartitionIndex, PartitionCompaction)> {
-    let failure = partition.compaction_failure().map(CompactionFailure::from);
+    let failure = partition.compaction_failure();
+    let failure = failure.map(|PassFailure { reason, since, retry_at, .. }| CompactionFailure { reason, since, retry_at });
     let compaction = match compaction_state(context, partition) {
-        Ok(state) => PartitionCompaction::new(state?, failure),
-        // The next pass fails for the same reason.
-        Err(reason) => PartitionCompaction::unknown(failure.unwrap_or_else(|| {
+        Ok(state) => {
+            let CompactionState { dirty_bytes, dirty_ratio, first_dirty, uncompacted, .. } = state?;
+            PartitionCompaction { dirty_bytes, dirty_ratio, cleaned_to: first_dirty, uncompacted, failure }
+        }
+        // The log cannot be read, so the next pass fails for the same reason.
+        Err(reason) => {
             let now = context.directory.now();
-            CompactionFailure { reason, since: now, retry_at: now }
-        })),
+            let failure = failure.unwrap_or(CompactionFailure { reason, since: now, retry_at: now });
+            PartitionCompaction { failure: Some(failure), ..PartitionCompaction::default() }
+        }
     };
     Some((partition.index(), compaction))
 }

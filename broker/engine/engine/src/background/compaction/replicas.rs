@@ -87,7 +87,7 @@ impl Compaction {
         if !state.config.cleanup.compact {
             return Ok(Vec::new());
         }
-        let mut all = self.states(name).await?;
+        let mut all = self.states(state.clone()).await;
         all.retain(|(index, _)| leads(&state, self.context.node(), *index));
         let nodes = self.other_nodes(state.image.rows().filter_map(|(_, row)| row.leader));
         let call = CompactionStates(name.clone());
@@ -107,7 +107,8 @@ impl Compaction {
     }
 
     pub(crate) async fn serve_states(&self, call: CompactionStates) -> Vec<(PartitionIndex, PartitionCompaction)> {
-        self.states(&call.0).await.unwrap_or_default()
+        let Some(topic) = self.context.catalog.get(&call.0) else { return Vec::new() };
+        self.states(topic.state_full()).await
     }
 
     fn other_nodes(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use levada_log::{CompactionPass, CompactionState, Damage, Uncompacted};
+use levada_log::{CompactionPass, Damage, Uncompacted};
 use levada_model::{Offset, PartitionIndex, Timestamp};
-use levada_partition::PassFailure;
 use serde::{Deserialize, Serialize};
 
 /// The result of a requested compaction.
@@ -33,7 +32,7 @@ pub struct CompactedPartition {
 }
 
 /// How far a partition is compacted.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PartitionCompaction {
     /// Bytes that a pass could compact now.
     pub dirty_bytes: u64,
@@ -60,52 +59,7 @@ pub struct CompactionFailure {
 impl CompactedPartition {
     /// Summarizes a pass. `None` means that there was nothing to compact.
     pub(super) fn new(partition: PartitionIndex, pass: Option<CompactionPass>) -> Self {
-        match pass {
-            Some(pass) => Self {
-                partition,
-                before_bytes: pass.before_bytes,
-                after_bytes: pass.after_bytes,
-                before_records: pass.before_records,
-                after_records: pass.after_records,
-                lost: pass.lost,
-            },
-            None => Self {
-                partition,
-                before_bytes: 0,
-                after_bytes: 0,
-                before_records: 0,
-                after_records: 0,
-                lost: Vec::new(),
-            },
-        }
-    }
-}
-
-impl PartitionCompaction {
-    pub(super) fn new(state: CompactionState, failure: Option<CompactionFailure>) -> Self {
-        Self {
-            dirty_bytes: state.dirty_bytes,
-            dirty_ratio: state.dirty_ratio,
-            cleaned_to: state.first_dirty,
-            uncompacted: state.uncompacted,
-            failure,
-        }
-    }
-
-    /// The state of a log that cannot be read.
-    pub(super) fn unknown(failure: CompactionFailure) -> Self {
-        Self {
-            dirty_bytes: 0,
-            dirty_ratio: 0.0,
-            cleaned_to: Offset(0),
-            uncompacted: Vec::new(),
-            failure: Some(failure),
-        }
-    }
-}
-
-impl From<PassFailure> for CompactionFailure {
-    fn from(failure: PassFailure) -> Self {
-        Self { reason: failure.reason, since: failure.since, retry_at: failure.retry_at }
+        let CompactionPass { before_bytes, after_bytes, before_records, after_records, lost, .. } = pass.unwrap_or_default();
+        Self { partition, before_bytes, after_bytes, before_records, after_records, lost }
     }
 }
