@@ -10,7 +10,6 @@ mod kafka;
 mod lasting_keys;
 mod modules;
 mod pass;
-mod rehearsal;
 mod repeats;
 mod schemas;
 mod transaction;
@@ -179,6 +178,21 @@ impl RecordWriter {
         schemas::encode(&self.context, who, topic, &state.config, request).await?;
         self.check(topic, &state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
+    }
+
+    /// Checks records with the topic's settings, schemas and validator, for a caller that stores them in several steps.
+    pub(crate) async fn rehearse(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        mut request: ProduceRequest,
+    ) -> Result<(), ProduceError> {
+        let Some(topic) = self.writable_topic(who, name).await? else {
+            return self.check_request(who, name, &mut request).await.map(drop);
+        };
+        let pass = Pass::new(self, who, &topic, producer_of(who, &topic, &Idempotence::No));
+        let refusal = pass.encode(&mut request).await.err();
+        pass.check_as_new(request, refusal).await.map(drop)
     }
 
     /// Works like [`begin`](Self::begin), for a topic that exists.
