@@ -319,10 +319,10 @@ fn judge(
     let mut left = RoomLeft { room, is_first: true };
     let mut memory = OutputRoom::default();
     let mut outputs = Vec::with_capacity(batch.sections.len());
-    for (place, section) in batch.sections.iter().enumerate() {
+    for (section_index, section) in batch.sections.iter().enumerate() {
         let mut by_input = Vec::new();
         let mut dropped = Vec::new();
-        let mut stored = decoding::stored_records(stored.get(place));
+        let mut stored = decoding::stored_records(stored.get(section_index));
         for record in records.by_ref().take(section.record_count as usize) {
             let record = record?;
             let stored = stored.next();

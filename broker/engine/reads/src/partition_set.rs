@@ -27,9 +27,19 @@ const LOOKUPS_AT_ONCE: usize = 16;
 /// Why a round failed, and in which partition.
 pub(crate) type RoundError = (PartitionKey, FetchError);
 
+type Reads = Vec<(PartitionKey, Fetched)>;
+
+/// How the partitions of a round share its room.
+#[derive(Clone, Copy)]
+enum Sharing {
+    /// A partition may take all that is left.
+    FirstCome,
+    Equal,
+}
+
 /// The reads of all partitions, before the positions have moved.
 pub struct Round {
-    reads: Vec<(PartitionKey, Fetched)>,
+    reads: Reads,
     wanted: Room,
 }
 
@@ -44,11 +54,12 @@ pub struct PartitionSet {
     /// The next round begins after this partition.
     last: Option<PartitionKey>,
     cuts_batches: bool,
-    filter: Option<RecordFilter>,
+    /// Only records that pass this filter are read.
+    pub(crate) filter: Option<RecordFilter>,
     /// How much to read through the filter, after rounds in which no record passed.
     wanted: Option<Room>,
     /// The number of records that the filter has dropped.
-    dropped: u64,
+    pub(crate) dropped: u64,
     /// How far they are counted. A reader that goes back does not count them again.
     counted: BTreeMap<PartitionKey, Offset>,
 }
@@ -89,23 +100,6 @@ impl PartitionSet {
     pub fn cutting_batches(mut self) -> Self {
         self.cuts_batches = true;
         self
-    }
-
-    /// Reads only records that pass a filter.
-    pub(crate) fn set_filter(&mut self, filter: RecordFilter) {
-        self.filter = Some(filter);
-    }
-
-    pub(super) fn filter(&self) -> Option<&RecordFilter> {
-        self.filter.as_ref()
-    }
-
-    pub(crate) fn has_filter(&self) -> bool {
-        self.filter.is_some()
-    }
-
-    pub(crate) fn dropped(&self) -> u64 {
-        self.dropped
     }
 
     /// The offsets of a start position in all available partitions, with one call to each leader.
@@ -204,10 +198,10 @@ impl PartitionSet {
         // Also while other partitions always have records, so that the reader never waits.
         self.watch();
         let room = Room { records: max_records, bytes: max_bytes };
-        let wanted = self.wanted.unwrap_or(if self.has_filter() { room.within_a_call() } else { room });
+        let wanted = self.wanted.unwrap_or(if self.filter.is_some() { room.within_a_call() } else { room });
         let reads = match &self.filter {
             Some(filter) => self.read_filtered(filter, wanted, room).await?,
-            None => self.read_in_turn(wanted).await?,
+            None => self.read_each(self.in_turn(), wanted, Sharing::FirstCome).await?,
         };
         Ok(Round { reads, wanted })
     }
@@ -218,10 +212,10 @@ impl PartitionSet {
         let moved: Vec<_> = reads.iter().map(|(partition, fetched)| (*partition, fetched.next_offset)).collect();
         let parts: Vec<_> = reads.into_iter().filter(|(_, fetched)| !fetched.is_empty()).collect();
         // If few records pass, the next call gets more.
-        self.wanted = (self.has_filter() && parts.is_empty() && !moved.is_empty()).then(|| wanted.doubled());
+        self.wanted = (self.filter.is_some() && parts.is_empty() && !moved.is_empty()).then(|| wanted.doubled());
         // A filter may read a partition for long without a record that passes. Then it is the next partition's turn.
         let first = parts.first().map(|(partition, _)| *partition);
-        let last = if self.has_filter() { moved.last().map(|(partition, _)| *partition) } else { first };
+        let last = if self.filter.is_some() { moved.last().map(|(partition, _)| *partition) } else { first };
         self.last = last.or(self.last);
         self.positions.extend(moved);
         parts
@@ -250,20 +244,23 @@ impl PartitionSet {
         order
     }
 
-    /// Reads the partitions in turn, until there is enough.
-    async fn read_in_turn(&self, wanted: Room) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
+    /// Reads these partitions in order, until there is enough. A partition whose records the store does not return keeps
+    /// its position. The reader gets that error when the others have no records.
+    async fn read_each(&self, order: Vec<PartitionKey>, wanted: Room, sharing: Sharing) -> Result<Reads, RoundError> {
         let mut left = wanted;
         let mut reads = Vec::new();
         let mut store_error = None;
         let is_closing = self.context.is_closing();
-        for partition in self.in_turn() {
+        for (index, &partition) in order.iter().enumerate() {
             if left.is_used_up() {
                 break;
             }
-            if !is_closing && self.is_quiet(partition) {
-                continue;
-            }
-            let fetched = match self.read_one(partition, left).await {
+            let room = match sharing {
+                Sharing::FirstCome if !is_closing && self.is_quiet(partition) => continue,
+                Sharing::FirstCome => left,
+                Sharing::Equal => left.share(order.len() - index),
+            };
+            let fetched = match self.read_one(partition, room).await {
                 Err(error @ FetchError::Store(_)) => {
                     store_error.get_or_insert((partition, error));
                     continue;
@@ -276,7 +273,10 @@ impl PartitionSet {
             left.subtract(&fetched);
             reads.push((partition, fetched));
         }
-        reads_or_error(reads, store_error)
+        match store_error {
+            Some(error) if reads.is_empty() => Err(error),
+            _ => Ok(reads),
+        }
     }
 
     /// Reads through the filter, as long as there is room. All partitions with records share one call, so that the
@@ -286,37 +286,18 @@ impl PartitionSet {
         filter: &RecordFilter,
         wanted: Room,
         room: Room,
-    ) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
+    ) -> Result<Reads, RoundError> {
         let mut order = self.in_turn();
         order.retain(|partition| self.has_something(*partition) || self.topics[&partition.0].topic.is_deleted());
         if order.is_empty() {
             // This finds errors without a permit. Records that have arrived meanwhile are read again, through the
             // filter.
-            order.extend(self.read_in_turn(wanted).await?.into_iter().map(|(partition, _)| partition));
+            let reads = self.read_each(self.in_turn(), wanted, Sharing::FirstCome).await?;
+            order.extend(reads.into_iter().map(|(partition, _)| partition));
         }
         let Some(first) = order.first().copied() else { return Ok(Vec::new()) };
         let permit = filter.permit().await.map_err(|error| (first, error))?;
-        let mut left = wanted;
-        let mut reads = Vec::new();
-        let mut store_error = None;
-        for (read, partition) in order.iter().enumerate() {
-            if left.is_used_up() {
-                break;
-            }
-            let share = left.share(order.len() - read);
-            let fetched = match self.read_one(*partition, share).await {
-                Err(error @ FetchError::Store(_)) => {
-                    store_error.get_or_insert((*partition, error));
-                    continue;
-                }
-                Err(error) if error.is_busy() && !reads.is_empty() => break,
-                fetched => fetched.map_err(|error| (*partition, error))?,
-            };
-            let Some(fetched) = fetched else { continue };
-            left.subtract(&fetched);
-            reads.push((*partition, fetched));
-        }
-        let reads = reads_or_error(reads, store_error)?;
+        let reads = self.read_each(order, wanted, Sharing::Equal).await?;
         let partitions: Vec<_> = reads.iter().map(|(partition, _)| *partition).collect();
         let named = reads.into_iter().map(|((topic, _), fetched)| (self.topics[&topic].topic.name().clone(), fetched));
         let passed =
@@ -447,7 +428,7 @@ impl PartitionSet {
                     if position < from {
                         fetched.gaps.insert(0, Damage { from: position, to: from });
                     }
-                    if self.has_filter() {
+                    if self.filter.is_some() {
                         return Ok(Some(fetched));
                     }
                     let fetched = if self.cuts_batches { fetched.keep_bytes(room.bytes).await } else { fetched };
@@ -459,18 +440,6 @@ impl PartitionSet {
 
     fn partition(&self, key: PartitionKey) -> Option<&Arc<PartitionHandle>> {
         self.topics.get(&key.0)?.state.partition(key.1)
-    }
-}
-
-/// A partition whose records the store does not return keeps its position. The reader gets the error when the others
-/// have no records.
-fn reads_or_error(
-    reads: Vec<(PartitionKey, Fetched)>,
-    store_error: Option<RoundError>,
-) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
-    match store_error {
-        Some(error) if reads.is_empty() => Err(error),
-        _ => Ok(reads),
     }
 }
 

@@ -184,7 +184,7 @@ impl TopicsReader {
             let partition_count = topic.state().partitions.len();
             context.catalog.passes.yield_before_pass(partition_count).await;
             if let TopicsStart::Places(places) = &start
-                && let Some(last) = places.iter().filter(|place| place.0 == *topic.name()).map(|place| place.1).max()
+                && let Some(last) = places.iter().filter(|named| named.0 == *topic.name()).map(|named| named.1).max()
             {
                 context.learn_partition(&topic, last).await?;
             }
@@ -220,7 +220,7 @@ impl TopicsReader {
     /// Adds a filter, like [`TopicReader::filtered`].
     #[must_use]
     pub fn filtered(mut self, filter: RecordFilter) -> Self {
-        self.set.set_filter(filter);
+        self.set.filter = Some(filter);
         self
     }
 
@@ -278,7 +278,7 @@ impl TopicsReader {
         max_bytes: usize,
         wait: Duration,
     ) -> Result<Vec<TopicPart>, FetchError> {
-        let mut deadline = Deadline::new(wait, self.set.has_filter());
+        let mut deadline = Deadline::new(wait, self.set.filter.is_some());
         let mut backoff = BUSY_BACKOFF;
         let mut has_moved = false;
         let max_bytes = self.context.access.meter(&self.who).limit_read(max_bytes);
@@ -286,7 +286,7 @@ impl TopicsReader {
             if self.set.has_changed() {
                 self.follow_partitions();
             }
-            if self.set.has_filter() {
+            if self.set.filter.is_some() {
                 // Before the module sees a record.
                 self.check_access()?;
             }
@@ -306,7 +306,7 @@ impl TopicsReader {
                     return Ok(Vec::new());
                 }
                 // A retry would do the same work again, and perhaps fail at the same place.
-                Err((_, error)) if error.is_busy() && has_moved && self.set.has_filter() => return Ok(Vec::new()),
+                Err((_, error)) if error.is_busy() && has_moved && self.set.filter.is_some() => return Ok(Vec::new()),
                 Err((_, error)) => return Err(error),
             };
             if !parts.is_empty() {
@@ -379,7 +379,7 @@ impl TopicsReader {
 
     /// The number of records that the filter has dropped, each counted once.
     pub fn dropped(&self) -> u64 {
-        self.set.dropped()
+        self.set.dropped
     }
 
     /// Whether no record after the positions was removed.
@@ -389,7 +389,7 @@ impl TopicsReader {
 
     fn check_access(&self) -> Result<(), Denied> {
         self.context.authorize_topics(&self.who, Operation::Read, self.topics.iter().map(|topic| topic.name()))?;
-        match self.set.filter() {
+        match &self.set.filter {
             Some(filter) => self.context.authorize(&self.who, Operation::Read, Resource::Module(&filter.module.name)),
             None if self.topics.is_empty() => self.context.access.check_login(&self.who),
             None => Ok(()),

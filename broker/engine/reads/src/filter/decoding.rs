@@ -49,8 +49,8 @@ fn decode_reads(reads: &mut Reads, gathered: &mut Gathered) -> usize {
     let mut stored = gathered.stored.iter();
     let mut bytes_left = SECTIONS_BYTES_MAX;
     for (index, ((_, fetched), sources)) in reads.iter_mut().zip(&mut gathered.reads).enumerate() {
-        let places: Vec<_> = (0..sources.len()).filter(|place| matches!(sources[*place], Source::Section)).collect();
-        for (place, section) in places.into_iter().zip(&mut stored) {
+        let positions: Vec<_> = (0..sources.len()).filter(|position| matches!(sources[*position], Source::Section)).collect();
+        for (position, section) in positions.into_iter().zip(&mut stored) {
             let Some(decoder) = &mut fetched.decoder else {
                 gathered.sections.push(section.clone());
                 continue;
@@ -64,7 +64,7 @@ fn decode_reads(reads: &mut Reads, gathered: &mut Gathered) -> usize {
                 gathered.sections.push(section);
             }
             if let Some(rest) = rest {
-                sources.truncate(place + usize::from(has_records));
+                sources.truncate(position + usize::from(has_records));
                 fetched.end_at(rest);
                 return index + 1;
             }
