@@ -47,7 +47,7 @@ const OTHER_NODES_WAIT: Duration = Duration::from_secs(2);
 /// Changes topics, and orders all changes of the metadata.
 pub struct TopicChanges {
     context: Arc<Context>,
-    reconciler: Reconciler,
+    pub(crate) reconciler: Reconciler,
     /// Locked for reading by each change of topics, modules and processors until it is complete, and for writing by
     /// work that must not run at the same time as a change.
     changes: Arc<RwLock<()>>,
@@ -76,11 +76,6 @@ impl TopicChanges {
     /// What all parts of the engine share.
     pub(crate) fn context(&self) -> &Arc<Context> {
         &self.context
-    }
-
-    /// Opens all topics; see [`Reconciler::start`]. Blocks.
-    pub(crate) fn open_all(&self, is_clean: bool) -> Result<(), OpenError> {
-        self.reconciler.start(is_clean)
     }
 
     /// Makes all topics match the metadata, also after commands that no call of this node proposed. Returns false if

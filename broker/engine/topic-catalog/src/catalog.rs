@@ -54,9 +54,8 @@ impl Catalog {
         peers: Arc<PeerClient>,
         store: Option<StoreRoot>,
     ) -> Self {
-        let routes = Arc::new(Routes::new(directory, metadata, peers, store));
         Self {
-            routes,
+            routes: Arc::new(Routes::new(directory, metadata, peers, store)),
             watches: Arc::default(),
             topics: ArcSwap::default(),
             version: AtomicU64::new(0),

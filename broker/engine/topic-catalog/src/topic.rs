@@ -22,8 +22,10 @@ pub struct Topic {
     state: Opaque<ArcSwap<TopicState>>,
     pub(crate) next_report: NextReport,
     partitioner: Murmur2,
-    fallbacks: Fallbacks,
-    placed_by_kafka: Counter,
+    /// How often the built-in partitioner stood in for the topic's module.
+    pub fallbacks: Fallbacks,
+    /// The records that Kafka's producers have sent to this node while the topic had a partitioner module.
+    pub placed_by_kafka: Counter,
     records_read: Counter,
     bytes_read: Counter,
     /// Readers of the whole topic, woken when partitions come or go.
@@ -32,7 +34,7 @@ pub struct Topic {
     readers: Arc<WaitingReaders>,
     deleted: Arc<AtomicBool>,
     /// Locked by the change that checks the topic for records without a key.
-    switching: Arc<Mutex<()>>,
+    pub switching: Arc<Mutex<()>>,
 }
 
 /// What changes of a topic, replaced as a whole.
@@ -119,16 +121,6 @@ impl Topic {
         &self.partitioner
     }
 
-    /// How often the built-in partitioner stood in for the topic's module.
-    pub fn fallbacks(&self) -> &Fallbacks {
-        &self.fallbacks
-    }
-
-    /// The records that Kafka's producers have sent to this node while the topic had a partitioner module.
-    pub fn placed_by_kafka(&self) -> &Counter {
-        &self.placed_by_kafka
-    }
-
     /// Records that were read since the start, before any filter.
     pub fn records_read(&self) -> &Counter {
         &self.records_read
@@ -172,11 +164,6 @@ impl Topic {
     /// Readers of the whole topic, which are woken when a partition has new records.
     pub fn readers(&self) -> &Arc<WaitingReaders> {
         &self.readers
-    }
-
-    /// Returns the lock to hold while the topic is checked for records without a key.
-    pub fn switching(&self) -> &Arc<Mutex<()>> {
-        &self.switching
     }
 
     /// Whether it was deleted, as far as this node knows.

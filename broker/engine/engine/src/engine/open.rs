@@ -349,7 +349,7 @@ impl Parts {
         context.spawn(watch_service_state(context.clone(), self.service_state.clone()));
         context.spawn(self.clocks.clone().run());
         self.are_logs_sound.store(false, Ordering::Release);
-        self.topics.open_all(start.clean)?;
+        self.topics.reconciler.start(start.clean)?;
         self.are_logs_sound.store(true, Ordering::Release);
         context.modules.remove_unknown();
         measure_disk(context);

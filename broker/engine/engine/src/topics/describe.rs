@@ -30,7 +30,7 @@ impl PeerCall for PlacedByKafka {
 
 impl PlacedByKafka {
     pub(crate) fn answer(&self, context: &Context) -> u64 {
-        context.catalog.topics().by_id(self.0).map_or(0, |topic| topic.placed_by_kafka().get())
+        context.catalog.topics().by_id(self.0).map_or(0, |topic| topic.placed_by_kafka.get())
     }
 
     /// The sum of the other nodes that answer.
@@ -46,7 +46,7 @@ impl PlacedByKafka {
 /// A topic as this node knows it. The marks of partitions that other nodes lead can be old.
 pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
     let state = topic.state();
-    let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks().seen();
+    let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks.seen();
     TopicDescription {
         name: topic.name().clone(),
         id: topic.id(),
@@ -58,7 +58,7 @@ pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
         effective_config: state.image.effective_config(),
         partitioner_fallbacks,
         partitioner_fault,
-        placed_by_kafka: if state.partitioner.is_some() { topic.placed_by_kafka().get() } else { 0 },
+        placed_by_kafka: if state.partitioner.is_some() { topic.placed_by_kafka.get() } else { 0 },
     }
 }
 

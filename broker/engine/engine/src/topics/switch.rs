@@ -69,7 +69,7 @@ impl TopicChanges {
         if !needs_key_check(&self.context, &topic, change).unwrap_or(false) {
             return None;
         }
-        Some(topic.switching().clone().lock_owned().await)
+        Some(topic.switching.clone().lock_owned().await)
     }
 
     /// Checks that all records of the topic have keys, if the change begins to compact it. Producers do not wait

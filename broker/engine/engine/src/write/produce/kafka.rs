@@ -121,7 +121,7 @@ impl RecordWriter {
         }
         let append = partition.push_also_if_retiring(append)?;
         if state.partitioner.is_some() {
-            topic.placed_by_kafka().add(header.record_count.into());
+            topic.placed_by_kafka.add(header.record_count.into());
         }
         Ok(AcceptedBatch { partition, append })
     }

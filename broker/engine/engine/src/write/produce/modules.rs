@@ -263,7 +263,7 @@ async fn choose_by_module(
         }
         Some(fault) => {
             context.counters.partitioner_fallbacks.add(1);
-            topic.fallbacks().note(partitioner.module(), &fault);
+            topic.fallbacks.note(partitioner.module(), &fault);
         }
     }
     Ok((ProduceRequest { records: Arc::unwrap_or_clone(records), ..request }, chosen))
