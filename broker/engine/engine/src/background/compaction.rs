@@ -65,8 +65,8 @@ struct Work {
 }
 
 impl Compaction {
-    /// Starts the task, if there is a runtime. It ends when the compaction is stopped or dropped; during a pass it
-    /// keeps only the partition alive.
+    /// Starts the task, if there is a runtime. It ends when the compaction is stopped; during a pass it keeps only
+    /// the partition alive.
     pub(crate) fn start(context: &Arc<Context>, interval: Duration) -> Self {
         let cleaner = Arc::new(Cleaner { context: Arc::downgrade(context), ..Cleaner::default() });
         match Handle::try_current() {
@@ -141,7 +141,10 @@ impl Compaction {
 
     /// Ends the task after the pass that runs, and drops all requests.
     pub(crate) fn stop(&self) {
-        self.cleaner.stop();
+        let mut work = self.cleaner.work.lock();
+        work.stopping = true;
+        work.requests.clear();
+        self.cleaner.woken.notify_one();
     }
 
     /// The error for a requested pass that failed; `None` if the partition was dropped from the topic, which is no
@@ -172,12 +175,6 @@ impl Compaction {
     }
 }
 
-impl Drop for Compaction {
-    fn drop(&mut self) {
-        self.cleaner.stop();
-    }
-}
-
 impl Cleaner {
     /// Requests a pass over a partition. Returns where its result comes, if the caller waits for it.
     fn request(&self, partition: &Arc<Partition>, waits: bool) -> Option<watch::Receiver<Option<PassResult>>> {
@@ -190,13 +187,6 @@ impl Cleaner {
         let result = waits.then(|| result.subscribe());
         self.woken.notify_one();
         result
-    }
-
-    fn stop(&self) {
-        let mut work = self.work.lock();
-        work.stopping = true;
-        work.requests.clear();
-        self.woken.notify_one();
     }
 
     fn is_stopping(&self) -> bool {
