@@ -34,7 +34,7 @@ impl Engine {
         topic: &TopicName,
         choice: Option<&SchemaChoice>,
     ) -> Result<Option<(Arc<Schema>, WireFormat)>, ProduceError> {
-        // The holder of a ticket may not choose a schema.
+        // The bearer of a ticket may not choose a schema.
         let who = match who.ticket_write(topic) {
             Some((maker, _)) if choice.is_none() => maker,
             _ => who,

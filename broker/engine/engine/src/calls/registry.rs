@@ -124,22 +124,20 @@ impl Engine {
         request: impl Into<SchemaRequest> + Send + 'static,
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
+        let subjects = self.subjects();
         let request: &SchemaRequest = &request.into();
-        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
-        let read = self.subjects().read_registry(|registry| async move {
+        subjects.authorize_subject(who, Operation::Describe, subject)?;
+        let read = subjects.read_registry(|registry| async move {
             version_of(&registry, subject, None, with_deleted)?;
-            let request = self.subjects().resolve(who, &registry, &request.schema)?.request(request.normalize);
-            let found = self
-                .subjects()
-                .find_version(who, &registry, subject, &request, Purpose::LookUp { with_deleted })
-                .await?;
-            if let Some(found) = found {
+            let request = subjects.resolve(who, &registry, &request.schema)?.request(request.normalize);
+            let purpose = Purpose::LookUp { with_deleted };
+            if let Some(found) = subjects.find_version(who, &registry, subject, &request, purpose).await? {
                 return Ok(found);
             }
             let mut detail = format!("subject {subject} lacks this schema; register it");
             if request.schema.kind == SchemaType::Protobuf
                 && let Some(similar) =
-                    self.subjects().find_version(who, &registry, subject, &request, Purpose::Explain).await?
+                    subjects.find_version(who, &registry, subject, &request, Purpose::Explain).await?
             {
                 detail = format!(
                     "version {} of subject {subject} gives the nested messages after a map other indexes than this client, so \
@@ -166,12 +164,8 @@ impl Engine {
         self.check_login(who)?;
         let read = self.subjects().read_registry(|registry| async move {
             self.schema_in(who, &registry, SchemaKey::Id(id))?;
-            self.parts
-                .context
-                .schemas
-                .compile(who, &registry, id)
-                .await
-                .map_err(|error| RegistryError::Invalid(error.0))
+            let compiled = self.parts.context.schemas.compile(who, &registry, id).await;
+            compiled.map_err(|error| RegistryError::Invalid(error.0))
         });
         read.await
     }
@@ -287,13 +281,13 @@ impl Engine {
         subject: &Subject,
         request: impl Into<SchemaRequest> + Send + 'static,
     ) -> Result<FoundVersion, RegistryError> {
+        let subjects = self.subjects();
         let request: SchemaRequest = request.into();
         let context = &self.parts.context;
         let registry = self.registry();
-        self.subjects().authorize_subject(who, Operation::Write, subject)?;
-        if let Ok(new) = self.subjects().resolve(who, &registry, &request.schema)
-            && let Ok(Some(found)) = self
-                .subjects()
+        subjects.authorize_subject(who, Operation::Write, subject)?;
+        if let Ok(new) = subjects.resolve(who, &registry, &request.schema)
+            && let Ok(Some(found)) = subjects
                 .find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register)
                 .await
         {
@@ -302,7 +296,7 @@ impl Engine {
         context.catch_up().await?;
         loop {
             let image = context.metadata.image();
-            let change = match self.subjects().plan_registration(who, &image, subject, &request).await? {
+            let change = match subjects.plan_registration(who, &image, subject, &request).await? {
                 Registration::Known(found) => return Ok(found),
                 Registration::New(change) => change,
             };

@@ -121,7 +121,7 @@ impl AppendedRequest {
                         Some(times) => times[i],
                         None => stored_time(result, self.timestamps[index], self.now),
                     };
-                    // Offsets would tell the holder of a ticket how much others write.
+                    // Offsets would tell the bearer of a ticket how much others write.
                     placed(partition.index(), if self.who.acts_for_ticket() { None } else { result }, i, timestamp)
                 }));
             }

@@ -300,19 +300,14 @@ fn check_producer(producer_ids: &ProducerIds, header: &BatchHeader) -> Result<()
 
 /// Checks that a batch belongs to the named transaction, or to none.
 fn check_transaction(header: &BatchHeader, transaction: Option<TransactionHandle>) -> Result<(), String> {
-    let Some(TransactionHandle { producer_id, producer_epoch, .. }) = transaction else {
-        return if header.is_transactional() {
-            Err("a transactional batch needs a transaction".to_owned())
-        } else {
-            Ok(())
-        };
-    };
-    if !header.is_transactional() {
-        return Err("a transaction accepts only transactional batches".to_owned());
-    }
-    match header.producer_id {
-        Some(id) if id == producer_id && header.producer_epoch == producer_epoch => Ok(()),
-        _ => Err(format!("the transaction's batches have producer id {producer_id} and epoch {producer_epoch}")),
+    match (transaction, header.is_transactional()) {
+        (None, false) => Ok(()),
+        (None, true) => Err("a transactional batch needs a transaction".to_owned()),
+        (Some(_), false) => Err("a transaction accepts only transactional batches".to_owned()),
+        (Some(TransactionHandle { producer_id, producer_epoch, .. }), true) => match header.producer_id {
+            Some(id) if id == producer_id && header.producer_epoch == producer_epoch => Ok(()),
+            _ => Err(format!("the transaction's batches have producer id {producer_id} and epoch {producer_epoch}")),
+        },
     }
 }
 

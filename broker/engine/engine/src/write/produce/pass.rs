@@ -168,22 +168,15 @@ impl<'a> Pass<'a> {
     pub(super) async fn append(self, placement: Placement) -> Result<Accepted, ProduceError> {
         let Self { writer, who, topic, producer, state, now } = self;
         let Placement { request, partitions, stored } = placement;
-        let transaction = match &request.once {
-            Idempotence::Transaction { transaction, .. } => {
-                let others: BTreeSet<_> =
-                    partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition)).collect();
-                // If all records are stored, the transaction may have ended since.
-                if others.is_empty() {
-                    None
-                } else {
-                    Some(
-                        Box::pin(transaction::add_partitions(&writer.transactions, topic, *transaction, others))
-                            .await?,
-                    )
-                }
+        let mut transaction = None;
+        if let Idempotence::Transaction { transaction: handle, .. } = request.once {
+            let others: BTreeSet<_> = partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition)).collect();
+            // If all records are stored, the transaction may have ended since.
+            if !others.is_empty() {
+                let added = Box::pin(transaction::add_partitions(&writer.transactions, topic, handle, others));
+                transaction = Some(added.await?);
             }
-            Idempotence::No | Idempotence::Key { .. } | Idempotence::Producer { .. } => None,
-        };
+        }
         let part_bytes = if request.encoding.is_some() { append::part_bytes(&request) } else { Vec::new() };
         let work = if state.config.compression == Compression::None { CpuWork::Check } else { CpuWork::Parse };
         let record_bytes: usize = request.records.iter().map(|record| record.record.size_bytes()).sum();

@@ -122,7 +122,7 @@ pub struct BatchesRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
     pub partition: PartitionIndex,
-    /// The record's offset; none with [`Acks::None`], and for the holder of a ticket.
+    /// The record's offset; none with [`Acks::None`], and for the bearer of a ticket.
     pub offset: Option<Offset>,
     /// The record's stored timestamp.
     pub timestamp: Timestamp,
