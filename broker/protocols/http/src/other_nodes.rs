@@ -117,9 +117,9 @@ pub(crate) async fn serve(state: &AppState, name: &str, message: PeerMessage) ->
     match name {
         ReadRejections::NAME => {
             let now = engine.now();
-            engine.serve(message, |ReadRejections(topic)| async move { state.rejections().of_topic(topic, now) }).await
+            engine.serve(message, |ReadRejections(topic)| async move { state.rejections.of_topic(topic, now) }).await
         }
-        ReadSample::NAME => engine.serve(message, |ReadSample| async { state.samples().own() }).await,
+        ReadSample::NAME => engine.serve(message, |ReadSample| async { state.samples.own.lock().clone() }).await,
         ReadDeliveries::NAME => {
             engine.serve(message, |ReadDeliveries(inlet)| async move { backend.inlets.deliveries_here(&inlet) }).await
         }

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 #[derive(Default)]
 pub(crate) struct SampleRing {
     texts: watch::Sender<VecDeque<SampleText>>,
-    own: Mutex<Option<OwnSample>>,
+    /// This node's part of the newest sample, for other nodes.
+    pub(crate) own: Mutex<Option<OwnSample>>,
 }
 
 /// The part of a sample that is of one node alone.
@@ -54,15 +55,6 @@ impl SampleRing {
             let removed = samples.len() - newest.count();
             samples.drain(..removed);
         });
-    }
-
-    /// This node's part of the newest sample, for other nodes.
-    pub(crate) fn own(&self) -> Option<OwnSample> {
-        self.own.lock().clone()
-    }
-
-    pub(crate) fn set_own(&self, own: OwnSample) {
-        *self.own.lock() = Some(own);
     }
 
     /// The time of the newest sample; 0 before the first.

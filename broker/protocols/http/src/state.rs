@@ -1,6 +1,7 @@
 //! What all handlers share: the engine once it is open, limits, memory budgets and metrics.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -64,27 +65,37 @@ pub(crate) struct PlainSocket;
 #[derive(Clone)]
 pub(crate) struct AppState(Opaque<Shared>);
 
-struct Shared {
+/// The fields of an [`AppState`].
+pub(crate) struct Shared {
     backend: Arc<SetOnce<Backend>>,
     engine_for_peers: Arc<SetOnce<Engine>>,
     limits: BodyLimits,
-    module_limits: BodyLimits,
+    pub(crate) module_limits: BodyLimits,
     commit: Option<&'static str>,
     metrics: Metrics,
-    rejections: Rejections,
-    samples: SampleRing,
+    pub(crate) rejections: Rejections,
+    pub(crate) samples: SampleRing,
     readers: LiveReaders,
     replay_texts: Mutex<Weak<ReplayTexts>>,
     is_stopping: AtomicBool,
     heartbeat: Duration,
     ws: WsTimes,
     incoming: ByteBudget,
-    windows: ByteBudget,
+    /// The memory with which bodies without an end are decompressed.
+    pub(crate) windows: ByteBudget,
     unread_responses: ByteBudget,
     parsing: ParseMemory,
     closing: watch::Sender<bool>,
     /// Each running delivery of an inlet has a receiver.
     deliveries: Mutex<watch::Sender<()>>,
+}
+
+impl Deref for AppState {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
 }
 
 impl AppState {
@@ -126,38 +137,38 @@ impl AppState {
     /// something.
     pub(crate) async fn wait_until_open(&self) {
         // If the engine is still not open, the request gets an error.
-        let _ = timeout(self.0.heartbeat, self.0.backend.wait()).await;
+        let _ = timeout(self.heartbeat, self.backend.wait()).await;
     }
 
     /// The backend, when it is open.
     pub(crate) async fn opened_backend(&self) -> &Backend {
-        self.0.backend.wait().await
+        self.backend.wait().await
     }
 
     /// Returns the engine for peers. It is set before clients get it: a node must answer its peers while it joins them.
     pub(crate) fn engine_for_peers(&self) -> Arc<SetOnce<Engine>> {
-        Arc::clone(&self.0.engine_for_peers)
+        Arc::clone(&self.engine_for_peers)
     }
 
     /// A shutdown waits for a delivery of an inlet until it drops the result.
     pub(crate) fn begin_delivery(&self) -> watch::Receiver<()> {
-        self.0.deliveries.lock().subscribe()
+        self.deliveries.lock().subscribe()
     }
 
     /// Waits for the deliveries that have begun since the last call. Later ones do not delay it.
     pub(crate) async fn finish_deliveries(&self) {
-        let running = std::mem::take(&mut *self.0.deliveries.lock());
+        let running = std::mem::take(&mut *self.deliveries.lock());
         running.closed().await;
     }
 
     /// Notifies the responses without an end that the engine closes.
     pub(crate) fn close(&self) {
-        self.0.closing.send_replace(true);
+        self.closing.send_replace(true);
     }
 
     /// Returns when the engine closes.
     pub(crate) async fn closing(&self) {
-        let closing = self.0.closing.subscribe().wait_for(|closing| *closing).await.map(drop);
+        let closing = self.closing.subscribe().wait_for(|closing| *closing).await.map(drop);
         closing.expect("this holds the sender");
     }
 
@@ -168,8 +179,8 @@ impl AppState {
 
     /// The backend, or 503 while they open.
     pub(crate) fn backend(&self) -> Result<&Backend, Problem> {
-        self.0.backend.get().ok_or_else(|| {
-            let waiting_for = self.0.engine_for_peers.get().and_then(Engine::waiting_for);
+        self.backend.get().ok_or_else(|| {
+            let waiting_for = self.engine_for_peers.get().and_then(Engine::waiting_for);
             let reason = waiting_for.as_deref().unwrap_or("the broker is recovering its logs");
             Problem::new(ErrorCode::Starting, format!("{reason}; GET /readyz returns 200 when it is ready"))
         })
@@ -178,7 +189,7 @@ impl AppState {
     /// Whether writes are accepted, or why not.
     pub(crate) fn ready(&self) -> Result<(), Problem> {
         match self.engine()?.health() {
-            Health::Serving if !self.0.is_stopping.load(Ordering::Relaxed) => Ok(()),
+            Health::Serving if !self.is_stopping.load(Ordering::Relaxed) => Ok(()),
             Health::Fenced { reason } => Err(Problem::new(ErrorCode::LogFenced, reason)),
             Health::Serving | Health::Closing => {
                 Err(Problem::new(ErrorCode::ShuttingDown, "the broker is shutting down"))
@@ -187,24 +198,16 @@ impl AppState {
     }
 
     pub(crate) fn limits(&self) -> BodyLimits {
-        self.0.limits
-    }
-
-    pub(crate) fn module_limits(&self) -> BodyLimits {
-        self.0.module_limits
+        self.limits
     }
 
     /// The commit that the program is built from, if it is known.
     pub(crate) fn commit(&self) -> Option<&'static str> {
-        self.0.commit
+        self.commit
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {
-        &self.0.metrics
-    }
-
-    pub(crate) fn rejections(&self) -> &Rejections {
-        &self.0.rejections
+        &self.metrics
     }
 
     /// Reports why records of one write were not stored, if there are any causes.
@@ -212,24 +215,20 @@ impl AppState {
         if causes.is_empty() {
             return;
         }
-        causes.codes().for_each(|code| self.0.metrics.write_rejected(code));
-        if let Some(backend) = self.0.backend.get() {
+        causes.codes().for_each(|code| self.metrics.write_rejected(code));
+        if let Some(backend) = self.backend.get() {
             let id = backend.processors.engine().topic(topic).map(|topic| topic.id());
-            self.0.rejections.note(topic, id, causes, backend.engine.now());
+            self.rejections.note(topic, id, causes, backend.engine.now());
         }
     }
 
-    pub(crate) fn samples(&self) -> &SampleRing {
-        &self.0.samples
-    }
-
     pub(crate) fn readers(&self) -> &LiveReaders {
-        &self.0.readers
+        &self.readers
     }
 
     /// The texts that subscriptions share behind the feeds. The last subscription that ends frees them.
     pub(crate) fn replay_texts(&self) -> Arc<ReplayTexts> {
-        let mut known = self.0.replay_texts.lock();
+        let mut known = self.replay_texts.lock();
         let texts = known.upgrade().unwrap_or_default();
         *known = Arc::downgrade(&texts);
         texts
@@ -237,36 +236,31 @@ impl AppState {
 
     /// The interval of an event stream's heartbeats.
     pub(crate) fn heartbeat(&self) -> Duration {
-        self.0.heartbeat
+        self.heartbeat
     }
 
     pub(crate) fn ws(&self) -> WsTimes {
-        self.0.ws
+        self.ws
     }
 
     /// The memory for unfinished input of all clients.
     pub(crate) fn incoming(&self) -> &ByteBudget {
-        &self.0.incoming
+        &self.incoming
     }
 
     /// The memory for the records of bodies.
     pub(crate) fn parsing(&self) -> &ParseMemory {
-        &self.0.parsing
-    }
-
-    /// The memory with which bodies without an end are decompressed.
-    pub(crate) fn windows(&self) -> &ByteBudget {
-        &self.0.windows
+        &self.parsing
     }
 
     /// The memory for responses that clients have not read yet, without those that are read from the log in pieces.
     pub(crate) fn unread_responses(&self) -> &ByteBudget {
-        &self.0.unread_responses
+        &self.unread_responses
     }
 
     /// Marks the node as not [`ready`](Self::ready).
     pub(crate) fn announce_shutdown(&self) {
-        self.0.is_stopping.store(true, Ordering::Relaxed);
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 }
 

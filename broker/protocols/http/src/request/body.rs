@@ -60,7 +60,7 @@ impl FromRequest<AppState> for ModuleBody {
             Some(JAVASCRIPT | "application/javascript" | "application/x-javascript") => true,
             _ => return Err(unsupported_media_type(request.headers(), &[WASM, OCTET_STREAM, JAVASCRIPT]).into()),
         };
-        let (bytes, held) = whole(request, state.module_limits(), state.incoming()).await?;
+        let (bytes, held) = whole(request, state.module_limits, state.incoming()).await?;
         if !is_script {
             return Ok(Self::Wasm(bytes, held));
         }
@@ -307,7 +307,7 @@ impl FromRequest<AppState> for BodyStream {
         let (parts, body) = request.into_parts();
         let decompressor = encoding(&parts.headers)?.map(Decompressor::new);
         let line = InputMemory::new(&of_caller(state.incoming(), &parts));
-        let window = of_caller(state.windows(), &parts).join();
+        let window = of_caller(&state.windows, &parts).join();
         let limits = state.limits();
         let input = Bytes::new();
         let allowed_bytes = limits.bytes_max as u64;

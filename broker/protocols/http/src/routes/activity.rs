@@ -69,7 +69,7 @@ async fn read_samples(
     let after = last_event(&headers)?.or(params.time("after")?.map(|time| time.0.cast_unsigned())).unwrap_or(0);
     params.finish()?;
     engine.authorize_activity(&who).map_err(|error| denied(&error))?;
-    let after = after.cast_signed().min(state.samples().newest_time());
+    let after = after.cast_signed().min(state.samples.newest_time());
     Ok(streamed(if media == JSON { list(state, after) } else { events(state, engine, who, after) }, media))
 }
 
@@ -80,7 +80,7 @@ fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
 
 /// A [`SampleList`], which is read from the ring while the client receives it.
 fn list(state: AppState, after: i64) -> Body {
-    let samples = successors(state.samples().after(after), move |last| state.samples().after(last.time));
+    let samples = successors(state.samples.after(after), move |last| state.samples.after(last.time));
     let items = samples.enumerate().flat_map(|(index, sample)| [(index > 0).then(|| ",".into()), Some(sample.json)]);
     let pieces = once(Bytes::from("{\"samples\":[")).chain(items.flatten()).chain(once("]}\n".into()));
     Body::from_stream(stream::iter(pieces.map(Ok::<_, Infallible>)))
@@ -94,7 +94,7 @@ fn events(state: AppState, engine: Engine, who: Principal, after: i64) -> Body {
             biased;
             lost = engine.until_denied(&who, check) => Err(lost),
             () = state.closing() => return None,
-            sample = state.samples().wait_after(after) => Ok(sample),
+            sample = state.samples.wait_after(after) => Ok(sample),
         };
         Some(match next {
             Ok(sample) => (sample.event, Some((state, engine, who, sample.time))),

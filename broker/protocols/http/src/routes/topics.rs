@@ -117,7 +117,7 @@ async fn describe(
     _: NoParams,
 ) -> Result<Response, ProblemResponse> {
     let topic = backend.engine.inspect_topic(&who, &name).await?;
-    let mut rejected = state.rejections().of_topic(topic.id, backend.engine.now());
+    let mut rejected = state.rejections.of_topic(topic.id, backend.engine.now());
     let others = ask_others(&backend, &ReadRejections(topic.id), Feature::RejectedWrites).await;
     rejected.extend(others.into_iter().filter_map(|(_, answer)| answer).flatten());
     if !backend.engine.allows(&who, Operation::Read, Resource::Topic(&name)) {

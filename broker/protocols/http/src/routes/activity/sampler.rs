@@ -53,8 +53,8 @@ pub(crate) async fn take_samples(state: AppState) {
             let members = others.chain([(backend.engine.node_id().0, Some(own.clone()))]);
             sample.cluster = Some(add_up(members.collect_tree(), sample.interval_ms));
         }
-        state.samples().set_own(own);
-        state.samples().push(sample.time, &serde_json::to_string(&sample).expect("a sample is plain data"));
+        *state.samples.own.lock() = Some(own);
+        state.samples.push(sample.time, &serde_json::to_string(&sample).expect("a sample is plain data"));
         before = now;
     }
 }
@@ -105,7 +105,7 @@ fn sample(state: &AppState, engine: &Engine, before: &Snapshot, now: &Snapshot) 
         }),
     };
     // Subscribers continue after a time, so it must grow even if the clock goes back.
-    let time = engine.now().0.max(state.samples().newest_time() + 1);
+    let time = engine.now().0.max(state.samples.newest_time() + 1);
     let interval_ms = u64::try_from((now.at - before.at).as_millis()).unwrap_or(u64::MAX).max(1);
     Sample { time, interval_ms, broker, topics, groups, processors, omitted, cluster: None }
 }

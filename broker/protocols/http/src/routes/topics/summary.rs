@@ -147,7 +147,7 @@ fn add_topic(totals: &mut TopicTotals, partitions: &[PartitionDescription]) {
 
 /// The records that the busiest topics of all nodes have received in the newest sample.
 fn newest_rates(state: &AppState) -> BTreeMap<String, u64> {
-    let Some(newest) = state.samples().after(state.samples().newest_time() - 1) else { return BTreeMap::new() };
+    let Some(newest) = state.samples.after(state.samples.newest_time() - 1) else { return BTreeMap::new() };
     let sample: Sample = serde_json::from_slice(&newest.json).expect("the sampler has serialized it");
     let topics = sample.cluster.map_or(sample.topics, |cluster| cluster.topics);
     topics.into_iter().map(|sample| (sample.topic, sample.records_in)).collect_tree()
