@@ -15,7 +15,7 @@ mod streams;
 
 pub(crate) use gate::{Client, Gate};
 pub(crate) use permits::{ConnectionPermit, Permits};
-pub(crate) use service::{HttpService, no_route, note_route};
+pub(crate) use service::{HttpService, note_route};
 
 use std::convert::Infallible;
 use std::io;

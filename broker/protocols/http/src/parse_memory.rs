@@ -1,7 +1,8 @@
 //! The memory for the records of bodies, from their parsing until they are stored. Small records need many times the
 //! size of their body. Not here: the bytes of the body itself (`request/input`).
 //!
-//! A request may wait for this memory, because the holders have their whole bodies: no slow client keeps it.
+//! A request may wait for this memory, because the requests that use it have their whole bodies: no slow client
+//! keeps it.
 
 use std::sync::Arc;
 use std::time::Duration;

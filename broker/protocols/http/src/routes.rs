@@ -33,9 +33,10 @@ pub(crate) use activity::take_samples;
 pub(crate) use pages::file_paths;
 
 use axum::Router;
+use http::StatusCode;
 use tower::layer::layer_fn;
 
-use crate::connection::{no_route, note_route};
+use crate::connection::note_route;
 use crate::openapi::{self, ApiRouter};
 use crate::options::WebFiles;
 use crate::state::AppState;
@@ -46,7 +47,7 @@ pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
         .merge(pages::routes(dashboard))
         .merge(docs::routes())
         .merge(inlets::sender_routes())
-        .fallback(no_route)
+        .fallback(StatusCode::NOT_FOUND)
         .layer(layer_fn(note_route))
         .with_state(state)
 }

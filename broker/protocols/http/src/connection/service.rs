@@ -284,13 +284,6 @@ pub(crate) fn note_route(
     })
 }
 
-/// The response if no route matches.
-pub(crate) async fn no_route() -> Response {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = StatusCode::NOT_FOUND;
-    response
-}
-
 /// Builds a CORS layer without credentials, so other pages cannot read responses for a cookie or client certificate.
 fn cors_layer(origins: AllowOrigin, methods: &[Method]) -> CorsLayer {
     let exposed = [

@@ -102,13 +102,8 @@ impl BodyBytes {
         match decompressed(bytes.clone(), encoding, state.limits(), held).await {
             Ok((bytes, held)) => Ok((Self(bytes, held), None)),
             Err(problem) if problem.code != ErrorCode::InvalidBody => Err(problem),
-            Err(problem) => {
-                if as_sent.set(bytes.len()) {
-                    Ok((Self(bytes, as_sent), Some(problem)))
-                } else {
-                    Err(memory_full())
-                }
-            }
+            Err(problem) if as_sent.set(bytes.len()) => Ok((Self(bytes, as_sent), Some(problem))),
+            Err(_) => Err(memory_full()),
         }
     }
 }
@@ -242,30 +237,21 @@ fn decompress_whole(
     limits: BodyLimits,
     held: &mut HeldBytes,
 ) -> Result<BytesMut, Problem> {
-    let size =
-        decompress_pieces(
-            input,
-            encoding,
-            |size, _| {
-                if size > limits.bytes_max { Err(too_large(limits)) } else { Ok(()) }
-            },
-        )?;
+    let size = decompress_pieces(input, encoding, limits, |_| ())?;
     if !held.set(input.len() + size) {
         return Err(memory_full());
     }
     let mut whole = BytesMut::with_capacity(size);
-    decompress_pieces(input, encoding, |_, piece| {
-        whole.extend_from_slice(piece);
-        Ok(())
-    })?;
+    decompress_pieces(input, encoding, limits, |piece| whole.extend_from_slice(piece))?;
     Ok(whole)
 }
 
-/// Decompresses `input` piece by piece. Calls `handle` with the size so far and the piece; returns the size.
+/// Decompresses `input` piece by piece. Calls `handle` with each piece; returns the size.
 fn decompress_pieces(
     mut input: &[u8],
     encoding: Encoding,
-    mut handle: impl FnMut(usize, &[u8]) -> Result<(), Problem>,
+    limits: BodyLimits,
+    mut handle: impl FnMut(&[u8]),
 ) -> Result<usize, Problem> {
     let mut decompressor = Decompressor::new(encoding);
     let mut piece = BytesMut::new();
@@ -273,7 +259,10 @@ fn decompress_pieces(
     loop {
         let more = decompressor.step(&mut input, &mut piece, PIECE_BYTES).map_err(damaged)?;
         size += piece.len();
-        handle(size, &piece)?;
+        if size > limits.bytes_max {
+            return Err(too_large(limits));
+        }
+        handle(&piece);
         piece.clear();
         if input.is_empty() && !more {
             break;

@@ -70,7 +70,8 @@ pub(crate) fn segment<T>(
     name: &str,
     read: impl FnOnce(&str) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    let segments = decoded_segments(parts)?;
+    let segments = RawPathParams::from_request_parts(parts, &()).now_or_never().expect("the router has decoded them");
+    let segments = segments.map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))?;
     let found = segments.iter().find(|(key, _)| *key == name);
     read(found.expect("the route has the segment").1)
 }
@@ -87,11 +88,6 @@ pub(crate) fn transaction_handle(text: &str) -> Result<TransactionHandle, Proble
         let detail = format!("transaction {:?} does not exist", echo(text));
         Problem::new(ErrorCode::TransactionNotFound, detail)
     })
-}
-
-fn decoded_segments(parts: &mut Parts) -> Result<RawPathParams, Problem> {
-    let segments = RawPathParams::from_request_parts(parts, &()).now_or_never().expect("the router has decoded them");
-    segments.map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))
 }
 
 /// Parses the segment `{name}`. An error becomes a problem with this code.

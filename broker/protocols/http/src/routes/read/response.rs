@@ -16,7 +16,7 @@ use http_body::{Frame, SizeHint};
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{Aborted, Gap, GapCause, GroupGap, Problem, RefusedReceipt, Rendering, ValueForm};
 use levada_engine::{Fetched, FetchedRecords, GroupPart, ReceivedPart};
-use levada_log::{Batch, Damage, RecordsError};
+use levada_log::{Batch, RecordsError};
 use levada_model::limits::READ_ABORTED_MAX;
 use levada_model::{Offset, QueueReceipt, TopicName};
 use serde::Serialize;
@@ -139,12 +139,10 @@ fn aborted(fetched: &Fetched) -> Option<HeaderValue> {
 
 /// The offsets of a read that cannot be read any more.
 pub(crate) fn gaps(fetched: &Fetched) -> impl Iterator<Item = Gap> + '_ {
-    fetched.gaps.iter().map(|lost| gap(fetched, *lost))
-}
-
-fn gap(fetched: &Fetched, lost: Damage) -> Gap {
-    let cause = if lost.to <= fetched.log_start_offset { GapCause::Removed } else { GapCause::Damaged };
-    Gap { partition: fetched.partition.0, from: lost.from.0, to: lost.to.0, cause }
+    fetched.gaps.iter().map(|lost| {
+        let cause = if lost.to <= fetched.log_start_offset { GapCause::Removed } else { GapCause::Damaged };
+        Gap { partition: fetched.partition.0, from: lost.from.0, to: lost.to.0, cause }
+    })
 }
 
 /// The offsets of a read as headers, for responses whose body cannot contain them.

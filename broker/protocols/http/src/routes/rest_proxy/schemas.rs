@@ -83,23 +83,18 @@ impl Selection {
             SubjectChoice::By(SubjectNameStrategy::TopicRecordName) => format!("{}-", target.topic),
         };
         let schema = match self.version.clone() {
-            VersionChoice::Id(id) => target
-                .engine
-                .compiled_schema(&target.who, id)
-                .await
-                .map_err(|error| about(part, registry::problem(&error)))?,
+            VersionChoice::Id(id) => {
+                target.engine.compiled_schema(&target.who, id).await.map_err(|error| registry::problem(&error))
+            }
             VersionChoice::Text(kind, text) => {
                 let parsed = run_for(&target.who, CpuWork::Parse, usize::MAX, move || {
                     Schema::parse(kind, text, &[], Strictness::Stored)
                 });
-                Arc::new(
-                    parsed
-                        .await
-                        .map_err(|error| about(part, Problem::new(ErrorCode::InvalidSchema, error.to_string())))?,
-                )
+                parsed.await.map(Arc::new).map_err(|error| Problem::new(ErrorCode::InvalidSchema, error.to_string()))
             }
             VersionChoice::Number(_) => return Err(no_subject(part, "it needs schema or schema_id")),
         };
+        let schema = schema.map_err(|problem| about(part, problem))?;
         let name = record_name(&schema).ok_or_else(|| no_subject(part, "the schema has no name or title"))?;
         Subject::new(&format!("{prefix}{name}")).map_err(|error| no_subject(part, &error.to_string()))
     }

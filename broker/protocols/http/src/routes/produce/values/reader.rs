@@ -54,7 +54,7 @@ impl ValuesReader {
         let mut common = ProduceRecord { partition: options::partition(params)?, ..ProduceRecord::default() };
         common.record.headers = [record_headers(headers), kept_headers(params, headers)?].concat();
         common.record.key = params.text("key").map(Bytes::from);
-        if common.record.key.is_some() && reading.has_key_pointer() {
+        if common.record.key.is_some() && reading.options.key_pointer.is_some() {
             return Err(Problem::new(ErrorCode::InvalidParameter, "key and key_pointer both give the key: remove one"));
         }
         Ok(Self {
@@ -99,7 +99,8 @@ impl ValuesReader {
         once: Idempotence,
     ) -> Result<Values, Problem> {
         let Self { mut common, mut reading, encoding, trace, door, bytes_max } = self;
-        reading.set_on_error(on_error);
+        // Only a request with dead letters continues after a syntax error in an array; others fail.
+        reading.options.stops_at_array_faults = on_error != OnError::DeadLetter;
         reading.keep_event_whole(&body, &mut common.record.headers);
         let choice = encoding.all[RecordPart::Value as usize].clone();
         let mut schema = None;
@@ -117,7 +118,7 @@ impl ValuesReader {
             if let Some((schema, wire)) = schema
                 && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
             {
-                reading.set_schema(schema.csv_schema(message, wire));
+                reading.options.csv.schema = schema.csv_schema(message, wire);
             }
             let collector = Collector { door, common, encoding: encoding.shared(), trace, on_error, once, bytes_max };
             let mut values = ValuesBody { topic, bytes: body, held, reading, collector }.read()?;
@@ -242,7 +243,7 @@ impl ValuesBody {
     /// Whether a body without values is an empty batch. After `curl -d`, a whole table looks like a header.
     fn may_be_empty(&self, payload: &Bytes) -> bool {
         let has_lost_rows = self.reading.is_table() && self.reading.hint(payload).is_some();
-        let accepts_batches = self.reading.has_values_pointer() || self.collector.on_error == OnError::DeadLetter;
+        let accepts_batches = self.reading.options.values_pointer.is_some() || self.collector.on_error == OnError::DeadLetter;
         accepts_batches && !has_lost_rows && !payload.trim_ascii().is_empty()
     }
 }

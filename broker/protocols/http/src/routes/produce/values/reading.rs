@@ -15,7 +15,6 @@ use percent_encoding::percent_decode;
 use utoipa::IntoParams;
 
 use crate::request::{Params, content_type, json_integer};
-use crate::routes::produce::skipping::OnError;
 
 /// What curl and PowerShell send if they are told no type, whatever the body is.
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -61,7 +60,7 @@ pub(super) struct ReadingParams {
 
 /// How to read one body.
 pub(super) struct Reading {
-    options: Options,
+    pub(super) options: Options,
     /// The type of the body, if it decides the format.
     media: Option<String>,
     /// The Content-Type, which may be empty, if the body is the data of one binary CloudEvent.
@@ -163,31 +162,13 @@ impl Reading {
         self.options.format == Format::Whole || self.event_type.is_some()
     }
 
-    pub(super) fn has_values_pointer(&self) -> bool {
-        self.options.values_pointer.is_some()
-    }
-
     /// Whether the body is JSON, and its values are not inside an envelope.
     pub(super) fn takes_top_level_json(&self) -> bool {
-        matches!(self.options.format, Format::Json | Format::Array) && !self.has_values_pointer()
+        matches!(self.options.format, Format::Json | Format::Array) && self.options.values_pointer.is_none()
     }
 
     pub(super) fn is_table(&self) -> bool {
         self.options.format == Format::Csv
-    }
-
-    pub(super) fn has_key_pointer(&self) -> bool {
-        self.options.key_pointer.is_some()
-    }
-
-    /// Applies `on_error`. Only a request with dead letters continues after a syntax error in an array; others fail.
-    pub(super) fn set_on_error(&mut self, on_error: OnError) {
-        self.options.stops_at_array_faults = on_error != OnError::DeadLetter;
-    }
-
-    /// Gives the columns of a table the fields of a schema.
-    pub(super) fn set_schema(&mut self, schema: CsvSchema) {
-        self.options.csv.schema = schema;
     }
 
     /// The remedy if this body cannot be read, and may be a form, or a file that has lost its line breaks. JSON needs
