@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use self::fault::Fault;
 pub use self::fault::explain_json;
-use self::nesting::Nesting;
+pub use self::nesting::Nesting;
 use crate::error::Remedy;
 use crate::source::{Source, line_breaks};
 use crate::{ErrorKind, Format, InputError, Options};

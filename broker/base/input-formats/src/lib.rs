@@ -23,7 +23,7 @@ mod table;
 pub use document::{decode_document, read_document};
 pub use encoding::Encoding;
 pub use error::{Door, ErrorKind, InputError};
-pub use json::explain_json;
+pub use json::{Nesting, explain_json};
 pub use members::KeptMembers;
 pub use options::{CsvOptions, DecimalMark, Delimiter, Format, Options, Quoting};
 pub use reader::{Entry, Reader, Value};

@@ -1,7 +1,8 @@
 //! Follows the brackets and strings of text that may be invalid JSON.
 
-#[derive(Default)]
-pub(super) struct Nesting {
+/// The brackets and the string that are open at a position in the text.
+#[derive(Debug, Default)]
+pub struct Nesting {
     /// The brackets that are open.
     pub(super) depth: i64,
     is_in_string: bool,
@@ -9,6 +10,15 @@ pub(super) struct Nesting {
 }
 
 impl Nesting {
+    /// Reads a byte of concatenated values, and returns whether it ends one: as its last bracket, or as a line break
+    /// outside of it. No string has a line break, so a missing quote does not swallow the rest of the stream.
+    pub fn ends_value(&mut self, byte: u8) -> bool {
+        if byte == b'\n' {
+            return self.depth == 0 || self.is_in_string;
+        }
+        !self.read(byte) && matches!(byte, b'}' | b']') && self.depth <= 0
+    }
+
     /// Returns whether a string is open after the byte. No string continues after a line break.
     pub(super) fn read(&mut self, byte: u8) -> bool {
         match byte {

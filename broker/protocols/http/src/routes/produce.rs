@@ -21,7 +21,7 @@ mod values;
 
 pub(crate) use digest::add_part;
 pub(crate) use intake::Intake;
-pub(crate) use lines::{Boundary, Line, Nesting};
+pub(crate) use lines::{Boundary, Line};
 pub(crate) use producers::producer;
 pub(crate) use response::{IDEMPOTENT_REPLAYED, failures, placements};
 pub(crate) use skipping::{OnError, letter_of};

@@ -2,6 +2,7 @@
 //! are too long. In concatenated JSON, each object counts as a line.
 
 use bytes::{Buf, Bytes, BytesMut};
+use levada_input_formats::Nesting;
 use levada_model::Unmarked as _;
 
 /// One line, numbered from 1 as the stream has them (empty ones are counted too).
@@ -20,39 +21,14 @@ pub(crate) enum Boundary {
     JsonEnd(Nesting),
 }
 
-/// The place in JSON text. The text need not be valid.
-#[derive(Debug, Default)]
-pub(crate) struct Nesting {
-    depth: u64,
-    is_in_string: bool,
-    is_escaped: bool,
-}
-
 impl Boundary {
     /// Passes the bytes up to the next end. Returns how many of them belong to the line, and how many follow it as a
     /// separator.
     fn find(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
         let Self::JsonEnd(nesting) = self else { return memchr::memchr(b'\n', bytes).map(|at| (at, 1)) };
-        let at = bytes.iter().position(|byte| nesting.ends_with(*byte))?;
+        let at = bytes.iter().position(|byte| nesting.ends_value(*byte))?;
         *nesting = Nesting::default();
         Some(if bytes[at] == b'\n' { (at, 1) } else { (at + 1, 0) })
-    }
-}
-
-impl Nesting {
-    fn ends_with(&mut self, byte: u8) -> bool {
-        match byte {
-            // No string has a line break, so a missing quote does not swallow the rest of the stream.
-            b'\n' => return self.depth == 0 || self.is_in_string,
-            _ if self.is_escaped => self.is_escaped = false,
-            b'"' => self.is_in_string = !self.is_in_string,
-            _ if self.is_in_string => self.is_escaped = byte == b'\\',
-            b'{' | b'[' => self.depth += 1,
-            b'}' | b']' if self.depth <= 1 => return true,
-            b'}' | b']' => self.depth -= 1,
-            _ => {}
-        }
-        false
     }
 }
 

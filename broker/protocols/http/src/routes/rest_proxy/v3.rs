@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use axum::body::Body;
+use levada_input_formats::Nesting;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
@@ -38,7 +39,7 @@ use crate::problems::produce;
 use crate::request::{TopicPath, is_json, unsupported_media_type};
 use crate::response::{ConfluentProblem, Json, streamed};
 use crate::routes::produce::options::{self, Endpoint, WriteOptions};
-use crate::routes::produce::{Boundary, Intake, Line, Nesting, OPEN_APPENDS_MAX, Target};
+use crate::routes::produce::{Boundary, Intake, Line, OPEN_APPENDS_MAX, Target};
 use crate::routes::throttle::pause;
 use crate::state::{AppState, EngineCall, OpenEngine};
 use object::{Form, ProxyObject};
