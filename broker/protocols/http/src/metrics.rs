@@ -3,7 +3,6 @@
 
 mod bounded;
 mod cluster;
-mod disk;
 mod engine;
 mod lags;
 mod mirrors;
@@ -11,7 +10,6 @@ mod modules;
 mod queues;
 mod store;
 mod topics;
-mod work;
 
 pub(crate) use cluster::PartitionHealth;
 
@@ -292,7 +290,7 @@ impl Metrics {
             self.queues.register(&mut registry, backend);
             self.modules.register(&mut registry, &backend.engine, &reader);
             mirrors::register(&mut registry, &backend.mirrors);
-            work::register(&mut registry);
+            engine::register_work(&mut registry);
             of_backend = vec![registry, lags];
         }
         let mut page = String::new();

@@ -1,18 +1,30 @@
 //! The gauges and counters of the engine and its services, which are read for each request of the page.
 
-use levada_engine::{GroupStats, Health};
+use std::sync::atomic::AtomicU64;
+
+use levada_engine::{GroupStats, Health, Engine, SyncStats};
+use levada_api::DiskState;
+use prometheus_client::metrics::counter::Counter;
+use levada_threads::{WorkKind, WorkTime, work_times};
+use levada_model::Principal;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{Gauge, ConstGauge};
 use prometheus_client::registry::Registry;
 
 use super::topics::TopicMetrics;
-use super::{FilledHistogram, cluster, counter, disk, gauge, store};
+use super::{FilledHistogram, cluster, counter, gauge, store};
 use crate::backend::Backend;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
     state: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct WorkLabels {
+    principal: String,
+    kind: &'static str,
 }
 
 pub(super) fn registry(
@@ -76,7 +88,7 @@ pub(super) fn registry(
     }
     cluster::register(&mut registry, &engine.describe_cluster());
     cluster::register_links(&mut registry, &engine.broken_links());
-    disk::register(&mut registry, engine);
+    register_disk(&mut registry, engine);
     topics.register(&mut registry, engine);
     store::register(&mut registry, &stats, backup_service, tables);
     registry.register("groups", "Consumer groups", groups(&stats.groups));
@@ -146,6 +158,50 @@ pub(super) fn registry(
         registry.register(name, help, counter(value));
     }
     registry
+}
+
+/// The time of the heavy work of each principal.
+pub(super) fn register_work(registry: &mut Registry) {
+    let seconds = Family::<WorkLabels, Counter<f64, AtomicU64>>::default();
+    // A family without a series would be missing from the page.
+    let of_broker = WorkLabels { principal: Principal::broker().to_string(), kind: WorkKind::Small.as_str() };
+    seconds.get_or_create(&of_broker).inc_by(0.0);
+    for WorkTime { principal, kind, time } in work_times() {
+        seconds.get_or_create(&WorkLabels { principal, kind: kind.as_str() }).inc_by(time.as_secs_f64());
+    }
+    registry.register(
+        "work_seconds",
+        "Time that heavy work has spent on a core, by principal and kind of work",
+        seconds,
+    );
+}
+
+/// The metrics of this node's disk. They come from memory, so they are also there while the disk hangs.
+fn register_disk(registry: &mut Registry, engine: &Engine) {
+    let SyncStats { durations, oldest_pending } = engine.sync_stats();
+    registry.register(
+        "sync_duration_seconds",
+        "Duration of fsyncs of files and directories",
+        FilledHistogram(durations),
+    );
+    registry.register(
+        "sync_pending_seconds",
+        "Age of the oldest fsync in progress, or 0",
+        ConstGauge::new(oldest_pending.as_secs_f64()),
+    );
+    let Some(disk) = engine.disk() else { return };
+    for (name, help, value) in [
+        ("disk_free_bytes", "Free space on the file system of the data directory", disk.free_bytes),
+        ("disk_total_bytes", "Size of the file system of the data directory", disk.total_bytes),
+        ("disk_low", "1 while free space is below a disk watermark", (disk.state != DiskState::Ok).into()),
+        (
+            "disk_critical",
+            "1 while producers are rejected for lack of free space",
+            (disk.state == DiskState::Critical).into(),
+        ),
+    ] {
+        registry.register(name, help, gauge(value));
+    }
 }
 
 fn groups(stats: &GroupStats) -> Family<GroupLabels, Gauge> {

@@ -3,37 +3,40 @@
 //! Not here: the totals for Prometheus (`cluster`).
 
 mod cluster_sample;
-mod queries;
 mod readers;
 mod sampler;
 
 pub(crate) use sampler::take_samples;
 
 use std::convert::Infallible;
+use std::cmp::Reverse;
 use std::iter::{once, successors};
 
 use axum::body::Body;
+use levada_sql::limits::SQL_LISTED_QUERIES_MAX;
+use futures_util::future::join;
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
-use levada_api::{Problem, SampleList};
+use levada_api::{Problem, SampleList, RunningQueryList};
 use levada_engine::Engine;
-use levada_model::Principal;
+use levada_model::{Principal, Feature, ordered};
 
 use crate::openapi::{ApiRouter, operation};
+use crate::other_nodes::{ReadQueries, ask_others};
 use crate::problems::denied;
 use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id};
-use crate::response::{ProblemResponse, RETRY_MS, streamed, write_problem_event};
-use crate::state::{AppState, EngineCall};
+use crate::response::{ProblemResponse, RETRY_MS, streamed, write_problem_event, Json};
+use crate::state::{AppState, EngineCall, BackendCall};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
         .route(operation!(readers::list))
-        .route(operation!(queries::list))
+        .route(operation!(list_queries))
         .require_json()
         .route(operation!(read_samples))
 }
@@ -71,6 +74,38 @@ async fn read_samples(
     engine.authorize_activity(&who).map_err(|error| denied(&error))?;
     let after = after.cast_signed().min(state.samples.newest_time());
     Ok(streamed(if media == JSON { list(state, after) } else { events(state, engine, who, after) }, media))
+}
+
+/// List the running queries
+///
+/// Lists the one-time (pull), push and live queries on all nodes, with their subscribers and their resource use. Runs
+/// of the same SQL text are combined into one entry per principal and node. A query is listed only if the caller may
+/// describe all of its topics. Persistent queries run as processors, so `GET /v1/processors` lists them instead.
+#[utoipa::path(get, path = "/v1/queries", operation_id = "list_running_queries", tag = "SQL",
+    responses((status = 200, description = "The queries", body = RunningQueryList)))]
+async fn list_queries(
+    BackendCall(backend, who): BackendCall,
+    params: Params,
+) -> Result<Json<RunningQueryList>, ProblemResponse> {
+    params.finish()?;
+    backend.engine.authorize_activity(&who).map_err(|error| denied(&error))?;
+    let call = ReadQueries(who.clone());
+    let ((mut queries, mut omitted), answers) =
+        join(backend.queries.running(&who), ask_others(&backend, &call, Feature::QueryReports)).await;
+    let mut missing_nodes = Vec::new();
+    for (node, answer) in answers {
+        match answer {
+            Some((listed, others)) => {
+                queries.extend(listed);
+                omitted += others;
+            }
+            None => missing_nodes.push(node),
+        }
+    }
+    ordered::sort_by_key(&mut queries, |query| Reverse(query.cpu_ms));
+    omitted += queries.len().saturating_sub(SQL_LISTED_QUERIES_MAX) as u64;
+    queries.truncate(SQL_LISTED_QUERIES_MAX);
+    Ok(Json(RunningQueryList { queries, omitted, missing_nodes }))
 }
 
 fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Problem> {

@@ -8,16 +8,14 @@ mod fed_reader;
 pub(crate) mod params;
 mod partition;
 mod partition_read;
-mod permissions;
 mod record;
 mod response;
 mod topic;
 mod volume;
 
 pub(crate) use event_stream::set_position;
-pub(crate) use fed_reader::{FedReader, ReadPart};
+pub(crate) use fed_reader::{FedReader, ReadPart, ReadPermissions};
 pub(crate) use partition_read::{NextItem, PartitionRead};
-pub(crate) use permissions::ReadPermissions;
 pub(crate) use response::{PIECE_BYTES, PieceWriter, gaps, group_json, new_piece, received_json};
 
 use crate::openapi::{ApiRouter, operation};

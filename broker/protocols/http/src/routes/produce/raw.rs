@@ -10,7 +10,7 @@ use levada_engine::ProduceRecord;
 use levada_model::Record;
 use levada_threads::{CpuWork, run_for};
 
-use super::digest::digest;
+use super::digest;
 use super::encoding::{self, EncodingParams};
 use super::headers::{header, kept_headers, record_headers};
 use super::options::{self, Endpoint, WriteOptions};

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_api::{Rendering, ValueForm};
-use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader};
+use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader, Engine};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_model::{HeldBytes, Offset, PartitionIndex};
+use levada_model::{HeldBytes, Offset, PartitionIndex, Denied, ModuleRef, Operation, Principal, Resource, TopicName};
 use levada_queries::{FedRead, FeedNews, FeedSubscription, Feeds};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::ReadPermissions;
 use crate::record_texts::{Events, ReadTexts, RecordObjects, ReplayTexts, TextRead, run_writing};
 
 /// How long a read that must not wait for new records waits for a feed that is behind.
@@ -51,6 +50,35 @@ struct HeldText {
 impl AsRef<[u8]> for HeldText {
     fn as_ref(&self) -> &[u8] {
         &self.text
+    }
+}
+
+/// The client of a stream, and what it reads.
+///
+/// The engine checks the same with each read. A stream also checks it while it does not read: while it has no credit,
+/// is paused by a quota, or still has records of its last read.
+#[derive(Clone)]
+pub(crate) struct ReadPermissions {
+    pub(crate) engine: Engine,
+    pub(crate) who: Principal,
+    pub(crate) topics: Vec<TopicName>,
+    pub(crate) filter: Option<ModuleRef>,
+}
+
+impl ReadPermissions {
+    /// Checks that the client may still read.
+    ///
+    /// # Errors
+    /// When it has lost a permission, or its credential is no longer valid.
+    pub(crate) fn check(&self) -> Result<(), Denied> {
+        let filter = self.filter.iter().map(|filter| Resource::Module(&filter.name));
+        let mut resources = self.topics.iter().map(Resource::Topic).chain(filter);
+        resources.try_for_each(|resource| self.engine.authorize(&self.who, Operation::Read, resource))
+    }
+
+    /// Returns when the client may not read any more.
+    pub(crate) async fn lost(self) -> Denied {
+        self.engine.until_denied(&self.who, &|| self.check()).await
     }
 }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::reading;
 use crate::parse_memory::ParseShare;
 use crate::request::memory_full;
-use crate::routes::produce::digest::digest;
+use crate::routes::produce::digest;
 use crate::routes::produce::options::Trace;
 use crate::routes::produce::skipping::{OnError, Unreadable, memory_of};
 use crate::routes::produce::stored::StoreReport;
