@@ -7,10 +7,7 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{ArgGroup, Args, Subcommand};
-use levada_api::{
-    AlterTopic, CompactedTopic, Compaction, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks,
-    Topic, TruncateBefore, WaitingFor,
-};
+use levada_api::{AlterTopic, CompactedTopic, Compaction, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks, Topic, TruncateBefore, WaitingFor, RejectedWrites};
 use levada_client::Client;
 use levada_model::{ConfigKey, KafkaSetting};
 use serde_json::value::RawValue;
@@ -20,7 +17,7 @@ use crate::confirmation::{Confirmation, Question};
 use crate::consume::{self, ConsumeCommand};
 use crate::failure::Usage;
 use crate::input::json_argument;
-use crate::output::{Format, Printer, counted, node_list, note, one_line, plain, table};
+use crate::output::{Format, Printer, counted, node_list, note, one_line, plain, table, time_text};
 use crate::produce::{self, ProduceCommand};
 use crate::project::losses;
 use crate::table::note_dropped_columns;
@@ -313,12 +310,8 @@ fn list(topics: &[Topic], printer: &mut Printer) -> anyhow::Result<()> {
 
 fn describe(topic: &Topic) -> String {
     let kind = if topic.internal { ", internal" } else { "" };
-    let mut text = format!(
-        "topic {} ({}{kind}), {}\n\n",
-        topic.name,
-        topic.id,
-        counted(topic.partition_count.into(), "partition")
-    );
+    let partitions = counted(topic.partition_count.into(), "partition");
+    let mut sections = vec![format!("topic {} ({}{kind}), {partitions}", topic.name, topic.id)];
     let headings =
         ["PARTITION", "STATE", "LEADER", "EPOCH", "START", "END", "STABLE END", "BYTES", "REPLICAS", "IN SYNC"];
     let rows = topic.partitions.iter().map(|p| {
@@ -338,43 +331,34 @@ fn describe(topic: &Topic) -> String {
             node_list(&p.isr),
         ]
     });
-    text.push_str(&table(headings, rows));
-    text.push_str("\n\n");
+    sections.push(table(headings, rows));
     if topic.partitions.iter().any(|partition| partition.compaction.is_some()) {
-        text.push_str(&compaction(&topic.partitions));
-        text.push_str("\n\n");
+        sections.push(compaction(&topic.partitions));
     }
     if topic.partitions.iter().any(|partition| partition.tier.is_some()) {
-        text.push_str(&tiers(&topic.partitions));
-        text.push_str("\n\n");
+        sections.push(tiers(&topic.partitions));
     }
-    text.extend(topic.table.as_ref().map(iceberg_table));
-    if let Some(warning) = &topic.warning {
-        text.push_str(&format!("{warning}\n\n"));
-    }
-    text.extend(topic.omissions.iter().map(|omission| format!("warning: {}\n\n", one_line(omission.as_bytes()))));
-    text.extend(topic.schema_notes.iter().map(|note| format!("{}\n\n", one_line(note.as_bytes()))));
-    for rejected in &topic.rejected_writes {
-        let detail = one_line(rejected.detail.as_deref().unwrap_or("only readers see the detail").as_bytes());
-        let time = levada_model::Timestamp(rejected.last_at).to_iso();
-        text.push_str(&format!(
-            "rejected writes: {} with {}, last at {time}: {detail}\n\n",
-            rejected.count, rejected.code
-        ));
+    sections.extend(topic.table.as_ref().map(iceberg_table));
+    sections.extend(topic.warning.clone());
+    sections.extend(topic.omissions.iter().map(|omission| format!("warning: {}", one_line(omission.as_bytes()))));
+    sections.extend(topic.schema_notes.iter().map(|note| one_line(note.as_bytes())));
+    for RejectedWrites { code, count, last_at, detail } in &topic.rejected_writes {
+        let detail = one_line(detail.as_deref().unwrap_or("only readers see the detail").as_bytes());
+        sections.push(format!("rejected writes: {count} with {code}, last at {}: {detail}", time_text(*last_at)));
     }
     if let Some(PartitionerFallbacks { count, reason }) = &topic.partitioner_fallbacks {
         let reason = one_line(reason.as_bytes());
         let requests = counted(*count, "request");
-        text.push_str(&format!(
-            "the built-in partitioner chose the partitions of {requests}, because the module failed: {reason}\n\n"
+        sections.push(format!(
+            "the built-in partitioner chose the partitions of {requests}, because the module failed: {reason}"
         ));
     }
     let rows = topic.effective_config.iter().map(|(name, value)| {
         let source = if topic.config.contains_key(name) { "set" } else { "default" };
         [name.clone(), plain(value), source.to_owned()]
     });
-    text.push_str(&table(["SETTING", "VALUE", "SOURCE"], rows));
-    text
+    sections.push(table(["SETTING", "VALUE", "SOURCE"], rows));
+    sections.join("\n\n")
 }
 
 /// What the object store has of each partition.
@@ -392,11 +376,11 @@ fn iceberg_table(table: &IcebergTable) -> String {
     let IcebergTable { metadata_location, rows, bad_rows, skipped, lag, error, warning } = table;
     let rows = counted(*rows, "row");
     let skipped = counted(*skipped, "offset");
-    let mut text = format!("Iceberg table: {rows} ({bad_rows} with an error), {skipped} skipped, lag {lag}\n");
-    text.extend(metadata_location.iter().map(|location| format!("metadata: {location}\n")));
-    text.extend(warning.iter().map(|warning| format!("warning: {}\n", one_line(warning.as_bytes()))));
-    text.extend(error.iter().map(|error| format!("error: {}\n", one_line(error.as_bytes()))));
-    text + "\n"
+    let mut text = format!("Iceberg table: {rows} ({bad_rows} with an error), {skipped} skipped, lag {lag}");
+    text.extend(metadata_location.iter().map(|location| format!("\nmetadata: {location}")));
+    text.extend(warning.iter().map(|warning| format!("\nwarning: {}", one_line(warning.as_bytes()))));
+    text.extend(error.iter().map(|error| format!("\nerror: {}", one_line(error.as_bytes()))));
+    text
 }
 
 /// The progress of compaction in each partition.
