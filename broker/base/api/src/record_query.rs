@@ -1,21 +1,16 @@
 //! The values of query parameters of produce and read requests.
 
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, value};
 use utoipa::ToSchema;
 
 use crate::word::words;
 
 /// An unknown value. Its text lists the allowed ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct UnknownWord(&'static str);
-
-impl fmt::Display for UnknownWord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
 
 words! {
     /// When the broker acknowledges a produce request (`acks`).
@@ -35,12 +30,7 @@ impl AcksWord {
     /// # Errors
     /// When the value is unknown.
     pub fn read(text: &str) -> Result<Self, UnknownWord> {
-        match text {
-            "all" => Ok(Self::All),
-            "leader" => Ok(Self::Leader),
-            "none" => Ok(Self::None),
-            _ => Err(UnknownWord("all, leader or none")),
-        }
+        read_word(text, "all, leader or none")
     }
 }
 
@@ -61,12 +51,7 @@ impl ResultsWord {
     /// # Errors
     /// When the value is unknown.
     pub fn read(text: &str) -> Result<Self, UnknownWord> {
-        match text {
-            "all" => Ok(Self::All),
-            "refused" => Ok(Self::Refused),
-            "none" => Ok(Self::None),
-            _ => Err(UnknownWord("all, refused or none")),
-        }
+        read_word(text, "all, refused or none")
     }
 }
 
@@ -86,11 +71,7 @@ impl IsolationWord {
     /// # Errors
     /// When the value is unknown.
     pub fn read(text: &str) -> Result<Self, UnknownWord> {
-        match text {
-            "read_committed" => Ok(Self::ReadCommitted),
-            "read_uncommitted" => Ok(Self::ReadUncommitted),
-            _ => Err(UnknownWord("read_committed or read_uncommitted")),
-        }
+        read_word(text, "read_committed or read_uncommitted")
     }
 }
 
@@ -108,12 +89,13 @@ impl FormatWord {
     /// # Errors
     /// When the value is unknown.
     pub fn read(text: &str) -> Result<Self, UnknownWord> {
-        match text {
-            "text" => Ok(Self::Text),
-            "base64" => Ok(Self::Base64),
-            _ => Err(UnknownWord("text or base64")),
-        }
+        read_word(text, "text or base64")
     }
+}
+
+/// Reads the value that JSON has as this string.
+fn read_word<T: DeserializeOwned>(text: &str, allowed: &'static str) -> Result<T, UnknownWord> {
+    T::deserialize(value::StrDeserializer::<value::Error>::new(text)).map_err(|_| UnknownWord(allowed))
 }
 
 #[cfg(test)]
