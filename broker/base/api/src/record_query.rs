@@ -1,8 +1,7 @@
 //! The values of query parameters of produce and read requests.
 
-
-use serde::{Deserialize, Serialize};
 use serde::de::{DeserializeOwned, value};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::word::words;

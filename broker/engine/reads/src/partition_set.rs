@@ -281,12 +281,7 @@ impl PartitionSet {
 
     /// Reads through the filter, as long as there is room. All partitions with records share one call, so that the
     /// filter does not work for one while the others wait.
-    async fn read_filtered(
-        &self,
-        filter: &RecordFilter,
-        wanted: Room,
-        room: Room,
-    ) -> Result<Reads, RoundError> {
+    async fn read_filtered(&self, filter: &RecordFilter, wanted: Room, room: Room) -> Result<Reads, RoundError> {
         let mut order = self.in_turn();
         order.retain(|partition| self.has_something(*partition) || self.topics[&partition.0].topic.is_deleted());
         if order.is_empty() {

@@ -7,7 +7,10 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{ArgGroup, Args, Subcommand};
-use levada_api::{AlterTopic, CompactedTopic, Compaction, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks, Topic, TruncateBefore, WaitingFor, RejectedWrites};
+use levada_api::{
+    AlterTopic, CompactedTopic, Compaction, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks,
+    RejectedWrites, Topic, TruncateBefore, WaitingFor,
+};
 use levada_client::Client;
 use levada_model::{ConfigKey, KafkaSetting};
 use serde_json::value::RawValue;

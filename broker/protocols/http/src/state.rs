@@ -1,7 +1,7 @@
 //! What all handlers share: the engine once it is open, limits, memory budgets and metrics.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, Journal, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital, ordered};
 use levada_node_context::Context;
-use levada_partition::{CompactError, FenceError, Partition, remedy, PassFailure};
+use levada_partition::{CompactError, FenceError, Partition, PassFailure, remedy};
 use levada_running_coordinators::{GroupKind, Kind, TransactionKind};
 use levada_threads::{run_blocking, spawn_task};
 use levada_topic_catalog::{Topic, TopicState};
@@ -130,7 +130,8 @@ impl Compaction {
             return Vec::new();
         }
         let context = self.context.clone();
-        run_blocking(move || state.replicas().filter_map(|replica| partition_compaction(&context, &replica)).collect()).await
+        run_blocking(move || state.replicas().filter_map(|replica| partition_compaction(&context, &replica)).collect())
+            .await
     }
 
     /// Compacts the logs that need it now, as the task does at every interval. Blocks.
@@ -261,7 +262,8 @@ fn partition_compaction(
     partition: &Arc<Partition>,
 ) -> Option<(PartitionIndex, PartitionCompaction)> {
     let failure = partition.compaction_failure();
-    let failure = failure.map(|PassFailure { reason, since, retry_at, .. }| CompactionFailure { reason, since, retry_at });
+    let failure =
+        failure.map(|PassFailure { reason, since, retry_at, .. }| CompactionFailure { reason, since, retry_at });
     let compaction = match compaction_state(context, partition) {
         Ok(state) => {
             let CompactionState { dirty_bytes, dirty_ratio, first_dirty, uncompacted, .. } = state?;

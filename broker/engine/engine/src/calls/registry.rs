@@ -287,9 +287,8 @@ impl Engine {
         let registry = self.registry();
         subjects.authorize_subject(who, Operation::Write, subject)?;
         if let Ok(new) = subjects.resolve(who, &registry, &request.schema)
-            && let Ok(Some(found)) = subjects
-                .find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register)
-                .await
+            && let Ok(Some(found)) =
+                subjects.find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register).await
         {
             return Ok(found);
         }

@@ -49,7 +49,8 @@ fn decode_reads(reads: &mut Reads, gathered: &mut Gathered) -> usize {
     let mut stored = gathered.stored.iter();
     let mut bytes_left = SECTIONS_BYTES_MAX;
     for (index, ((_, fetched), sources)) in reads.iter_mut().zip(&mut gathered.reads).enumerate() {
-        let positions: Vec<_> = (0..sources.len()).filter(|position| matches!(sources[*position], Source::Section)).collect();
+        let positions: Vec<_> =
+            (0..sources.len()).filter(|position| matches!(sources[*position], Source::Section)).collect();
         for (position, section) in positions.into_iter().zip(&mut stored) {
             let Some(decoder) = &mut fetched.decoder else {
                 gathered.sections.push(section.clone());

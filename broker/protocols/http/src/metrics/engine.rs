@@ -2,14 +2,14 @@
 
 use std::sync::atomic::AtomicU64;
 
-use levada_engine::{GroupStats, Health, Engine, SyncStats};
 use levada_api::DiskState;
-use prometheus_client::metrics::counter::Counter;
-use levada_threads::{WorkKind, WorkTime, work_times};
+use levada_engine::{Engine, GroupStats, Health, SyncStats};
 use levada_model::Principal;
+use levada_threads::{WorkKind, WorkTime, work_times};
 use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::{Gauge, ConstGauge};
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
 use super::topics::TopicMetrics;

@@ -71,7 +71,8 @@ pub(crate) fn segment<T>(
     read: impl FnOnce(&str) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
     let segments = RawPathParams::from_request_parts(parts, &()).now_or_never().expect("the router has decoded them");
-    let segments = segments.map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))?;
+    let segments = segments
+        .map_err(|_| Problem::new(ErrorCode::InvalidRequest, "the path is not UTF-8 after percent-decoding"))?;
     let found = segments.iter().find(|(key, _)| *key == name);
     read(found.expect("the route has the segment").1)
 }

@@ -8,29 +8,29 @@ mod sampler;
 
 pub(crate) use sampler::take_samples;
 
-use std::convert::Infallible;
 use std::cmp::Reverse;
+use std::convert::Infallible;
 use std::iter::{once, successors};
 
 use axum::body::Body;
-use levada_sql::limits::SQL_LISTED_QUERIES_MAX;
-use futures_util::future::join;
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use levada_api::media::{EVENT_STREAM, JSON};
-use levada_api::{Problem, SampleList, RunningQueryList};
+use levada_api::{Problem, RunningQueryList, SampleList};
 use levada_engine::Engine;
-use levada_model::{Principal, Feature, ordered};
+use levada_model::{Feature, Principal, ordered};
+use levada_sql::limits::SQL_LISTED_QUERIES_MAX;
 
 use crate::openapi::{ApiRouter, operation};
 use crate::other_nodes::{ReadQueries, ask_others};
 use crate::problems::denied;
 use crate::request::{Params, accepts, invalid_value, json_integer, last_event_id};
-use crate::response::{ProblemResponse, RETRY_MS, streamed, write_problem_event, Json};
-use crate::state::{AppState, EngineCall, BackendCall};
+use crate::response::{Json, ProblemResponse, RETRY_MS, streamed, write_problem_event};
+use crate::state::{AppState, BackendCall, EngineCall};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {

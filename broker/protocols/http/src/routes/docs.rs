@@ -9,12 +9,11 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use flate2::bufread::DeflateDecoder;
-use http::header;
+use http::{StatusCode, header};
 use levada_model::Principal;
 use levada_threads::{CpuWork, run_for};
 
 use super::pages::media_type;
-use crate::connection::no_route;
 use crate::options::WebFiles;
 use crate::state::AppState;
 
@@ -57,7 +56,7 @@ async fn respond(Path(name): Path<String>) -> Response {
         return (headers, content).into_response();
     }
     let Some(&(_, compressed)) = SWAGGER_FILES.iter().find(|(swagger_name, _)| *swagger_name == name) else {
-        return no_route().await;
+        return StatusCode::NOT_FOUND.into_response();
     };
     let content = run_for(&Principal::anonymous(), CpuWork::Parse, compressed.len(), || decompress(compressed)).await;
     (headers, content).into_response()

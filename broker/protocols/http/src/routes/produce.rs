@@ -27,8 +27,8 @@ pub(crate) use stored::StoreReport;
 pub(crate) use values::{Values, ValuesReader};
 
 use levada_engine::{Engine, InvalidRecord, ProduceRecord};
-use sha2::{Digest, Sha256};
 use levada_model::{Principal, TopicName};
+use sha2::{Digest, Sha256};
 
 use crate::openapi::{ApiRouter, operation};
 

@@ -59,7 +59,8 @@ pub struct CompactionFailure {
 impl CompactedPartition {
     /// Summarizes a pass. `None` means that there was nothing to compact.
     pub(super) fn new(partition: PartitionIndex, pass: Option<CompactionPass>) -> Self {
-        let CompactionPass { before_bytes, after_bytes, before_records, after_records, lost, .. } = pass.unwrap_or_default();
+        let CompactionPass { before_bytes, after_bytes, before_records, after_records, lost, .. } =
+            pass.unwrap_or_default();
         Self { partition, before_bytes, after_bytes, before_records, after_records, lost }
     }
 }

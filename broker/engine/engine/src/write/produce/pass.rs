@@ -170,7 +170,8 @@ impl<'a> Pass<'a> {
         let Placement { request, partitions, stored } = placement;
         let mut transaction = None;
         if let Idempotence::Transaction { transaction: handle, .. } = request.once {
-            let others: BTreeSet<_> = partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition)).collect();
+            let others: BTreeSet<_> =
+                partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition)).collect();
             // If all records are stored, the transaction may have ended since.
             if !others.is_empty() {
                 let added = Box::pin(transaction::add_partitions(&writer.transactions, topic, handle, others));

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_api::{Rendering, ValueForm};
-use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader, Engine};
+use levada_engine::{Engine, FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_model::{HeldBytes, Offset, PartitionIndex, Denied, ModuleRef, Operation, Principal, Resource, TopicName};
+use levada_model::{Denied, HeldBytes, ModuleRef, Offset, Operation, PartitionIndex, Principal, Resource, TopicName};
 use levada_queries::{FedRead, FeedNews, FeedSubscription, Feeds};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

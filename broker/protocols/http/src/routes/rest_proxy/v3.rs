@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use axum::body::Body;
-use levada_input_formats::Nesting;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
@@ -23,6 +22,7 @@ use levada_engine::{
     Accepted, Encoding, FoundVersion, Idempotence, Input, PartEncoding, Placed, ProduceError, ProduceRecord,
     ProduceRequest,
 };
+use levada_input_formats::Nesting;
 use levada_model::limits::REQUEST_RECORDS_MAX;
 use levada_model::{Principal, RecordPart, WireFormat};
 use levada_threads::{CpuWork, run_for};

@@ -243,7 +243,8 @@ impl ValuesBody {
     /// Whether a body without values is an empty batch. After `curl -d`, a whole table looks like a header.
     fn may_be_empty(&self, payload: &Bytes) -> bool {
         let has_lost_rows = self.reading.is_table() && self.reading.hint(payload).is_some();
-        let accepts_batches = self.reading.options.values_pointer.is_some() || self.collector.on_error == OnError::DeadLetter;
+        let accepts_batches =
+            self.reading.options.values_pointer.is_some() || self.collector.on_error == OnError::DeadLetter;
         accepts_batches && !has_lost_rows && !payload.trim_ascii().is_empty()
     }
 }
