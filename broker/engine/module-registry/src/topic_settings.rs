@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use levada_engine_errors::{ModuleError, TopicError};
-use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion, ModuleWork};
+use levada_extension::{ModuleDigest, ModuleWork, Partitioner, Transform};
 use levada_metadata::ModuleSetting;
 use levada_model::{ModuleRef, Principal, TopicConfig, TopicModule};
 use levada_threads::boxed;
 
-use crate::extension::config_error;
+use crate::extension::{Extension, FromModule};
 use crate::registry::Modules;
-use crate::user::hash;
 
 /// Modules that a topic's settings name, as they were at the check.
 pub struct CheckedSettings {
@@ -40,44 +39,26 @@ impl Modules {
         who: &Principal,
         config: &TopicConfig,
     ) -> Result<CheckedSettings, TopicError> {
+        let partitioner = self.check_setting::<dyn Partitioner>(who, ModuleSetting::Partitioner, config.partitioner.as_ref());
+        let partitioner = partitioner.await?;
+        let validator = self.check_setting::<dyn Transform>(who, ModuleSetting::Validator, config.validator.as_ref()).await?;
         let settings = [config.partitioner.clone(), config.validator.clone()];
-        let mut digests = Vec::new();
-        for (setting, named) in [ModuleSetting::Partitioner, ModuleSetting::Validator].into_iter().zip(&settings) {
-            let Some(named) = named else { continue };
-            let digest = self.check_setting(who, setting, named.clone()).await.map_err(|error| match error {
-                ModuleError::Cluster(error) => TopicError::Cluster(error),
-                error => TopicError::Module { setting: setting.name(), error: Box::new(error) },
-            })?;
-            digests.push((named.module.clone(), digest));
-        }
-        Ok(CheckedSettings { settings, digests })
+        Ok(CheckedSettings { settings, digests: partitioner.into_iter().chain(validator).collect() })
     }
 
-    async fn check_setting(
+    /// Returns the module of a setting, if it has one, with the digest of its active version.
+    async fn check_setting<E: FromModule + ?Sized>(
         self: &Arc<Self>,
         who: &Principal,
         setting: ModuleSetting,
-        named: TopicModule,
-    ) -> Result<ModuleDigest, ModuleError> {
-        let version = self.version(&named.module).await?;
-        let user = self.user(who, Arc::default()).of_config(hash(&named.config));
-        let trial = user.trial(&named.module, &*version).await?;
-        let versions = [version.clone()];
-        let checked = user.run(&versions, ModuleWork::Process, move || {
-            let checked = check(setting, &*version, &named.config).and_then(|()| {
-                trial.map_or(Ok(()), |trial| trial.check_previous(|old| check(setting, old, &named.config)))
-            });
-            checked.map_err(|error| config_error(named.module, error))?;
-            Ok(version.describe().digest)
-        });
-        checked.await.map_err(|busy| ModuleError::Busy(busy.reason))?
-    }
-}
-
-fn check(setting: ModuleSetting, version: &dyn ModuleVersion, config: &str) -> Result<(), ModuleConfigError> {
-    if setting == ModuleSetting::Partitioner {
-        version.partitioner(config).map(drop)
-    } else {
-        version.transform(config).map(drop)
+        named: Option<&TopicModule>,
+    ) -> Result<Option<(ModuleRef, ModuleDigest)>, TopicError> {
+        let Some(TopicModule { module, config }) = named else { return Ok(None) };
+        let extension = Arc::new(Extension::<E>::new(module.clone(), config));
+        match extension.check(self, who, ModuleWork::Process).await {
+            Ok(digest) => Ok(Some((module.clone(), digest))),
+            Err(ModuleError::Cluster(error)) => Err(TopicError::Cluster(error)),
+            Err(error) => Err(TopicError::Module { setting: setting.name(), error: Box::new(error) }),
+        }
     }
 }
