@@ -25,11 +25,11 @@ use levada_membership::Metadata;
 use levada_metadata::{Image, ModuleImage, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
 use levada_model::{ByteBudget, CollectTree, ModuleName, ModuleRef, Tick, Timestamp, limits};
 use levada_partition::LogDirectory;
-use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
+use levada_threads::{WatchedValue, boxed, random_id, run_blocking, Scheduler, WorkKind, core_count};
 use parking_lot::{Mutex, RwLock};
 
 use crate::files::ModuleFiles;
-use crate::user::{LogTraces, ModuleSchedulers};
+use crate::user::LogTraces;
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub trait ModuleSource: Send + Sync {
@@ -45,7 +45,8 @@ pub struct Modules {
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) access: Arc<Access>,
     pub(crate) traces: LogTraces,
-    pub(crate) schedulers: ModuleSchedulers,
+    /// The scheduler of each `ModuleWork`, so that no job waits for one of another purpose.
+    pub(crate) schedulers: [Scheduler; 3],
     source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// The topics whose modules were loaded, or could not be.
@@ -110,7 +111,7 @@ impl Modules {
             metadata,
             access,
             traces: LogTraces::default(),
-            schedulers: ModuleSchedulers::default(),
+            schedulers: std::array::from_fn(|_| Scheduler::new(WorkKind::Module, core_count())),
             source: OnceLock::new(),
             versions: Mutex::default(),
             followed_topics: Mutex::default(),

@@ -13,7 +13,7 @@ use levada_access::{Quota, QuotaExceeded};
 use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork, Seed};
 use levada_metadata::ModuleUse;
 use levada_model::{Login, Principal, TopicName, limits, run_while};
-use levada_threads::{Scheduler, WorkKind, boxed, core_count, work_clock};
+use levada_threads::{boxed, work_clock};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
@@ -32,9 +32,6 @@ pub struct ModuleUser {
     /// Uses with different ids alternate on the host's threads.
     use_id: u64,
 }
-
-/// The scheduler of each [`ModuleWork`], so that no job waits for one of another purpose.
-pub(crate) struct ModuleSchedulers([Scheduler; 3]);
 
 /// A guard that attributes the new lines in the log of a version to the topics of a [`ModuleUser`].
 pub struct LogTrace {
@@ -78,12 +75,6 @@ impl Modules {
         }
         let (lines, topics) = log.spans.get(log.spans.partition_point(|(lines, _)| lines.end <= number))?;
         lines.contains(&number).then(|| topics.clone())
-    }
-}
-
-impl Default for ModuleSchedulers {
-    fn default() -> Self {
-        Self(std::array::from_fn(|_| Scheduler::new(WorkKind::Module, core_count())))
     }
 }
 
@@ -150,7 +141,7 @@ impl ModuleUser {
             let traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
             let cpu = all[0].thread_cpu();
             let began = work_clock();
-            let scheduler = &user.modules.schedulers.0[work as usize];
+            let scheduler = &user.modules.schedulers[work as usize];
             let result = scheduler.run_here(&user.who, || run_while(is_wanted, job));
             // The version of a dry run reports no CPU time.
             let is_dry_run = user.topics.is_none();
