@@ -27,17 +27,11 @@ pub enum ModuleError {
     /// The module does not have the world, or rejects the config.
     #[error("module {module}: {error}")]
     Config { module: ModuleRef, error: ModuleConfigError },
-    #[error("module {name} is in use")]
-    InUse {
-        name: ModuleName,
-        /// The uses of the module.
-        by: Vec<ModuleUse>,
-    },
-    /// Uses name the version, or have a state that it wrote.
+    /// Uses name the module or the version, or have a state that the version wrote.
     #[error("module {module} is in use")]
-    VersionInUse {
+    InUse {
         module: ModuleRef,
-        /// The uses of the version.
+        /// The uses of the module or the version.
         by: Vec<ModuleUse>,
     },
     /// The version cannot be deleted for another reason.

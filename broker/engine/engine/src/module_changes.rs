@@ -166,7 +166,7 @@ impl ModuleChanges {
         let votes = self.votes().await?;
         if votes.iter().any(|vote| vote.module.name == name) {
             let by = used_by(&self.context.metadata.image(), &votes, &name);
-            return Err(ModuleError::InUse { by, name });
+            return Err(ModuleError::InUse { by, module: ModuleRef { name, version: None } });
         }
         let command = Command::DeleteModule { name: name.clone() };
         if self.propose(&who, command, |image| !deletion::is_code_of_function(image, &name)).await?.is_none() {
@@ -431,7 +431,7 @@ impl ModuleChanges {
         match self.topics.propose_if(self.context.audited(who, command), condition).await {
             Err(MetadataError::Refused(Refusal::ModuleInUse(name))) => {
                 let by = used_by(&self.context.metadata.image(), &self.groups.known_votes(), &name);
-                Err(ModuleError::InUse { by, name })
+                Err(ModuleError::InUse { by, module: ModuleRef { name, version: None } })
             }
             change => Ok(change?.map(|change| change.image)),
         }

@@ -140,7 +140,7 @@ impl Engine {
         let by = who.clone();
         let name = name.clone();
         let mut deleted = run_to_completion(async move { changes.delete_version(&by, name, version).await }).await;
-        if let Err(ModuleError::VersionInUse { by, .. }) = &mut deleted {
+        if let Err(ModuleError::InUse { by, .. }) = &mut deleted {
             by.retain(|user| self.sees_use(who, user));
         }
         deleted

@@ -71,7 +71,7 @@ fn check_unneeded(
             "the running trial may roll back to it; wait for the end of the trial"
         }
         _ if !by.is_empty() => {
-            return Err(ModuleError::VersionInUse { module: module.clone(), by: by.into_iter().collect() });
+            return Err(ModuleError::InUse { module: module.clone(), by: by.into_iter().collect() });
         }
         _ if image.functions.values().any(|function| module_of(function).as_ref() == Some(module)) => {
             "a function of SQL names it; replace or drop that function"

@@ -29,7 +29,6 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         ModuleError::Denied(_)
         | ModuleError::Cluster(_)
         | ModuleError::InUse { .. }
-        | ModuleError::VersionInUse { .. }
         | ModuleError::VersionNeeded { .. }
         | ModuleError::BreaksProcessor { .. }
         | ModuleError::StateConflict { .. }

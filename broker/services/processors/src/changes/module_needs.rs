@@ -64,7 +64,7 @@ impl Processors {
                 }
             }
         }
-        if by.is_empty() { Ok(()) } else { Err(ModuleError::VersionInUse { module: module.clone(), by }) }
+        if by.is_empty() { Ok(()) } else { Err(ModuleError::InUse { module: module.clone(), by }) }
     }
 
     /// Why a processor fails if `module` is this version, in words that `who` may read.

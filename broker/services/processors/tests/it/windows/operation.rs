@@ -214,7 +214,7 @@ async fn a_version_is_not_deleted_before_a_paused_processor_has_migrated_its_sta
     pause(&broker, true).await;
     modules::put(&broker, "m", module(&["aggregator"], json!({"state_version": 2}))).await;
     let refused = broker.delete_module_version(&me(), &modules::named("m"), 1).await;
-    assert!(matches!(refused, Err(ModuleError::VersionInUse { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(ModuleError::InUse { .. })), "{refused:?}");
     pause(&broker, false).await;
     broker.process("a@2").await;
     broker.delete_module_version(&me(), &modules::named("m"), 1).await.expect("nothing needs it");
