@@ -15,6 +15,12 @@ pub(super) struct Follower {
     pub(super) world: ModuleWorld,
 }
 
+impl Follower {
+    fn new(by: ModuleUse, config: &str, world: ModuleWorld) -> Self {
+        Self { by, config: config.to_owned(), world }
+    }
+}
+
 /// The processor, if the use is its aggregator or its stateful module.
 pub(super) fn processor_with_state(follower: &Follower) -> Option<ProcessorName> {
     match &follower.by {
@@ -59,38 +65,24 @@ pub(super) fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName
         let world = if image.spec.stateful().is_some() { ModuleWorld::Stateful } else { ModuleWorld::Aggregator };
         let aggregator = image.spec.aggregator().filter(|(module, _)| follows(module, name));
         for (config, world) in steps.chain(aggregator.map(|(_, config)| (config, world))) {
-            followers.insert(Follower {
-                by: ModuleUse::Processor(processor.clone()),
-                config: config.to_owned(),
-                world,
-            });
+            followers.insert(Follower::new(ModuleUse::Processor(processor.clone()), config, world));
         }
     }
     for (inlet, row) in &image.inlets {
         if let Some((module, config)) = &row.decoder
             && follows(module, name)
         {
-            followers.insert(Follower {
-                by: ModuleUse::Inlet(inlet.clone()),
-                config: config.clone(),
-                world: ModuleWorld::Transform,
-            });
+            followers.insert(Follower::new(ModuleUse::Inlet(inlet.clone()), config, ModuleWorld::Transform));
         }
     }
     for (queue, webhook) in &image.webhooks {
-        let steps = webhook.modules().filter(|(module, _)| follows(module, name));
-        followers.extend(steps.map(|(_, config)| Follower {
-            by: ModuleUse::Webhook(queue.clone()),
-            config: config.to_owned(),
-            world: ModuleWorld::Transform,
-        }));
+        for (_, config) in webhook.modules().filter(|(module, _)| follows(module, name)) {
+followers.insert(Follower::new(ModuleUse::Webhook(queue.clone()), config, ModuleWorld::Transform));
+}
     }
-    let votes = votes.iter().filter(|vote| follows(&vote.module, name));
-    followers.extend(votes.map(|AssignorVote { group, config, .. }| Follower {
-        by: ModuleUse::Assignor(group.clone()),
-        config: config.clone(),
-        world: ModuleWorld::Assignor,
-    }));
+    for vote in votes.iter().filter(|vote| follows(&vote.module, name)) {
+followers.insert(Follower::new(ModuleUse::Assignor(vote.group.clone()), &vote.config, ModuleWorld::Assignor));
+}
     followers
 }
 
