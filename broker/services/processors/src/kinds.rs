@@ -3,10 +3,8 @@
 //! (`levada_streams`).
 
 pub(crate) mod aggregate;
-mod built_in;
 pub(crate) mod fixed_parts;
 pub(crate) mod join;
-mod module;
 mod over;
 pub(crate) mod plan;
 pub(crate) mod properties;
@@ -14,6 +12,7 @@ mod rank;
 mod sql_aggregate;
 mod stateful;
 mod table;
+mod value_aggregate;
 
 use levada_api::ProcessorDocument;
 use levada_metadata::{OperatorKind, ProcessorSpec};
@@ -45,8 +44,7 @@ pub(crate) fn kind_of(spec: &ProcessorSpec) -> Option<Box<dyn Kind + '_>> {
     use OperatorKind::{Avg, Count, Join, Max, Min, Module, Over, Rank, Sql, Stateful, Sum, Table};
     let operator = spec.operator.as_ref()?;
     Some(match &operator.kind {
-        Count | Sum(_) | Min(_) | Max(_) | Avg(_) => Box::new(built_in::BuiltIn { operator }),
-        Module { .. } => Box::new(module::Module { operator }),
+        Count | Sum(_) | Min(_) | Max(_) | Avg(_) | Module { .. } => Box::new(value_aggregate::ValueAggregate { operator }),
         Sql { text, .. } => Box::new(sql_aggregate::SqlAggregate { spec, operator, text }),
         Join { text, .. } => Box::new(join::Join { spec, operator, text }),
         Table(text) => Box::new(table::Table { spec, text }),

@@ -1,14 +1,13 @@
-//! The field `aggregate`, and what its three kinds share: a built-in aggregate (`built_in`), a module (`module`) and
-//! the aggregates of SQL (`sql_aggregate`).
+//! The field `aggregate`, and what its two kinds share: an aggregate with one value (`value_aggregate`), and the
+//! aggregates of SQL (`sql_aggregate`).
 
 use levada_api::{ProcessorAggregate, ProcessorDocument, SqlAggregate};
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, WindowShape};
 use levada_model::limits;
-use levada_sql::Columns;
-use levada_streams::{Emit, OperatorOptions, WindowOptions, Windows};
+use levada_streams::{Emit, WindowOptions, Windows};
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, CompiledOperator, Function, KindField, ResultForm};
+use super::plan::{Companions, KindField};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
@@ -133,17 +132,6 @@ pub(super) fn check_aggregate(operator: &OperatorSpec, wrong: &mut WrongFields) 
             (operator.late.is_some(), "/late", rule),
         ];
         check_rules(&rules, wrong);
-    }
-}
-
-/// An aggregate whose results have one value, and no columns.
-pub(super) fn compile_values(operator: &OperatorSpec, function: Function) -> CompiledOperator<'static> {
-    CompiledOperator {
-        options: OperatorOptions::Windows(window_options(operator)),
-        function,
-        form: ResultForm::Window { has_plain_key: operator.sink_key == SinkKey::Group },
-        columns: Some(Columns::open()),
-        steps: &[],
     }
 }
 
