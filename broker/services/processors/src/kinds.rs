@@ -26,17 +26,17 @@ pub(crate) const ONE_KIND_RULE: &str =
 /// The error for `after` without a kind that [allows](plan::Companions::after) it.
 pub(crate) const AFTER_RULE: &str = "it needs join, table, rank, over or aggregate.sql: without them, use steps";
 
-/// The fields of a public document that name an operator. A valid document has at most one.
-pub(crate) fn fields_of(document: &ProcessorDocument) -> Vec<&dyn KindField> {
+/// The fields of a public document that name an operator, after their JSON pointers. A valid document has at most one.
+pub(crate) fn fields_of(document: &ProcessorDocument) -> Vec<(&'static str, &dyn KindField)> {
     let fields = [
-        field(document.stateful.as_deref()),
-        field(document.aggregate.as_ref()),
-        field(document.join.as_deref()),
-        field(document.table.as_ref()),
-        field(document.rank.as_ref()),
-        field(document.over.as_ref()),
+        ("/stateful", field(document.stateful.as_deref())),
+        ("/aggregate", field(document.aggregate.as_ref())),
+        ("/join", field(document.join.as_deref())),
+        ("/table", field(document.table.as_ref())),
+        ("/rank", field(document.rank.as_ref())),
+        ("/over", field(document.over.as_ref())),
     ];
-    fields.into_iter().flatten().collect()
+    fields.into_iter().filter_map(|(pointer, field)| Some((pointer, field?))).collect()
 }
 
 /// The operator of a stored document; none for a document without state.

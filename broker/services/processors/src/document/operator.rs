@@ -17,7 +17,8 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
     if document.aggregate.is_some() && document.window.is_none() && document.sink.key == Some(SinkKeyWord::Window) {
         errors.push("/sink/key", "it needs a window");
     }
-    let kind = fields.first()?.convert(document, errors);
+    let (_, field) = fields.first()?;
+let kind = field.convert(document, errors);
     Some(OperatorSpec {
         group_by: match &document.group_by {
             None | Some(GroupBy::Key(_)) => None,
@@ -41,11 +42,10 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
 }
 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
-fn check_combination(document: &ProcessorDocument, fields: &[&dyn KindField], errors: &mut Errors) {
-    for field in fields.iter().skip(1) {
-        errors.push(field.pointer(), ONE_KIND_RULE);
+fn check_combination(document: &ProcessorDocument, fields: &[(&str, &dyn KindField)], errors: &mut Errors) {
+    for (pointer, _) in fields.iter().skip(1) { errors.push(*pointer, ONE_KIND_RULE);
     }
-    if fields.iter().any(|field| field.companions().groups) {
+    if fields.iter().any(|(_, field)| field.companions().groups) {
         return check_source_names(document, errors);
     }
     for (index, source) in document.sources.iter().enumerate() {
@@ -57,7 +57,7 @@ fn check_combination(document: &ProcessorDocument, fields: &[&dyn KindField], er
             errors.push(format!("/sources/{index}/group_by"), NEEDS_AGGREGATE);
         }
     }
-    let has_time = fields.iter().any(|field| field.companions().time);
+    let has_time = fields.iter().any(|(_, field)| field.companions().time);
     let dependent = [
         ("/group_by", document.group_by.is_some()),
         ("/window", document.window.is_some()),

@@ -83,7 +83,7 @@ fn inputs(document: &ProcessorDocument, errors: &mut Errors) -> Vec<InputSpec> {
 
 fn after(document: &ProcessorDocument, errors: &mut Errors) -> Option<AfterSpec> {
     let after = document.after.as_ref()?;
-    if !fields_of(document).iter().any(|field| field.companions().after) {
+    if !fields_of(document).iter().any(|(_, field)| field.companions().after) {
         errors.push("/after", AFTER_RULE);
     }
     Some(AfterSpec { is_table: after.kind == RowKindWord::Table, steps: errors.steps("/after/steps", &after.steps) })
@@ -92,7 +92,7 @@ fn after(document: &ProcessorDocument, errors: &mut Errors) -> Option<AfterSpec>
 /// What a state depends on, besides the fields that the metadata compare themselves.
 fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
     let parts = match fields_of(document).first() {
-        Some(field) => field.fixed_parts(document),
+        Some((_, field)) => field.fixed_parts(document),
         None => fixed_inputs(document).into_iter().collect(),
     };
     parts.into_iter().map(|(pointer, text)| (pointer.to_owned(), text)).collect()

@@ -15,10 +15,6 @@ use crate::fields::{Errors, WrongFields, check_rules, check_state_bytes, config_
 use crate::parts::{from_text, to_text};
 
 impl KindField for ProcessorAggregate {
-    fn pointer(&self) -> &'static str {
-        "/aggregate"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: true, time: true, after: self.sql.is_some() }
     }

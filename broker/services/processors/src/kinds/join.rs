@@ -25,10 +25,6 @@ pub(super) struct Join<'a> {
 }
 
 impl KindField for ProcessorJoin {
-    fn pointer(&self) -> &'static str {
-        "/join"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: false, time: true, after: true }
     }

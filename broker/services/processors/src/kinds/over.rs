@@ -21,10 +21,6 @@ pub(super) struct Over<'a> {
 }
 
 impl KindField for ProcessorOver {
-    fn pointer(&self) -> &'static str {
-        "/over"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: false, time: true, after: true }
     }

@@ -16,9 +16,6 @@ use crate::parts::InvalidDocument;
 
 /// The field of a public document that names an operator.
 pub(crate) trait KindField {
-    /// The JSON pointer to the field.
-    fn pointer(&self) -> &'static str;
-
     fn companions(&self) -> Companions;
 
     /// The form that the metadata store; none if an error was added.

@@ -20,10 +20,6 @@ pub(super) struct Rank<'a> {
 }
 
 impl KindField for ProcessorRank {
-    fn pointer(&self) -> &'static str {
-        "/rank"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: false, time: false, after: true }
     }

@@ -25,10 +25,6 @@ pub(super) struct Stateful<'a> {
 }
 
 impl KindField for ProcessorStateful {
-    fn pointer(&self) -> &'static str {
-        "/stateful"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: true, time: true, after: false }
     }

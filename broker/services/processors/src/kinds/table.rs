@@ -18,10 +18,6 @@ pub(super) struct Table<'a> {
 }
 
 impl KindField for ProcessorTable {
-    fn pointer(&self) -> &'static str {
-        "/table"
-    }
-
     fn companions(&self) -> Companions {
         Companions { groups: false, time: false, after: true }
     }
