@@ -3,7 +3,6 @@
 //! (`levada_streams`).
 
 pub(crate) mod aggregate;
-pub(crate) mod fixed_parts;
 pub(crate) mod join;
 mod over;
 pub(crate) mod plan;

@@ -8,8 +8,7 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
-use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms, FixedPart, fixed_inputs, fixed_time};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };

@@ -1,18 +1,17 @@
-//! What the file of a kind implements, and the plans that it returns.
+//! What the file of a kind implements, the plans that it returns, and the fixed parts that several kinds have.
 
 use std::sync::Arc;
 
-use levada_api::{ProcessorDocument, ProcessorJoin};
+use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorInput};
 use levada_extension::{Aggregator, NativeAggregator, Stateful, StatefulAggregator, TopicAliases};
 use levada_metadata::{OperatorKind, ProcessorStep};
 use levada_model::Needs;
 use levada_sql::{AggregatePlan, Columns, OverPlan};
 use levada_streams::{OperatorOptions, TIME_MS_MAX};
 
-use super::fixed_parts::FixedPart;
 use super::properties::OperatorProperties;
 use crate::fields::{Errors, WrongFields};
-use crate::parts::InvalidDocument;
+use crate::parts::{InvalidDocument, to_text};
 
 /// The field of a public document that names an operator.
 pub(crate) trait KindField {
@@ -143,4 +142,29 @@ pub(crate) enum ResultForm {
 /// A length of time for the options of an operator.
 pub(super) fn length_ms(ms: u64) -> i64 {
     ms.min(TIME_MS_MAX.cast_unsigned()).cast_signed()
+}
+
+/// A JSON pointer to a part of the definition on which a state depends, and a string that changes with that part. A new
+/// document that changes one needs a reset.
+pub(crate) type FixedPart = (&'static str, String);
+
+/// Returns each list of inputs, after the pointer to the part that has it.
+pub(crate) fn input_lists(document: &ProcessorDocument) -> Vec<(&'static str, &[ProcessorInput])> {
+    match &document.join {
+        Some(join) => vec![("/join/left", &join.left.inputs), ("/join/right", &join.right.inputs)],
+        None => vec![("", &document.inputs)],
+    }
+}
+
+/// The index of an input is in the keys of a table, and a side of a join stores the rows as they come.
+pub(crate) fn fixed_inputs(document: &ProcessorDocument) -> Option<FixedPart> {
+    let inputs = input_lists(document).into_iter().flat_map(|(_, inputs)| inputs);
+    let inputs: Vec<_> = inputs.map(|input| (&input.topic, input.row.kind)).collect();
+    (!inputs.is_empty()).then(|| ("/inputs", to_text(&inputs)))
+}
+
+/// The column that has the time of a row.
+pub(super) fn fixed_time(document: &ProcessorDocument) -> Option<FixedPart> {
+    let row = document.row.as_ref().filter(|row| row.timestamp.is_some())?;
+    Some(("/row/timestamp", to_text(&[&row.timestamp, &row.timestamp_format])))
 }

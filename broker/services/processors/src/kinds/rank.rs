@@ -7,8 +7,7 @@ use levada_metadata::OperatorKind;
 use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
-use super::fixed_parts::{FixedPart, fixed_inputs};
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, FixedPart, fixed_inputs};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
