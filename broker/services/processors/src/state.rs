@@ -7,7 +7,6 @@ pub(crate) mod checkpoints;
 pub(crate) mod commit_note;
 pub(crate) mod files;
 pub(crate) mod memory;
-pub(crate) mod place;
 pub(crate) mod positions;
 pub(crate) mod progress;
 pub(crate) mod stores;

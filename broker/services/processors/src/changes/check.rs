@@ -2,7 +2,6 @@
 //! values that depend on nothing else (`values`).
 
 mod modules;
-mod sql;
 mod values;
 
 use std::collections::BTreeSet;
@@ -10,8 +9,9 @@ use std::collections::BTreeSet;
 use levada_engine::EngineHandle;
 use levada_extension::ModuleDigest;
 use levada_metadata::{DocumentFeature, ProcessorSpec, ProcessorStep, Then};
-use levada_model::{Feature, ModuleRef, Operation, Principal, Resource, TopicName, dead_letter};
+use levada_model::{Feature, ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, RecordPart, SchemaId, Subject};
 use levada_threads::{CpuWork, run_for};
+use levada_api::SinkRow;
 
 use crate::document::features_of_rows;
 use crate::document::permissions::is_between_stages;
@@ -21,6 +21,7 @@ use crate::steps::pipeline::Pipeline;
 use crate::steps::rules::keeps_rules;
 use modules::check_modules;
 use values::check_values;
+use crate::parts::from_text;
 
 const INTERNAL: &str = "it is the broker's own topic";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
@@ -58,7 +59,7 @@ pub(crate) async fn check(
     }
     check_topics(engine, who, spec, new_topics, &mut wrong);
     check_rules_topics(engine, spec, new_topics, &mut wrong);
-    sql::check_sink_schemas(engine, who, spec, &mut wrong).await;
+    check_sink_schemas(engine, who, spec, &mut wrong).await;
     let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
@@ -206,4 +207,30 @@ fn all_steps(spec: &ProcessorSpec) -> Vec<(String, &ProcessorStep)> {
         all.extend(steps.iter().enumerate().map(|(index, step)| (format!("{at}/{index}"), step)));
     }
     all
+}
+
+/// Checks that the sink decodes the schemas of its row. A statement registers those of its query in the same command.
+async fn check_sink_schemas(
+    engine: &EngineHandle,
+    who: &Principal,
+    spec: &ProcessorSpec,
+    wrong: &mut WrongFields,
+) {
+    let row = spec.sql.sink_row.as_deref().and_then(from_text::<SinkRow>).unwrap_or_default();
+    let is_visible = engine.check_access(who, Operation::Describe, Resource::Topic(&spec.sink)).is_ok();
+    if spec.sql.query.is_some() || row.schemas() == [None, None] || !is_visible {
+        return;
+    }
+    // Without a quorum, the change fails later.
+    let _ = engine.catch_up().await;
+    let Some(sink) = engine.topic(&spec.sink) else { return };
+    let decoder = engine.schemas().decoder(&spec.sink, sink.state().config.schema_decode);
+    for (part, schema) in RecordPart::BOTH.into_iter().zip([row.key_schema, row.value_schema]) {
+        let Some(id) = schema.map(|schema| SchemaId(schema.id)) else { continue };
+        if !decoder.as_ref().is_some_and(|decoder| decoder.allows(part, id)) {
+            let detail =
+                format!("the sink does not decode the schema {id}: register it in {}", Subject::of(&spec.sink, part));
+            wrong.push((format!("/sink/row/{part}_schema/id"), detail));
+        }
+    }
 }

@@ -1,6 +1,5 @@
-//! Dry runs of modules. Not here: reading their records (`input`), and comparing two versions (`comparison`).
+//! Dry runs of modules. Not here: reading their records (`input`).
 
-mod comparison;
 mod input;
 
 use std::collections::BTreeMap;
@@ -12,7 +11,7 @@ use levada_extension::{
     Aggregator, CallBatch, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
     ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, WithExceptions, check_partitions,
 };
-use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered};
+use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered, CollectTree};
 use levada_threads::run_blocking;
 use tokio::time::Instant;
 
@@ -21,7 +20,6 @@ use super::search::{Faults, collect, search};
 use super::slots::DryRunSlots;
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
 use crate::operator::limited::LimitedAggregator;
-use comparison::differences;
 use input::{Undecoded, decode, read_input, sections_of};
 
 /// The number of partitions for a partitioner, if neither a number nor a topic is given.
@@ -323,4 +321,31 @@ fn key_record(DryRunRecord { timestamp, record, .. }: &DryRunRecord) -> KeyRecor
     let key = record.key.as_deref();
     let value = record.value.as_deref();
     KeyRecord { timestamp: *timestamp, key, value, headers: &record.headers }
+}
+
+/// The indexes of the records or members for which two versions differ.
+fn differences(records: &[DryRunRecord], inputs: usize, a: &DryRunSide, b: &DryRunSide) -> Vec<usize> {
+    match (by_input(records, a), by_input(records, b)) {
+        (Ok(a), Ok(b)) => (0..inputs).filter(|index| a[*index] != b[*index]).collect(),
+        (a, b) if a.as_ref().err() == b.as_ref().err() => Vec::new(),
+        _ => (0..inputs).collect(),
+    }
+}
+
+/// The result for each record or member, in a form that can be compared.
+fn by_input<'a>(records: &[DryRunRecord], side: &'a DryRunSide) -> Result<Vec<String>, &'a ModuleCallError> {
+    let results: Vec<String> = match side.output.as_ref()? {
+        DryRunOutput::Verdicts(verdicts) => verdicts.iter().map(|verdict| format!("{verdict:?}")).collect(),
+        DryRunOutput::Assignment(shares) => shares.iter().map(|share| format!("{share:?}")).collect(),
+        DryRunOutput::Partitions(partitions) => partitions.iter().map(PartitionIndex::to_string).collect(),
+        DryRunOutput::Values(values) => {
+            let values: BTreeMap<_, _> = values.iter().map(|(key, value)| (key, value)).collect_tree();
+            let indexes = side.answered(records.len());
+            indexes.map(|index| format!("{:?}", values.get(&records[index].record.key))).collect()
+        }
+    };
+    let mut by_input: BTreeMap<usize, String> =
+        side.faults.iter().map(|(index, fault)| (*index, format!("fails: {fault}"))).collect_tree();
+    by_input.extend(side.answered(results.len() + side.faults.len()).zip(results));
+    Ok(by_input.into_values().collect())
 }

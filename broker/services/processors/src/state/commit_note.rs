@@ -1,9 +1,11 @@
 //! What an operator task stores beside its windows: its position, its counts, and the modules that it has used.
+//! Not here: the check of a commit point against the log (`tasks::operator`).
 
 use levada_extension::ModuleDigest;
 use levada_metadata::SourcePosition;
-use levada_model::{ModuleName, Offset};
+use levada_model::{ModuleName, Offset, LeaderEpoch, TopicId};
 use serde::{Deserialize, Serialize};
+use levada_engine::PartitionHandle;
 
 use super::positions::Position;
 use crate::steps::counts::Counts;
@@ -72,5 +74,38 @@ impl UsedModule {
         }
         modules.push(self);
         true
+    }
+}
+
+/// The last block of the commit at which a copy of the state is: the windows in memory, or a state file. A checkpoint
+/// stores it as JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CommitPoint {
+    pub(crate) change_log: TopicId,
+    pub(crate) offset: Offset,
+    /// An epoch in which the log had the block.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The checksum of the block, which begins with its number. A log that was cut or restored can have another block
+    /// at the offset.
+    pub(crate) checksum: u32,
+    /// The note as it was committed.
+    pub(crate) note: Note,
+}
+
+impl CommitPoint {
+    /// The point of the commit that ends with this block of a log.
+    pub(crate) fn of_block(
+        log: &PartitionHandle,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
+        block: &[u8],
+        note: Note,
+    ) -> Self {
+        Self { change_log: log.topic_id(), offset, leader_epoch, checksum: Self::checksum_of(block), note }
+    }
+
+    /// The checksum of a block.
+    pub(crate) fn checksum_of(block: &[u8]) -> u32 {
+        levada_extension::murmur2(block)
     }
 }

@@ -18,10 +18,9 @@ use levada_threads::run_blocking;
 use tokio::sync::{Mutex, Notify, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 
-use super::commit_note::Note;
+use super::commit_note::{Note, CommitPoint};
 use super::files::StateFiles;
 use super::memory::{MemoryShare, MemoryUse};
-use super::place::CommitPoint;
 use super::positions::Position;
 use super::progress::{Progress, Report};
 use crate::definition::Role;

@@ -6,12 +6,10 @@
 //! (`findings`).
 
 mod acceptance;
-mod expired_windows;
 mod join_rules;
 pub(crate) mod rebuilds;
 mod report;
 mod selection;
-mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,12 +17,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_metadata::{Image, ProcessorSpec};
-use levada_model::{CollectTree, GroupName, Principal, ProcessorName, TopicName, Warning};
+use levada_model::{CollectTree, GroupName, Principal, ProcessorName, TopicName, Warning, Timestamp};
 use levada_sql::RoutingTerm;
 use tokio::time::{Instant, timeout};
+use levada_engine::EngineHandle;
 
 use self::acceptance::Acceptances;
-use self::expired_windows::drop_expired_windows;
 use self::join_rules::join_doubt;
 use self::rebuilds::{old_rows_warning, rebuild_progress};
 use self::report::Report;
@@ -38,6 +36,7 @@ use crate::registry::recent_findings::Answer;
 use crate::state::positions::committed_counts;
 use crate::state::version_note::VersionNote;
 use crate::steps::findings::Findings;
+use crate::range_reads::{first_time, fresh_topic};
 
 /// How long a reader waits for the coordinator of a processor's group.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -220,4 +219,40 @@ fn leading_to<'a>(image: &'a Image, writers: impl Iterator<Item = &'a ProcessorN
 
 fn sources_of(processors: &[Definition]) -> BTreeSet<&TopicName> {
     processors.iter().flat_map(|definition| &definition.image.spec.sources).map(|source| &source.topic).collect_tree()
+}
+
+/// Ends the warning about late records when retention has removed their windows from the result. `all` are the
+/// processors that lead to a result, and `writer` is one of them.
+async fn drop_expired_windows(
+    engine: &EngineHandle,
+    writer: &Definition,
+    all: &[Definition],
+    findings: &mut Findings,
+) {
+    let Some(closed_at) = findings.last_late_window() else { return };
+    let sink = &writer.image.spec.sink;
+    let mut readers = all.iter().map(|reader| &reader.image.spec).filter(|reader| reader.source(sink).is_some());
+    // Any other reader keeps what it has computed from these windows.
+    if readers.all(|reader| reader.view().is_some()) && has_expired(engine, writer, closed_at).await {
+        findings.drop_late_windows();
+    }
+}
+
+/// Whether the sink has lost all rows that it got before a stream time. No row has a later time than the stream time at
+/// which it was written.
+async fn has_expired(engine: &EngineHandle, writer: &Definition, stream_time: Timestamp) -> bool {
+    let sink = &writer.image.spec.sink;
+    let Some(state) = engine.topic(sink).map(|topic| topic.state_full()) else { return false };
+    let is_due = state.config.retention_ms.is_some_and(|ms| stream_time.0.saturating_add(ms) < engine.now().0);
+    if !is_due || !state.config.cleanup.delete {
+        return false;
+    }
+    let Ok(Some(topic)) = fresh_topic(engine, sink).await else { return false };
+    for partition in topic.state_full().partitions() {
+        match first_time(engine, &writer.image.owner, &topic, partition).await {
+            Ok(first) if first.is_none_or(|first| first > stream_time) => {}
+            Ok(_) | Err(_) => return false,
+        }
+    }
+    true
 }

@@ -5,13 +5,12 @@ use std::iter;
 
 use levada_engine::EngineHandle;
 use levada_metadata::{Flaw, Image, RestoreMismatch};
-use levada_model::{Consequence, Operation, Principal, Resource, TopicName, Warning, WarningCode};
+use levada_model::{Consequence, Operation, Principal, Resource, TopicName, Warning, WarningCode, span_text};
 
 use super::acceptance::Acceptances;
-use super::views::describe_staleness;
 use super::{ResultWarnings, WrittenResult, sources_of};
 use crate::definition::Definition;
-use crate::document::permissions::{check_sources, describe_read_topics};
+use crate::document::permissions::{check_sources, describe_read_topics, why_denied};
 use crate::document::wording::warning_in_words_of;
 use crate::state::version_note::VersionNote;
 use crate::steps::findings::{Findings, summary_code};
@@ -205,4 +204,31 @@ fn effect_of(code: WarningCode) -> &'static str {
 
 fn has_own_mismatch(image: &Image, writer: &Definition) -> bool {
     image.mismatches_of(&writer.name).iter().any(|mismatch| !matches!(mismatch, RestoreMismatch::WrongSource(_)))
+}
+
+/// The age of a stale version and the reason, as the words after the name of the materialized view. `no_details`
+/// replaces each text that may quote records, for a reader who may not read the sources.
+fn describe_staleness(
+    engine: &EngineHandle,
+    view: &Definition,
+    note: &VersionNote,
+    no_details: Option<&str>,
+) -> Option<String> {
+    let reason = why_stale(engine, view, note, no_details)?;
+    let Some(as_of) = note.as_of else { return Some(format!("has no version yet: {reason}")) };
+    let age_ms = u64::try_from(engine.now().0 - as_of.0).unwrap_or(0);
+    Some(format!("is as of {}, {} ago: {reason}", as_of.to_iso(), span_text(age_ms)))
+}
+
+/// The wait for writers reports a paused view that has records to process.
+fn why_stale(engine: &EngineHandle, view: &Definition, note: &VersionNote, no_details: Option<&str>) -> Option<String> {
+    if let Some(failure) = &note.failure {
+        let which = if note.as_of.is_some() { "next" } else { "first" };
+        return Some(format!("its {which} version has failed: {}", no_details.unwrap_or(failure)));
+    }
+    if let Some(denial) = why_denied(engine, &view.image) {
+        return Some(format!("it has stopped: {}", no_details.unwrap_or(&denial)));
+    }
+    let may_differ = note.reads_clock || note.document != view.image.version;
+    (view.image.paused && may_differ).then(|| "it is paused".to_owned())
 }
