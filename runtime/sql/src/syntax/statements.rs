@@ -239,6 +239,13 @@ impl Statement {
         Some(Self { kind, warnings: Vec::new(), returning: None, ..*self })
     }
 
+    /// The `LIVE` query of a `CREATE MATERIALIZED VIEW`. Its places are those in the text of this statement.
+    pub fn view_query(&self) -> Option<Self> {
+        let StatementKind::Create(create) = &self.kind else { return None };
+        create.view_key.as_ref()?;
+        Some(Self { is_live: true, kind: StatementKind::Select(create.query.clone()?.into()), ..self.clone() })
+    }
+
     /// Whether it is `INSERT … VALUES` without `ON CONFLICT`.
     pub fn is_insert_values(&self) -> bool {
         matches!(self.kind, StatementKind::InsertValues { .. })

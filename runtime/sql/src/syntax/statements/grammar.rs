@@ -1,5 +1,6 @@
 //! The grammar of statements. Not here: `SELECT` (`queries`), and those that change rows (`changes`).
 
+use levada_api::EmitWord;
 use levada_model::{Feature, Needs};
 
 use super::{
@@ -7,6 +8,7 @@ use super::{
     StatementKind,
 };
 use crate::error::{Span, SqlError};
+use crate::syntax::columns::{Item, check_unique, columns_and_keys};
 use crate::syntax::lexer::TokenKind;
 use crate::syntax::name::Name;
 use crate::syntax::parser::{Parser, Rule};
@@ -185,6 +187,46 @@ impl<'a> Parser<'a> {
             return Err(SqlError::invalid(placeholder.span, "a view has no parameters: write the value in place of ?"));
         }
         Ok(CreateView { name, if_exists, query: self.query()?.with_column_names(columns) })
+    }
+
+    /// What follows the name of a materialized view. Its tree is that of a table with a query.
+    fn materialized_view(&mut self, name: Name, if_exists: IfExists) -> Result<Create, SqlError> {
+        let items = self.after("(", |parser| parser.in_parentheses(Self::view_item))?;
+        let (columns, mut keys) = columns_and_keys(items.unwrap_or_default());
+        keys.extend(self.after("PRIMARY KEY", Self::names_in_parentheses)?);
+        if let Some(second) = keys.get(1) {
+            return Err(SqlError::invalid(second[0].span, "the key is declared twice: remove one PRIMARY KEY"));
+        }
+        let key = keys.pop().unwrap_or_default();
+        check_unique(&key.iter().collect::<Vec<_>>())?;
+        let properties = self.properties()?;
+        self.expect("AS")?;
+        let mut query = self.query()?;
+        if let Some((word, span)) = query.emit {
+            let instead = if word == EmitWord::Final { ", or write CREATE TABLE for only closed windows" } else { "" };
+            let detail = format!("a materialized view has the rows of a query that runs once: remove EMIT{instead}");
+            return Err(SqlError::syntax(span, detail));
+        }
+        if !columns.is_empty() {
+            query = query.with_column_names(columns);
+        }
+        Ok(Create {
+            name,
+            is_table: true,
+            is_read_only: false,
+            if_exists,
+            columns: Vec::new(),
+            properties,
+            query: Some(query),
+            view_key: Some(key),
+        })
+    }
+
+    fn view_item(&mut self) -> Result<Item<Name>, SqlError> {
+        match self.after("PRIMARY KEY", Self::names_in_parentheses)? {
+            Some(key) => Ok(Item::PrimaryKey(key)),
+            None => self.name().map(Item::Column),
+        }
     }
 
     /// The list after a `(`, and its `)`.
