@@ -4,7 +4,6 @@
 
 pub(crate) mod caret;
 mod grid;
-mod live;
 mod progress;
 mod results;
 mod runner;

@@ -4,15 +4,15 @@
 //! The first rows wait, because they decide the widths. After `*` on a topic without declared columns, they also add
 //! their fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 
-use levada_api::{SqlColumn, cell_text, csv_cell};
+use levada_api::{SqlColumn, SqlVersion, cell_text, csv_cell};
 use levada_sql::limits::SQL_COLUMNS_MAX;
 use serde_json::value::RawValue;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::output::{Printer, note, one_line};
+use crate::output::{Printer, note, one_line, status};
 
 /// The maximum number of waiting rows, and their maximum size in bytes.
 const WAITING_MAX: (usize, usize) = (1_000, 4 << 20);
@@ -37,6 +37,15 @@ pub(super) struct Grid {
     /// Number of columns in the last heading; none before the first.
     headed: Option<usize>,
     has_lost_fields: bool,
+}
+
+/// The rows of a live result, whose versions are printed as whole tables. A terminal shows only the last one.
+pub(super) struct LiveTable {
+    style: Style,
+    columns: Vec<SqlColumn>,
+    rows: HashMap<String, Box<RawValue>>,
+    /// The keys, in the order of the rows. Until a version ends, it also has those of deleted rows.
+    order: Vec<String>,
 }
 
 struct Column {
@@ -145,6 +154,41 @@ impl Grid {
         }
         // Readers of CSV skip an empty line.
         if line.is_empty() && self.style != Style::Table { "\"\"".to_owned() } else { line }
+    }
+}
+
+impl LiveTable {
+    pub(super) fn new(style: Style, columns: Vec<SqlColumn>) -> Self {
+        Self { style, columns, rows: HashMap::new(), order: Vec::new() }
+    }
+
+    pub(super) fn set_row(&mut self, key: String, row: Box<RawValue>) {
+        if self.rows.insert(key.clone(), row).is_none() {
+            self.order.push(key);
+        }
+    }
+
+    pub(super) fn delete_row(&mut self, key: &str) {
+        self.rows.remove(key);
+    }
+
+    pub(super) fn row_count(&self) -> u64 {
+        self.rows.len() as u64
+    }
+
+    /// Prints all rows of the version that this line ends, and an empty line after them.
+    pub(super) fn print(&mut self, version: &SqlVersion, printer: &mut Printer) -> io::Result<()> {
+        if let Some(order) = &version.order {
+            self.order.clone_from(order);
+        }
+        self.order.retain(|key| self.rows.contains_key(key));
+        if self.style == Style::Table && printer.is_terminal() && status::is_available() {
+            printer.clear_screen()?;
+        }
+        let mut grid = Grid::new(self.style, self.columns.clone());
+        self.order.iter().try_for_each(|key| grid.add_row(None, &self.rows[key], printer))?;
+        grid.finish(printer)?;
+        printer.line("")
     }
 }
 

@@ -8,8 +8,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::grid::{Grid, Style};
-use super::live::LiveTable;
+use super::grid::{Grid, LiveTable, Style};
 use super::progress::Progress;
 use crate::output::{Format, Output, Printer, counted, is_interactive, note, status, time_text};
 
