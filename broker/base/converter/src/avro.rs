@@ -1,6 +1,5 @@
 //! Avro, by its specification 1.12. A schema is compiled to a table of types, and values are converted without a tree.
 
-mod cells;
 mod compatibility;
 mod decoder;
 mod document;
@@ -15,13 +14,12 @@ use std::collections::HashMap;
 
 use levada_model::{ConnectType, Feature};
 
-pub(crate) use cells::cells;
 pub(crate) use compatibility::conflicts;
 pub(crate) use decoder::{decode, is_bytes};
 pub(crate) use encoder::{Source, encode};
 pub(crate) use parser::parse;
 pub(crate) use resolved::resolved;
-pub(crate) use shapes::{shape, text_for};
+pub(crate) use shapes::{cells, shape, text_for};
 use types::{Type, TypeId};
 
 pub(crate) struct Avro {

@@ -10,7 +10,6 @@ mod config;
 mod draft;
 mod formats;
 mod graph;
-mod ignored;
 mod overlaps;
 mod parser;
 mod pattern;

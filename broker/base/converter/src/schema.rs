@@ -3,7 +3,6 @@
 mod csv_fields;
 mod encoding;
 mod language;
-mod meanings;
 mod spelling;
 
 use std::fmt;
@@ -15,6 +14,7 @@ use levada_model::{CompatibilityPolicy, ConnectPlaces, Feature, SchemaType, Unma
 pub use self::encoding::Encoded;
 pub use self::spelling::{Difference, MovedMessages, SoughtSchema};
 use crate::avro::{self, Avro};
+use crate::connect::{Wanted, places_of};
 use crate::error::{InvalidSchema, Mismatch, printable};
 use crate::json_schema::{self, JsonSchema};
 use crate::protobuf::{self, Protobuf};
@@ -181,6 +181,27 @@ impl Schema {
     /// The type of the JSON that decoding gives.
     pub fn shape(&self, message: Message) -> Shape {
         self.whole_shape(message).into_stored()
+    }
+
+    /// Like [`shape`](Self::shape), but with [`Shape::Connect`] for each logical type.
+    pub fn connect_shape(&self, message: Message) -> Shape {
+        if message == Message::default() { self.whole_shape(message) } else { self.shape(message) }
+    }
+
+    /// Gives the logical types in decoded JSON the wanted form. That JSON is the end of `out`, from `start` on.
+    pub fn convert(&self, message: Message, wanted: &Wanted, start: usize, out: &mut Vec<u8>) {
+        if let Some(places) = self.places(message) {
+            let decoded = String::from_utf8(out.split_off(start)).expect("JSON is UTF-8");
+            wanted.write(places, &decoded, out);
+        }
+    }
+
+    /// Connect writes only the first message of Protobuf, so only that has its logical types.
+    fn places(&self, message: Message) -> Option<&ConnectPlaces> {
+        if message != Message::default() {
+            return None;
+        }
+        self.places.get_or_init(|| places_of(&self.whole_shape(message))).as_ref()
     }
 
     fn whole_shape(&self, message: Message) -> Shape {

@@ -15,9 +15,9 @@ use levada_model::{CollectTree, cancellation_point, cancellation_point_now, json
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::draft::Draft;
+use super::draft::{Draft, beside_ref_warning, format_warning, later_keyword_warning};
 use super::graph::{ANY, Child, Graph, Node, NodeId, ROOT, TYPE_NAMES, type_of};
-use super::{ignored, pattern, value};
+use super::{pattern, value};
 use crate::error::{InvalidSchema, Mismatch, schema_too_deep, shorten};
 use crate::types::{Reference, Strictness};
 
@@ -433,11 +433,11 @@ fn find_keyword(name: &str, value: &str, draft: Draft) -> Option<(&'static str, 
 /// The warning for a member of a schema that has no effect.
 fn why_ignored(name: &str, value: &str, draft: Draft, has_only_ref: bool) -> Option<String> {
     match KEYWORDS.iter().find(|(.., keywords)| keywords.contains(&name)) {
-        _ if name == "format" => ignored::of_format(value, draft),
-        Some((first, ..)) if *first > draft => Some(ignored::of_later_draft(name, *first, draft)),
+        _ if name == "format" => format_warning(value, draft),
+        Some((first, ..)) if *first > draft => Some(later_keyword_warning(name, *first, draft)),
         Some((_, Form::Note, _)) => None,
         None if name != "type" => None,
-        _ => (has_only_ref && !matches!(name, "definitions" | "$defs")).then(|| ignored::beside_ref(name)),
+        _ => (has_only_ref && !matches!(name, "definitions" | "$defs")).then(|| beside_ref_warning(name)),
     }
 }
 

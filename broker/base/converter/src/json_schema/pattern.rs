@@ -1,14 +1,14 @@
 //! The patterns of JSON Schema: regular expressions of JavaScript, which match code points.
 //!
-//! A library runs those that need no backtracking (`linear`). Our own `program` runs the others, and counts its steps.
+//! A library runs those that need no backtracking (`Linear`). Our own `program` runs the others, and counts its steps.
 
-mod linear;
 mod program;
 mod syntax;
 
+use jsonschema_regex::{RepeatedClass, Search};
 use levada_model::{before_long_step, cancellation_point, cancellation_point_now};
+use regex_automata::meta::Regex;
 
-use self::linear::Linear;
 use self::program::Program;
 use super::steps::{Exhausted, Steps};
 
@@ -31,6 +31,13 @@ const LONG_MATCH_COST: usize = 32 << 20;
 pub(super) enum Pattern {
     Linear { matcher: Linear, size_bytes: usize },
     Backtracking(Program),
+}
+
+/// Matches a pattern that needs no backtracking, in linear time. `jsonschema-regex` translates it for `regex-automata`.
+pub(super) enum Linear {
+    Automaton(Regex),
+    /// A repeated class such as `^.{1,5000}$`, whose automaton would have a copy of the class for each character.
+    Counter(RepeatedClass),
 }
 
 /// Why a pattern cannot be checked. Its text continues a sentence about the pattern.
@@ -101,6 +108,30 @@ impl Pattern {
                 Ok(matcher.is_match(text))
             }
             Self::Backtracking(program) => program.is_match(text, steps),
+        }
+    }
+}
+
+impl Linear {
+    /// Returns `None` if the pattern needs backtracking or more memory. Stored schemas depend on this: see `released`.
+    fn compile(text: &str, bytes_max: usize) -> Option<Self> {
+        let mut translated = jsonschema_regex::to_rust_regex(text).ok()?;
+        match jsonschema_regex::search_form(text, &translated) {
+            Some(Search::RepeatedClass(class)) => return Some(Self::Counter(class)),
+            Some(Search::Collapsed(shorter)) => translated = shorter.into(),
+            None => {}
+        }
+        // The automaton of plain words, such as `^(a|b)$`, grows only with their length.
+        let is_plain = jsonschema_regex::analyze_pattern(text).is_some();
+        let limit = if is_plain { None } else { Some(bytes_max) };
+        let config = Regex::config().nfa_size_limit(limit).hybrid_cache_capacity(bytes_max);
+        Regex::builder().configure(config).build(&translated).ok().map(Self::Automaton)
+    }
+
+    fn is_match(&self, text: &str) -> bool {
+        match self {
+            Self::Automaton(regex) => regex.is_match(text),
+            Self::Counter(class) => class.is_match(text),
         }
     }
 }
