@@ -23,7 +23,7 @@ use std::panic::{UnwindSafe, catch_unwind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{Feature, parse_base64};
+use levada_model::{Feature, parse_base64, varint};
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
@@ -32,7 +32,7 @@ pub use self::edits::Numbering;
 pub(crate) use self::outline::Outline;
 use self::types::{MessageType, Types};
 use crate::error::{InvalidSchema, Mismatch, shorten};
-use crate::scalars::{read_zigzag, write_zigzag};
+use crate::scalars::read_zigzag;
 use crate::shape::Shape;
 use crate::types::{Input, Message, Reference};
 
@@ -120,8 +120,8 @@ impl Protobuf {
     pub(crate) fn encode(&self, message: Message, json: &str, input: Input, out: &mut Vec<u8>) -> Result<(), Mismatch> {
         let found = self.message(message)?;
         let indexes = if message == Message::default() { &[] } else { &found.indexes[..] };
-        write_zigzag(indexes.len() as i64, out);
-        indexes.iter().for_each(|index| write_zigzag((*index).into(), out));
+        varint::put_signed(out, indexes.len() as i64);
+        indexes.iter().for_each(|index| varint::put_signed(out, (*index).into()));
         encoder::encode(&self.types, found, json, input, out)
     }
 

@@ -41,11 +41,6 @@ pub(crate) fn read_varint(bytes: &mut &[u8]) -> Result<u64, Mismatch> {
     })
 }
 
-#[inline]
-pub(crate) fn write_varint(number: u64, out: &mut Vec<u8>) {
-    varint::put(out, number);
-}
-
 /// Replaces the byte at this position by a count or a length of what follows it. Most need one byte, so the rest rarely
 /// moves.
 #[inline]
@@ -54,7 +49,7 @@ pub(crate) fn fill_varint(number: u64, at: usize, out: &mut Vec<u8>) {
     if number >= 0x80 {
         out[at] |= 0x80;
         let end = out.len();
-        write_varint(number >> 7, out);
+        varint::put(out, number >> 7);
         let added = out.len() - end;
         out[at + 1..].rotate_right(added);
     }
@@ -63,11 +58,6 @@ pub(crate) fn fill_varint(number: u64, at: usize, out: &mut Vec<u8>) {
 #[inline]
 pub(crate) fn read_zigzag(bytes: &mut &[u8]) -> Result<i64, Mismatch> {
     read_varint(bytes).map(varint::signed)
-}
-
-#[inline]
-pub(crate) fn write_zigzag(number: i64, out: &mut Vec<u8>) {
-    varint::put_signed(out, number);
 }
 
 /// Ends an array or an object in which a comma follows each item.

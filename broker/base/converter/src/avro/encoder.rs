@@ -12,7 +12,7 @@ use std::iter::repeat_n;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::{DECODED_BYTES_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{CollectTree, Number, TimeDoubt, cancellation_point, decimal, json, parse_integer};
+use levada_model::{CollectTree, Number, TimeDoubt, cancellation_point, decimal, json, parse_integer, varint};
 use uuid::Uuid;
 
 use self::stored::{History, Stored};
@@ -20,9 +20,7 @@ use super::Avro;
 use super::decoder::{decode, deeper};
 use super::types::{Field, Fixed, JsonKind, Record, Type, TypeId, list};
 use crate::error::{Mismatch, shorten};
-use crate::scalars::{
-    SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float, write_zigzag,
-};
+use crate::scalars::{SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float};
 use crate::time::Time;
 use crate::types::Input;
 
@@ -188,7 +186,7 @@ impl<'a> Encoder<'a> {
             (Type::Boolean, JsonKind::Boolean) => self.out.push((json == "true").into()),
             (Type::Int(time) | Type::Long(time), _) => {
                 let number = self.integer(expected, *time, json)?;
-                write_zigzag(number, self.out);
+                varint::put_signed(self.out, number);
             }
             (Type::Float, _) => {
                 let number: f32 = parse_float(json).ok_or_else(|| self.unexpected(expected, json))?;
@@ -207,7 +205,7 @@ impl<'a> Encoder<'a> {
             (Type::Fixed(fixed), _) => self.fixed(expected, fixed, json)?,
             (Type::Enum(symbols), _) => {
                 let index = json::string(json).and_then(|symbol| symbols.indexes.get(&*symbol));
-                write_zigzag(*index.ok_or_else(|| self.unexpected(expected, json))? as i64, self.out);
+                varint::put_signed(self.out, *index.ok_or_else(|| self.unexpected(expected, json))? as i64);
             }
             (Type::Record(record), JsonKind::Object) => self.record(record, json, stored, deeper(depth)?)?,
             (Type::Array(items), JsonKind::Array) => self.array(*items, json, stored, deeper(depth)?)?,
@@ -487,7 +485,7 @@ fn unknown_field(record: &Record, name: &str) -> Mismatch {
 }
 
 fn write_sized(bytes: &[u8], out: &mut Vec<u8>) {
-    write_zigzag(bytes.len() as i64, out);
+    varint::put_signed(out, bytes.len() as i64);
     out.extend_from_slice(bytes);
 }
 

@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use levada_model::limits::JSON_DEPTH_MAX;
 use levada_model::{
-    Counting, ExactTime, TimeReading, TimeUnit, cancellation_point, decimal, json, parse_base64, parse_integer,
+    Counting, ExactTime, TimeReading, TimeUnit, cancellation_point, decimal, json, parse_base64, parse_integer, varint,
 };
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
@@ -20,9 +20,7 @@ use super::types::{
     Types, VARINT,
 };
 use crate::error::{Mismatch, shorten};
-use crate::scalars::{
-    SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, scale_of, write_varint, write_zigzag,
-};
+use crate::scalars::{SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, scale_of};
 use crate::time::Time;
 use crate::types::Input;
 
@@ -242,12 +240,12 @@ impl<'a> Encoder<'a> {
             Type::Bool => out.push(json.parse::<bool>().ok()?.into()),
             Type::Double => out.extend(float::<f64>(json)?.to_le_bytes()),
             Type::Float => out.extend(float::<f32>(json)?.to_le_bytes()),
-            Type::Int32 => write_varint(integer::<i32>(json)? as u64, out),
-            Type::Int64 => write_varint(integer::<i64>(json)? as u64, out),
-            Type::Uint32 => write_varint(integer::<u32>(json)?.into(), out),
-            Type::Uint64 => write_varint(integer(json)?, out),
-            Type::Sint32 => write_zigzag(integer::<i32>(json)?.into(), out),
-            Type::Sint64 => write_zigzag(integer(json)?, out),
+            Type::Int32 => varint::put(out, integer::<i32>(json)? as u64),
+            Type::Int64 => varint::put(out, integer::<i64>(json)? as u64),
+            Type::Uint32 => varint::put(out, integer::<u32>(json)?.into()),
+            Type::Uint64 => varint::put(out, integer(json)?),
+            Type::Sint32 => varint::put_signed(out, integer::<i32>(json)?.into()),
+            Type::Sint64 => varint::put_signed(out, integer(json)?),
             Type::Fixed32 => out.extend(integer::<u32>(json)?.to_le_bytes()),
             Type::Fixed64 => out.extend(integer::<u64>(json)?.to_le_bytes()),
             Type::Sfixed32 => out.extend(integer::<i32>(json)?.to_le_bytes()),
@@ -260,7 +258,7 @@ impl<'a> Encoder<'a> {
                     None => integer(json)?,
                 };
                 self.added_bytes += symbols.symbol(number).map_or(0, str::len);
-                write_varint(number as u64, out);
+                varint::put(out, number as u64);
             }
             Type::Message | Type::Group => unreachable!("they are no scalars"),
         }
@@ -365,7 +363,7 @@ impl<'a> Encoder<'a> {
     fn implicit_integer(&mut self, number: u32, value: i64) {
         if value != 0 {
             self.tag(number, VARINT);
-            write_varint(value as u64, self.out);
+            varint::put(self.out, value as u64);
         }
     }
 
@@ -392,13 +390,13 @@ impl<'a> Encoder<'a> {
 
     #[inline]
     fn bytes(&mut self, bytes: &[u8]) {
-        write_varint(bytes.len() as u64, self.out);
+        varint::put(self.out, bytes.len() as u64);
         self.out.extend_from_slice(bytes);
     }
 
     #[inline]
     fn tag(&mut self, number: u32, wire_type: u8) {
-        write_varint(u64::from(number) << 3 | u64::from(wire_type), self.out);
+        varint::put(self.out, u64::from(number) << 3 | u64::from(wire_type));
     }
 }
 

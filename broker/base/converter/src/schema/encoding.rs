@@ -1,14 +1,14 @@
 //! From JSON to a frame and a payload, in any language.
 
-use levada_model::SchemaId;
 use levada_model::json::{self, JsonPointer};
+use levada_model::{SchemaId, varint};
 
 use super::{Compiled, Schema};
 use crate::avro::{self, Source};
 use crate::connect::Storing;
 use crate::error::Mismatch;
 use crate::frame::{self, SchemaKey};
-use crate::scalars::{read_zigzag, write_zigzag};
+use crate::scalars::read_zigzag;
 use crate::types::{Input, Message, Origin};
 
 /// The result of an encoding that has succeeded.
@@ -113,7 +113,7 @@ impl Schema {
     pub fn with_length(&self, bare: &[u8]) -> Option<Vec<u8>> {
         self.is_avro_bytes().then(|| {
             let mut payload = Vec::new();
-            write_zigzag(bare.len() as i64, &mut payload);
+            varint::put_signed(&mut payload, bare.len() as i64);
             payload.extend_from_slice(bare);
             payload
         })

@@ -2,14 +2,13 @@
 
 use std::borrow::Cow;
 
-use levada_model::{cancellation_point, json};
+use levada_model::{cancellation_point, json, varint};
 
 use super::stored::{Past, Stored};
 use super::{Doubt, Encoder, Form, Rounding, Tally};
 use crate::avro::types::{JsonKind, Type, Union};
 use crate::error::Mismatch;
 use crate::names::split_name;
-use crate::scalars::write_zigzag;
 use crate::types::Input;
 
 /// An abandoned branch costs one step, and one more step for each multiple of this number of bytes.
@@ -37,7 +36,7 @@ impl<'a> Encoder<'a> {
         stored: Option<Stored<'a>>,
         depth: usize,
     ) -> Result<(), Mismatch> {
-        write_zigzag(index as i64, self.out);
+        varint::put_signed(self.out, index as i64);
         self.stored = stored;
         self.value(union.branches[index], json, depth)
     }

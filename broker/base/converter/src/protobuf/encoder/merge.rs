@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::CollectTree;
+use levada_model::{CollectTree, varint};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::encode;
@@ -14,7 +14,6 @@ use crate::error::Mismatch;
 use crate::protobuf::Protobuf;
 use crate::protobuf::decoder::{Occurrence, decode, occurrences};
 use crate::protobuf::types::{DELIMITED, Form, MessageType, Types};
-use crate::scalars::write_varint;
 use crate::types::{Input, Message};
 
 type Fields<'a> = BTreeMap<u32, Vec<Occurrence<'a>>>;
@@ -99,8 +98,8 @@ fn merge_field(
     for ((stored, base), new) in stored.iter().zip(base).zip(new) {
         let mut inner = Vec::new();
         merge(types, &types.messages[field.target], [stored.content, base.content, new.content], &mut inner)?;
-        write_varint(u64::from(number) << 3 | u64::from(DELIMITED), out);
-        write_varint(inner.len() as u64, out);
+        varint::put(out, u64::from(number) << 3 | u64::from(DELIMITED));
+        varint::put(out, inner.len() as u64);
         out.append(&mut inner);
     }
     Ok(())
