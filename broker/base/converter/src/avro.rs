@@ -22,6 +22,7 @@ pub(crate) use resolved::resolved;
 pub(crate) use shapes::{cells, shape, text_for};
 use types::{Type, TypeId};
 
+#[derive(Default)]
 pub(crate) struct Avro {
     /// All types, including those of the referenced schemas.
     types: Vec<Type>,

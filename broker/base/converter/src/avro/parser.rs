@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{ConnectType, Feature, Number, json};
+use levada_model::{Feature, Number, json};
 
 use super::Avro;
 use super::document::{Attributes, Json, fingerprint};
@@ -26,23 +26,20 @@ type Parsed<T> = Result<T, InvalidSchema>;
 
 #[derive(Default)]
 struct Parser {
-    types: Vec<Type>,
+    /// The schema so far.
+    schema: Avro,
     /// The named types, by their full names.
     named: HashMap<String, TypeId>,
     /// The fingerprint of each complete definition, by its full name.
     definitions: HashMap<String, u64>,
-    /// The names that are used and not defined yet. Each has a place in the table, and an error in case that it stays
+    /// The names that are used and not defined yet. Each has a slot in the table, and an error in case that it stays
     /// undefined.
     awaited: HashMap<String, (TypeId, InvalidSchema)>,
-    connect_types: HashMap<TypeId, (ConnectType, Option<u32>)>,
     /// The first type of the text that is being read.
     first_own: TypeId,
     strictness: Strictness,
     /// What is being read, for errors: such as `field id of record shop.Order`.
-    place: String,
-    size_bytes: usize,
-    warnings: Vec<String>,
-    newer_syntax: Option<Feature>,
+    location: String,
 }
 
 /// Where a type stands in its text.
@@ -55,49 +52,39 @@ struct Scope<'a> {
 
 pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness) -> Parsed<Avro> {
     let mut parser = Parser { strictness: Strictness::Stored, ..Parser::default() };
-    let mut reference_forms = Vec::new();
     for Reference { name, text } in references {
         let (_, document) = parser
             .read_text(text)
             .map_err(|error| InvalidSchema(format!("in the reference {}: {error}", shorten(name))))?;
         let form = document.to_text();
-        parser.size_bytes += form.len();
-        reference_forms.push(form);
+        parser.schema.size_bytes += form.len();
+        parser.schema.reference_forms.push(form);
     }
     parser.strictness = strictness;
-    parser.warnings.clear();
+    parser.schema.warnings.clear();
     let (root, document) = parser.read_text(text)?;
     parser.check_defaults()?;
     let normal_form = document.to_text().into_bytes();
-    let Parser { types, connect_types, size_bytes, warnings, newer_syntax, .. } = parser;
-    Ok(Avro {
-        types,
-        connect_types,
-        root,
-        reference_forms,
-        size_bytes: size_bytes + normal_form.len(),
-        normal_form,
-        warnings,
-        newer_syntax,
-    })
+    parser.schema.size_bytes += normal_form.len();
+    Ok(Avro { root, normal_form, ..parser.schema })
 }
 
 impl Parser {
     fn read_text(&mut self, text: &str) -> Parsed<(TypeId, Json)> {
-        self.first_own = self.types.len();
+        self.first_own = self.schema.types.len();
         let mut document = Json::parse(text).map_err(InvalidSchema)?;
         let root = self.read_type(&mut document, Scope { namespace: "", depth: 0 })?;
         if let Some((_, error)) = self.awaited.values().min_by_key(|(id, _)| *id) {
             return Err(error.clone());
         }
         // Only now is the kind of each branch known.
-        for id in self.first_own..self.types.len() {
-            let Type::Union(union) = &self.types[id] else { continue };
+        for id in self.first_own..self.schema.types.len() {
+            let Type::Union(union) = &self.schema.types[id] else { continue };
             let mut candidates = Union::default().candidates;
             for (index, branch) in union.branches.iter().enumerate() {
-                self.types[*branch].json_kinds().iter().for_each(|kind| candidates[*kind as usize].push(index));
+                self.schema.types[*branch].json_kinds().iter().for_each(|kind| candidates[*kind as usize].push(index));
             }
-            if let Type::Union(union) = &mut self.types[id] {
+            if let Type::Union(union) = &mut self.schema.types[id] {
                 union.candidates = candidates;
             }
         }
@@ -129,7 +116,7 @@ impl Parser {
         if let Some(cause) = logical::why_ignored(&keyword, attributes) {
             self.warn(cause);
         }
-        self.connect_types.extend(connect_type(attributes).map(|found| (id, found)));
+        self.schema.connect_types.extend(connect_type(attributes).map(|found| (id, found)));
         if attributes.len() == 1 {
             *json = Json::String(keyword);
         } else {
@@ -173,7 +160,7 @@ impl Parser {
         self.count(error.0.len())?;
         let id = self.add_unfinished(&full)?;
         self.awaited.insert(full.clone(), (id, error));
-        self.newer_syntax = Some(Feature::LooseAvroTypes);
+        self.schema.newer_syntax = Some(Feature::LooseAvroTypes);
         *name = full;
         Ok(id)
     }
@@ -185,7 +172,7 @@ impl Parser {
                 return Err(self.error("a union has a union as a branch: list all branches in one union"));
             }
             let id = self.read_type(json, scope)?;
-            let branch = &self.types[id];
+            let branch = &self.schema.types[id];
             if union.indexes.insert(branch.label().to_owned(), index).is_some() {
                 return Err(self.error(format!("a union has two branches of the type {branch}: remove one")));
             }
@@ -199,15 +186,15 @@ impl Parser {
     fn read_definition(&mut self, keyword: &str, attributes: &mut Attributes, scope: Scope<'_>) -> Parsed<TypeId> {
         let name = self.read_name(attributes, scope.namespace)?;
         let full = name.full.clone();
-        let outer_place = std::mem::replace(&mut self.place, format!("{keyword} {}", shorten(&full)));
-        // The fields of a record can use it, so it has a place in the table before it has fields.
+        let outer_location = std::mem::replace(&mut self.location, format!("{keyword} {}", shorten(&full)));
+        // The fields of a record can use it, so it has a slot in the table before it has fields.
         let id = match self.awaited.remove(&full) {
             Some((id, _)) => id,
             None => self.add_unfinished(&full)?,
         };
         let earlier = self.named.insert(full.clone(), id);
         let earlier_fingerprint = self.definitions.remove(&full);
-        self.types[id] = match keyword {
+        self.schema.types[id] = match keyword {
             "enum" => self.read_enum(name, attributes)?,
             "fixed" => self.read_fixed(name, attributes)?,
             _ => self.read_record(name, attributes, Scope { namespace: split_name(&full).0, ..scope })?,
@@ -218,16 +205,16 @@ impl Parser {
         if (is_repeated || earlier.is_some() && self.strictness == Strictness::New)
             && earlier_fingerprint != Some(fingerprint)
         {
-            self.place = format!("{keyword} {}", shorten(&full));
+            self.location = format!("{keyword} {}", shorten(&full));
             return Err(self.error(
                 "the name is defined twice, in different ways: write only the name where the type is used again",
             ));
         }
         if is_repeated {
-            self.newer_syntax = Some(Feature::LooseAvroTypes);
+            self.schema.newer_syntax = Some(Feature::LooseAvroTypes);
         }
         self.definitions.insert(full, fingerprint);
-        self.place = outer_place;
+        self.location = outer_location;
         Ok(id)
     }
 
@@ -303,7 +290,7 @@ impl Parser {
         };
         let mut record = Record { name, ..Record::default() };
         for (index, json) in fields.iter_mut().enumerate() {
-            self.place = place_of_field(&(index + 1).to_string(), &record);
+            self.location = field_location(&(index + 1).to_string(), &record);
             let Json::Object(attributes) = json else {
                 return Err(self.error(r#"expected an object like {"name": "id", "type": "long"}"#));
             };
@@ -320,7 +307,7 @@ impl Parser {
     fn read_field(&mut self, attributes: &mut Attributes, record: &Record, scope: Scope<'_>) -> Parsed<Field> {
         remove_empty(attributes);
         let name = self.string(attributes, "name")?.to_owned();
-        self.place = place_of_field(&name, record);
+        self.location = field_location(&name, record);
         self.check_name(&name)?;
         let type_id = self.read_part(attributes, "type", scope)?;
         if let Some(cause) = logical::why_misplaced(attributes) {
@@ -344,7 +331,7 @@ impl Parser {
 
     fn read_default(&self, default: &mut Json, type_id: TypeId) -> Parsed<String> {
         // Java takes such a number in quotes too, and prints it without them.
-        if let (Type::Float | Type::Double, Some(text)) = (&self.types[type_id], default.as_str())
+        if let (Type::Float | Type::Double, Some(text)) = (&self.schema.types[type_id], default.as_str())
             && Number::parse(text).is_some_and(Number::is_finite)
         {
             *default = Json::Literal(text.to_owned());
@@ -362,31 +349,31 @@ impl Parser {
     /// get a warning.
     fn check_defaults(&mut self) -> Parsed<()> {
         let mut bytes = Vec::new();
-        let mut encoder = Encoder::new(&self.types, Form::Default, &mut bytes);
-        for own in &self.types[self.first_own..] {
+        let mut encoder = Encoder::new(&self.schema.types, Form::Default, &mut bytes);
+        for own in &self.schema.types[self.first_own..] {
             let Type::Record(record) = own else { continue };
             for field in &record.fields {
                 let Some(default) = &field.default else { continue };
-                let first = match &self.types[field.type_id] {
+                let first = match &self.schema.types[field.type_id] {
                     Type::Union(union) => union.branches.first().copied().unwrap_or(field.type_id),
                     _ => field.type_id,
                 };
                 let is_tolerated = default.starts_with('"')
-                    && matches!(self.types[first], Type::Enum(_) | Type::Fixed(_) | Type::Bytes(_));
+                    && matches!(self.schema.types[first], Type::Enum(_) | Type::Fixed(_) | Type::Bytes(_));
                 if (is_tolerated || self.strictness == Strictness::New)
                     && let Err(mismatch) = encoder.value(field.type_id, default, 1)
                 {
-                    let detail = format!("{}: the default does not fit the type", place_of_field(&field.name, record));
+                    let detail = format!("{}: the default does not fit the type", field_location(&field.name, record));
                     if !is_tolerated {
                         return Err(InvalidSchema(format!("{detail}: {mismatch}")));
                     }
-                    if self.warnings.len() < WARNINGS_MAX {
-                        self.warnings.push(format!("{detail}, so each record must have the field: {mismatch}"));
+                    if self.schema.warnings.len() < WARNINGS_MAX {
+                        self.schema.warnings.push(format!("{detail}, so each record must have the field: {mismatch}"));
                     }
-                } else if self.warnings.len() < WARNINGS_MAX
-                    && let Some(warning) = logical::misread_default(&self.types, field.type_id, default)
+                } else if self.schema.warnings.len() < WARNINGS_MAX
+                    && let Some(warning) = logical::misread_default(&self.schema.types, field.type_id, default)
                 {
-                    self.warnings.push(format!("{}: {warning}", place_of_field(&field.name, record)));
+                    self.schema.warnings.push(format!("{}: {warning}", field_location(&field.name, record)));
                 }
             }
         }
@@ -426,11 +413,11 @@ impl Parser {
 
     fn add(&mut self, new: Type) -> Parsed<TypeId> {
         self.count(0)?;
-        self.types.push(new);
-        Ok(self.types.len() - 1)
+        self.schema.types.push(new);
+        Ok(self.schema.types.len() - 1)
     }
 
-    /// Adds the place of a named type whose definition is not read yet.
+    /// Adds the slot of a named type whose definition is not read yet.
     fn add_unfinished(&mut self, full: &str) -> Parsed<TypeId> {
         let name = Name { full: full.to_owned(), ..Name::default() };
         self.add(Type::Record(Box::new(Record { name, ..Record::default() })))
@@ -438,8 +425,8 @@ impl Parser {
 
     /// Counts the memory of one item that is `bytes` larger than the smallest item.
     fn count(&mut self, bytes: usize) -> Parsed<()> {
-        self.size_bytes += ITEM_BYTES + bytes;
-        if self.size_bytes <= COMPILED_SCHEMAS_BYTES_MAX {
+        self.schema.size_bytes += ITEM_BYTES + bytes;
+        if self.schema.size_bytes <= COMPILED_SCHEMAS_BYTES_MAX {
             return Ok(());
         }
         let remedy = "use fewer types, or shorter namespaces";
@@ -454,17 +441,21 @@ impl Parser {
     }
 
     fn warn(&mut self, detail: impl Display) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.push(self.error(detail).0);
+        if self.schema.warnings.len() < WARNINGS_MAX {
+            self.schema.warnings.push(self.error(detail).0);
         }
     }
 
     fn error(&self, detail: impl Display) -> InvalidSchema {
-        InvalidSchema(if self.place.is_empty() { detail.to_string() } else { format!("{}: {detail}", self.place) })
+        InvalidSchema(if self.location.is_empty() {
+            detail.to_string()
+        } else {
+            format!("{}: {detail}", self.location)
+        })
     }
 }
 
-fn place_of_field(name: &str, record: &Record) -> String {
+fn field_location(name: &str, record: &Record) -> String {
     format!("field {} of record {}", shorten(name), shorten(&record.name.full))
 }
 

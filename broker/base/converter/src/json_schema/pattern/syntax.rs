@@ -93,6 +93,7 @@ struct Flags {
     dot_matches_all: bool,
 }
 
+#[derive(Default)]
 struct Parser<'a> {
     rest: &'a str,
     flags: Flags,
@@ -108,17 +109,8 @@ struct Parser<'a> {
 
 pub(super) fn parse(text: &str, bytes_max: usize) -> Result<Syntax, Uncheckable> {
     let names = group_names(text);
-    let mut parser = Parser {
-        rest: text,
-        flags: Flags::default(),
-        has_names: names.iter().any(|name| !name.is_empty()),
-        names,
-        groups: 0,
-        has_references: false,
-        classes: Vec::new(),
-        size_bytes: 0,
-        bytes_max,
-    };
+    let has_names = names.iter().any(|name| !name.is_empty());
+    let mut parser = Parser { rest: text, names, has_names, bytes_max, ..Parser::default() };
     let root = parser.choice(0)?;
     let Parser { rest, classes, groups, has_references, size_bytes, .. } = parser;
     if rest.is_empty() { Ok(Syntax { root, classes, groups, has_references, size_bytes }) } else { Err(Invalid) }
