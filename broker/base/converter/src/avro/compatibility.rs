@@ -202,7 +202,7 @@ impl<'a> Comparison<'a> {
             path.push("…");
         }
         let path: Vec<_> = path.into_iter().rev().map(shorten).collect();
-        let subject = if path.is_empty() { "the value".to_owned() } else { format!("the field {}", path.join(".")) };
-        self.conflicts.push(format!("{subject} {detail}"));
+        let target = if path.is_empty() { "the value".to_owned() } else { format!("the field {}", path.join(".")) };
+        self.conflicts.push(format!("{target} {detail}"));
     }
 }

@@ -205,7 +205,8 @@ impl<'a> Encoder<'a> {
             (Type::Fixed(fixed), _) => self.fixed(expected, fixed, json)?,
             (Type::Enum(symbols), _) => {
                 let index = json::string(json).and_then(|symbol| symbols.indexes.get(&*symbol));
-                varint::put_signed(self.out, *index.ok_or_else(|| self.unexpected(expected, json))? as i64);
+                let index = *index.ok_or_else(|| self.unexpected(expected, json))?;
+                varint::put_signed(self.out, index as i64);
             }
             (Type::Record(record), JsonKind::Object) => self.record(record, json, stored, deeper(depth)?)?,
             (Type::Array(items), JsonKind::Array) => self.array(*items, json, stored, deeper(depth)?)?,
