@@ -86,7 +86,7 @@ pub use levada_peers::{
 };
 pub use levada_reads::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
-    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
+    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
 };
 pub use levada_replicas::ReplicationStats;
@@ -106,7 +106,7 @@ pub use levada_schema_registry::{
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, ModuleWarning, PutModule, TrialInfo};
 pub use registry::FoundVersion;
 pub use topics::{
-    AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated, stored_readers,
+    AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, stored_readers,
 };
 pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord, TransactionAccept};
