@@ -8,8 +8,6 @@
 
 mod accepted_warnings;
 mod apply;
-#[cfg(feature = "arbitrary")]
-pub mod arbitrary;
 mod command;
 mod cycle;
 mod features;

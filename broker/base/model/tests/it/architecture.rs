@@ -160,7 +160,7 @@ fn nothing_that_is_only_for_tests_is_released() {
         let planted = crates.iter().any(|(_, features)| {
             features
                 .iter()
-                .any(|feature| ["sim", "arbitrary", "testing", "openapi", "test-util"].contains(&feature.as_str()))
+                .any(|feature| ["sim", "testing", "openapi", "test-util"].contains(&feature.as_str()))
         });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }

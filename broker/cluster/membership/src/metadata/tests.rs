@@ -1,6 +1,12 @@
 //! The store against the state machine: after any commands, also over power cuts, the file has the same image. And the
 //! file of an earlier version is rewritten wherever the power fails.
 
+#[path = "../../../metadata/tests/it"]
+mod shared {
+    #[expect(dead_code, reason = "the tests of the metadata use the rest")]
+    pub(super) mod arbitrary;
+}
+
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{IoSlice, Read};
@@ -9,7 +15,7 @@ use std::sync::Arc;
 
 use flate2::read::GzDecoder;
 use levada_log::{CrashPlan, DiskStorage, SimStorage, Storage};
-use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, arbitrary};
+use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange};
 use levada_model::{ManualClock, ProducerId, StoreId, Timestamp, TopicId, TopicName, limits};
 use levada_partition::FenceError;
 use levada_replication::FIRST_NODE;
@@ -22,6 +28,7 @@ use redb::TableDefinition;
 use serde_json::json;
 use uuid::Uuid;
 
+use self::shared::arbitrary;
 use super::backend::FileBackend;
 use super::store::Store;
 use super::{Change, Metadata, MetadataError, ReplicatedMetadata};
@@ -187,7 +194,7 @@ async fn check_commands(seeds: &[u64], cut: usize) {
     let mut metadata = open(&disk);
     let mut image = Image::clone(&metadata.image());
     let mut seeds = seeds.iter();
-    for place in 0.. {
+    for step in 0.. {
         let mut commands = seeds.by_ref().map(|seed| arbitrary::command(*seed, &image).command);
         let Some(command) = &commands.find(|command| !prevents_start(&image, command)) else { break };
         match (propose(&metadata, command).await, image.apply(command)) {
@@ -195,7 +202,7 @@ async fn check_commands(seeds: &[u64], cut: usize) {
             (Err(MetadataError::Refused(refusal)), Err(expected)) => assert_eq!(refusal, expected),
             (stored, expected) => panic!("{command:?}: {stored:?}, but {expected:?}"),
         }
-        if place == cut {
+        if step == cut {
             disk = disk.crash(&CrashPlan::all_lost());
             assert_eq!(*stored(&disk), image);
             metadata = open(&disk);

@@ -1,5 +1,6 @@
 //! The metadata from outside.
 
+mod arbitrary;
 mod migrations;
 mod naive;
 mod nodes;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use levada_access::AuditEntry;
 use levada_metadata::{
-    Applied, Command, Image, InletImage, InletLogin, RebuildChange, RebuildPhase, TrialImage, WebhookImage, arbitrary,
+    Applied, Command, Image, InletImage, InletLogin, RebuildChange, RebuildPhase, TrialImage, WebhookImage,
     decode_result, encode_result,
 };
 use levada_model::ClusterId;
@@ -25,6 +25,7 @@ use proptest::prelude::{Strategy, any, proptest};
 use proptest::test_runner::{Config, RngSeed};
 use uuid::Uuid;
 
+use crate::arbitrary;
 use access::{NaiveAccess, NaiveTrust};
 use mirrors::NaiveMirror;
 use nodes::NaiveNodes;

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use levada_access::Secret;
+use levada_metadata::{
+    Clock, EmitSpec, Guarantee, InletImage, InletLogin, ModuleVersionImage, OnError, OperatorKind, OperatorSpec,
+    ProcessorSpec, ProcessorStep, SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition,
+    StateLayout, StatefulSpec, Then, WebhookBody, WebhookImage, WebhookReplies,
+};
 use levada_model::{
     GroupName, InletName, ModuleDigest, ModuleName, ModuleRef, Offset, PartitionIndex, Principal, ProcessorName,
     Timestamp, TopicId, TopicName,
 };
 
 use super::draw::Draw;
-use crate::{
-    Clock, EmitSpec, Guarantee, InletImage, InletLogin, ModuleVersionImage, OnError, OperatorKind, OperatorSpec,
-    ProcessorSpec, ProcessorStep, SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition,
-    StateLayout, StatefulSpec, Then, WebhookBody, WebhookImage, WebhookReplies,
-};
 
 impl Draw<'_> {
     pub(super) fn module(&mut self) -> ModuleName {

@@ -3,11 +3,11 @@
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
+use levada_metadata::Image;
 use levada_model::Timestamp;
 use uuid::Uuid;
 
 use super::Kind;
-use crate::Image;
 
 /// Draws a variant of an enum. Each row is `WEIGHT => VARIANT` with the fields, and only the fields of the drawn row
 /// are evaluated.

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use levada_metadata::{PartitionImage, Stage};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, TableConfig, TierConfig, TopicId, TopicName};
 use serde_json::{Value, json};
 
 use super::draw::Draw;
-use crate::image::{MIN_INSYNC_REPLICAS, REPLICATION_FACTOR};
-use crate::{PartitionImage, Stage};
 
 /// The topic that a command names. It has no partitions if it does not exist.
 pub(super) struct NamedTopic<'a> {
@@ -62,8 +61,8 @@ impl<'a> Draw<'a> {
             0_u8 => (self.pick(&["x", "y"]), json!(self.below::<u8>(256))),
             1 => ("partitioner", json!(format!("module:{}", self.module()))),
             2 => ("partitioner", json!(format!("module:{}@{}", self.module(), self.pick(&[1, 2, 3])))),
-            3 => (REPLICATION_FACTOR, json!(self.pick(&[1, 2, 3]))),
-            4 => (MIN_INSYNC_REPLICAS, json!(self.pick(&[1, 2, 3]))),
+            3 => ("replication.factor", json!(self.pick(&[1, 2, 3]))),
+            4 => ("min.insync.replicas", json!(self.pick(&[1, 2, 3]))),
             5 => ("cleanup.policy", json!("compact")),
             _ => (self.pick(&[TierConfig::ENABLE, TableConfig::ENABLE]), json!(!self.one_in(4))),
         };

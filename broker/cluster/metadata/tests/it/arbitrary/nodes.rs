@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_metadata::{Move, PartitionImage, RebalanceChange, Registration, Stage};
 use levada_model::{
     DirectoryId, FEATURE_LEVEL, FeatureLevel, Incarnation, NodeId, Offset, PartitionIndex, RegistrationId,
 };
@@ -9,7 +10,6 @@ use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use uuid::Uuid;
 
 use super::draw::{Draw, one_of};
-use crate::{Move, PartitionImage, RebalanceChange, Registration, Stage};
 
 impl Draw<'_> {
     pub(super) fn node(&mut self) -> NodeId {

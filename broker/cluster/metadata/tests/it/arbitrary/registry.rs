@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_metadata::{RegistryChange, SchemaImage};
 use levada_model::{
     Compatibility, CompatibilityPolicy, ModuleDigest, RegistryMode, SchemaGuid, SchemaId, SchemaReference, SchemaType,
     Subject,
@@ -9,7 +10,6 @@ use levada_model::{
 use uuid::Uuid;
 
 use super::draw::{Draw, one_of};
-use crate::{RegistryChange, SchemaImage};
 
 impl Draw<'_> {
     pub(super) fn registry_change(&mut self) -> RegistryChange {

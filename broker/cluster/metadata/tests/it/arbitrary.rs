@@ -1,4 +1,4 @@
-//! Random commands for property tests, also those of crates that store or send commands.
+//! Random commands for property tests, also those of `levada_membership`, which stores commands.
 //!
 //! A command is drawn for an image. It usually names what exists there, with the current versions and epochs, and
 //! sometimes it does not fit. Each enum of changes is drawn by `one_of!`, so a new variant does not compile until it is
@@ -16,37 +16,37 @@ mod topics;
 
 use std::sync::Arc;
 
+use levada_metadata::{Command, Flaw, Image, ModuleUse, ResetImage, ResultUpdate, Rollback, TrialImage};
 use levada_model::{
     DefinitionKind, FEATURE_LEVEL, FeatureLevel, Incarnation, ProjectMember, ProjectName, TopicId, TopicName,
 };
 
-use crate::{Command, Flaw, Image, ModuleUse, ResetImage, ResultUpdate, Rollback, TrialImage};
 use draw::{Draw, one_of};
 
 /// A random command, with the choices that made it.
 #[derive(Debug)]
-pub struct RandomCommand {
-    pub command: Command,
+pub(crate) struct RandomCommand {
+    pub(crate) command: Command,
     /// The command's variant, followed by the variants of the commands and changes within it.
-    pub kinds: Vec<Kind>,
+    pub(crate) kinds: Vec<Kind>,
     /// All variants of these enums.
-    pub possible_kinds: Vec<Kind>,
+    pub(crate) possible_kinds: Vec<Kind>,
 }
 
 /// A variant of [`Command`], or of a change within a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kind {
+pub(crate) struct Kind {
     /// The name of the enum.
-    pub of: &'static str,
+    pub(crate) of: &'static str,
     /// The name of the variant.
-    pub variant: &'static str,
+    pub(crate) variant: &'static str,
 }
 
 /// Draws any command. The same seed and image give the same command.
 ///
 /// Names are short and few, so that commands collide. A module's name has one letter, and each processor has one step
 /// and passes records from topic `a` to topic `b` or back.
-pub fn command(seed: u64, image: &Image) -> RandomCommand {
+pub(crate) fn command(seed: u64, image: &Image) -> RandomCommand {
     let mut draw = Draw::new(seed, image);
     let command = draw.command();
     RandomCommand { command, kinds: draw.kinds, possible_kinds: draw.possible_kinds }
@@ -132,7 +132,7 @@ impl Draw<'_> {
                         owner: self.owner(),
                         spec: self.spec(),
                         layout: (!self.one_in(4)).then(|| self.layout()),
-        processors_max: self.one_in(8).then_some(1),
+                        processors_max: self.one_in(8).then_some(1),
                     },
                     2 => ResetProcessor { name: processor, layout: self.layout() },
                     2 => ResetPositions {
@@ -155,7 +155,7 @@ impl Draw<'_> {
                             ResultUpdate::Add(Flaw::MixedDefinitions),
                             ResultUpdate::Remove(Flaw::LacksRecords),
                             ResultUpdate::AcceptMixed,
-                            ResultUpdate::Accept(Box::new(crate::AcceptedWarnings {
+                            ResultUpdate::Accept(Box::new(levada_metadata::AcceptedWarnings {
                                 of_topics: [(topic.name.clone(), levada_model::WarningCode::MixedDefinitions)].into(),
                                 ..Default::default()
                             })),

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_metadata::{Rebuild, RebuildChange, RebuildPhase};
 use levada_model::ProcessorName;
 
 use super::draw::{Draw, one_of};
-use crate::{Rebuild, RebuildChange, RebuildPhase};
 
 impl Draw<'_> {
     pub(super) fn rebuild_id() -> ProcessorName {

@@ -1,12 +1,12 @@
 //! Random changes of the object store, of tiers and of tables.
 
-use levada_model::{BackupId, Incarnation, LeaderEpoch, Offset, PartitionIndex, StoreId, TierConfig, TopicId};
-
-use super::draw::{Draw, one_of};
-use crate::{
+use levada_metadata::{
     BadObject, FinishedBackup, HealthChange, ObjectKind, RestoredPartition, RestoredTopicSpec, Stage, StoreChange,
     StoreImage, TableCommit, TablePosition, TierChange, TierEntry, TierRow, WholeCheck,
 };
+use levada_model::{BackupId, Incarnation, LeaderEpoch, Offset, PartitionIndex, StoreId, TierConfig, TopicId};
+
+use super::draw::{Draw, one_of};
 
 impl Draw<'_> {
     pub(super) fn store_change(&mut self) -> StoreChange {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use levada_access::Secret;
+use levada_metadata::{Migration, MigrationStep, MirrorChange, MirrorPassword, MirrorSpec};
 use levada_model::{MirrorName, Offset};
 
 use super::draw::{Draw, one_of};
-use crate::{Migration, MigrationStep, MirrorChange, MirrorPassword, MirrorSpec};
 
 impl Draw<'_> {
     pub(super) fn mirror_name() -> MirrorName {
