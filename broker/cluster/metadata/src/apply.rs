@@ -35,14 +35,7 @@ impl Image {
         match command {
             Command::Spread(command) => self.apply_with(command, true),
             &Command::CreateTopic { ref name, id, partitions, ref config, follows_confluent, ref assignments } => {
-                let topic = TopicImage {
-                    id,
-                    version: 1,
-                    config: config.clone(),
-                    follows_confluent,
-                    has_page_writes: false,
-                    partitions: Vec::new(),
-                };
+                let topic = TopicImage::new(id, config.clone(), follows_confluent);
                 self.create(name, topic, partitions, NewReplicas { assignments, is_spread })
             }
             Command::AlterTopic { name, if_version, partitions, config, assignments } => {

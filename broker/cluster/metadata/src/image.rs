@@ -23,7 +23,7 @@ pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// All metadata at one moment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Image {
     pub cluster_id: ClusterId,
@@ -102,11 +102,12 @@ pub struct TopicImage {
     /// the bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_confluent: bool,
-    /// Whether the holder of a ticket has written to it. The times in its values may then come from any clock.
+    /// Whether the bearer of a ticket has written to it. The times in its values may then come from any clock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_page_writes: bool,
     /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images
-    /// until it changes.
+    /// until it changes. A topic's row in the metadata file has none, because they have rows of their own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<Arc<PartitionImage>>,
 }
 
@@ -176,33 +177,7 @@ pub struct ProcessorImage {
 impl Image {
     /// The image of a cluster without nodes and topics.
     pub fn new(cluster_id: ClusterId) -> Self {
-        Self {
-            cluster_id,
-            next_producer_id: ProducerId(0),
-            nodes: Arc::default(),
-            topics: Topics::default(),
-            deletions: BTreeMap::new(),
-            modules: SharedMap::default(),
-            processors: SharedMap::default(),
-            states: SharedMap::default(),
-            resets: SharedMap::default(),
-            mismatches: SharedMap::default(),
-            results: SharedMap::default(),
-            rebuilds: SharedMap::default(),
-            declarations: SharedMap::default(),
-            functions: SharedMap::default(),
-            access: Arc::default(),
-            trust: Arc::default(),
-            audit: Arc::default(),
-            store: None,
-            stored: SharedMap::default(),
-            rebalance: None,
-            registry: Arc::default(),
-            webhooks: SharedMap::default(),
-            inlets: SharedMap::default(),
-            mirrors: SharedMap::default(),
-            projects: SharedMap::default(),
-        }
+        Self { cluster_id, ..Self::default() }
     }
 
     /// The image for a backup: with principals and grants, but without credentials, logins, keys, invitations,
@@ -210,12 +185,8 @@ impl Image {
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let settings = AccessSettings { storage_quotas: self.access.settings.storage_quotas.clone(), ticket_key: None };
-        let access = AccessImage {
-            subjects: self.access.subjects.clone(),
-            credentials: Arc::default(),
-            last_logins: Arc::default(),
-            settings: Arc::new(settings),
-        };
+        let subjects = self.access.subjects.clone();
+        let access = AccessImage { subjects, settings: Arc::new(settings), ..AccessImage::default() };
         let mut image = Self {
             access: Arc::new(access),
             trust: Arc::default(),
@@ -270,6 +241,11 @@ impl Image {
 }
 
 impl TopicImage {
+    /// The first version of a topic, before it gets its partitions.
+    pub(crate) fn new(id: TopicId, config: BTreeMap<String, Value>, follows_confluent: bool) -> Self {
+        Self { id, version: 1, config, follows_confluent, has_page_writes: false, partitions: Vec::new() }
+    }
+
     /// The settings on which replication depends.
     pub fn rules(&self) -> TopicRules {
         let [replication_factor, min_insync_replicas] =

@@ -60,14 +60,7 @@ impl Image {
         if !is_reserved || !has_logs || !self.owns_store() {
             return Err(Refusal::StoreChanged);
         }
-        let empty = TopicImage {
-            id: spec.id,
-            version: 1,
-            config: spec.config.clone(),
-            follows_confluent: spec.follows_confluent,
-            has_page_writes: false,
-            partitions: Vec::new(),
-        };
+        let empty = TopicImage::new(spec.id, spec.config.clone(), spec.follows_confluent);
         let count = u32::try_from(spec.partitions.len()).unwrap_or(u32::MAX);
         self.create(&spec.name, empty, count, NewReplicas { assignments: &[], is_spread: true })?;
 

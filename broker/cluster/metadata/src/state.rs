@@ -347,14 +347,7 @@ impl Image {
             ("retention.ms".to_owned(), json!(-1)),
             ("segment.bytes".to_owned(), json!(limits::PROCESSOR_SEGMENT_BYTES)),
         ]);
-        let mut topic = TopicImage {
-            id,
-            version: 1,
-            config,
-            follows_confluent: false,
-            has_page_writes: false,
-            partitions: Vec::new(),
-        };
+        let mut topic = TopicImage::new(id, config, false);
         let rows = beside.and_then(|beside| self.topics.get(beside)).into_iter().flat_map(|topic| &topic.partitions);
         let fitting = rows.take_while(|row| self.check_assignment(&topic, &row.replicas).is_ok());
         let assignments: Vec<_> = fitting.map(|row| row.replicas.clone()).collect();

@@ -11,7 +11,6 @@ use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, 
 use levada_replication::Nodes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use uuid::Uuid;
 
 use super::identity::Identity;
@@ -68,21 +67,6 @@ pub(crate) struct ClusterRow {
     /// The nodes of the cluster. Format 1 has none.
     #[serde(default)]
     pub(crate) nodes: Arc<Nodes>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct TopicRow {
-    id: TopicId,
-    version: u64,
-    config: std::collections::BTreeMap<String, Value>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    follows_confluent: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_page_writes: bool,
-    /// The partitions, which only format 1 stores in this row.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    partitions: Vec<PartitionImage>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -154,32 +138,21 @@ pub(crate) fn decode_identity(value: &[u8]) -> Result<(Identity, bool), String> 
 }
 
 /// A topic: name → identity, version, settings. Its partitions are not in this row.
-pub(crate) fn encode_topic(name: &TopicName, topic: &TopicImage) -> (Vec<u8>, Vec<u8>) {
-    let &TopicImage { id, version, follows_confluent, has_page_writes, .. } = topic;
-    let row = TopicRow {
-        id,
-        version,
-        config: topic.config.clone(),
-        follows_confluent,
-        has_page_writes,
-        partitions: Vec::new(),
-    };
-    let format = if has_page_writes {
+pub(crate) fn encode_topic(topic: &TopicImage) -> Vec<u8> {
+    let format = if topic.has_page_writes {
         PAGES_TOPIC_FORMAT
-    } else if follows_confluent {
+    } else if topic.follows_confluent {
         CONFLUENT_TOPIC_FORMAT
     } else {
         TOPIC_FORMAT
     };
-    (name.as_str().as_bytes().to_vec(), encode(format, row))
+    encode(format, TopicImage { config: topic.config.clone(), partitions: Vec::new(), ..*topic })
 }
 
 /// Reads a topic's row. The topic has partitions if the row is one of format 1.
 pub(crate) fn decode_topic(key: &[u8], value: &[u8]) -> Result<(TopicName, TopicImage), String> {
-    let TopicRow { id, version, config, follows_confluent, has_page_writes, partitions } =
-        decode(PAGES_TOPIC_FORMAT, value)?;
-    let partitions = partitions.into_iter().map(Arc::new).collect();
-    Ok((name(key, TopicName::new)?, TopicImage { id, version, config, follows_confluent, has_page_writes, partitions }))
+    let topic = decode(PAGES_TOPIC_FORMAT, value)?;
+    Ok((name(key, TopicName::new)?, topic))
 }
 
 /// The key of a partition: its topic's id and its number (32 bits, big-endian), so that the partitions of a topic are
@@ -189,11 +162,7 @@ pub(crate) fn partition_key(topic: TopicId, index: PartitionIndex) -> Vec<u8> {
 }
 
 /// A partition: topic and number → stage, epoch, start, replicas.
-pub(crate) fn encode_partition(
-    topic: TopicId,
-    index: PartitionIndex,
-    partition: &PartitionImage,
-) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn encode_partition(partition: &PartitionImage) -> Vec<u8> {
     let format = if partition.reused_from.is_some() {
         REUSED_PARTITION_FORMAT
     } else if partition.epoch_start.is_some() {
@@ -201,7 +170,7 @@ pub(crate) fn encode_partition(
     } else {
         FORMAT
     };
-    (partition_key(topic, index), encode(format, partition))
+    encode(format, partition)
 }
 
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
@@ -220,17 +189,13 @@ pub(crate) fn decode_topic_id(key: &[u8]) -> Result<TopicId, String> {
     Uuid::from_slice(key).map(TopicId).map_err(|error| error.to_string())
 }
 
-/// A deleted topic whose directories may still exist: topic id → name.
-pub(crate) fn encode_deletion(id: TopicId, name: &TopicName) -> (Vec<u8>, Vec<u8>) {
-    (id.0.as_bytes().to_vec(), encode(FORMAT, name))
-}
-
+/// Reads the row of a deleted topic whose directories may still exist: topic id → name.
 pub(crate) fn decode_deletion(key: &[u8], value: &[u8]) -> Result<(TopicId, TopicName), String> {
     Ok((decode_topic_id(key)?, decode(FORMAT, value)?))
 }
 
 /// A module: name → owner, active version, trial, time limits. Its versions have rows of their own.
-pub(crate) fn encode_module(name: &ModuleName, module: &ModuleImage) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn encode_module(module: &ModuleImage) -> Vec<u8> {
     let row = ModuleRow {
         owner: module.owner.as_str().to_owned(),
         active_version: module.active,
@@ -245,25 +210,16 @@ pub(crate) fn encode_module(name: &ModuleName, module: &ModuleImage) -> (Vec<u8>
         (None, Some(_)) => TRIAL_FORMAT,
         (None, None) => FORMAT,
     };
-    (name.as_str().as_bytes().to_vec(), encode(format, row))
+    encode(format, row)
 }
 
 /// Reads a module's row. The module has no versions yet.
 pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, ModuleImage), String> {
     let ModuleRow { owner, active_version: active, numbers, trial, record_ms, start_ms } =
         decode(MODULE_NUMBERS_FORMAT, value)?;
-    Ok((
-        name(key, ModuleName::new)?,
-        ModuleImage {
-            owner: Principal::named(&owner),
-            active,
-            versions: Vec::new(),
-            numbers,
-            trial,
-            record_ms,
-            start_ms,
-        },
-    ))
+    let owner = Principal::named(&owner);
+    let module = ModuleImage { owner, active, versions: Vec::new(), numbers, trial, record_ms, start_ms };
+    Ok((name(key, ModuleName::new)?, module))
 }
 
 /// The key of a module's version: the name, a zero byte and the number (32 bits, big-endian), so that the versions of a
@@ -272,16 +228,7 @@ pub(crate) fn module_version_key(name: &ModuleName, number: u32) -> Vec<u8> {
     [name.as_str().as_bytes(), &[0], &number.to_be_bytes()].concat()
 }
 
-/// A version of a module: name and number → digest, size, worlds, schema, time.
-pub(crate) fn encode_module_version(
-    name: &ModuleName,
-    number: u32,
-    version: &ModuleVersionImage,
-) -> (Vec<u8>, Vec<u8>) {
-    (module_version_key(name, number), encode(FORMAT, version))
-}
-
-/// Reads the row of a module's version.
+/// Reads the row of a module's version: name and number → digest, size, worlds, schema, time.
 pub(crate) fn decode_module_version(key: &[u8], value: &[u8]) -> Result<(ModuleName, u32, ModuleVersionImage), String> {
     let (module, number) = key.split_last_chunk().ok_or("the key is short")?;
     let [module @ .., 0] = module else { return Err("the key has no zero byte".to_owned()) };

@@ -12,10 +12,9 @@ use std::sync::Arc;
 
 use levada_log::{File, Storage, StorageError, is_out_of_space};
 use levada_metadata::{Image, Topics};
-use levada_model::{ClusterId, CollectTree};
+use levada_model::CollectTree;
 use levada_raft::{Write, WriteError};
 use redb::{Builder, Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
-use uuid::Uuid;
 
 use super::backend::FileBackend;
 use super::identity::Identity;
@@ -77,7 +76,7 @@ impl Store {
                               a backup, or else start with an empty data directory";
                 return Err(open_error(data_dir, detail));
             }
-            create(storage, data_dir, &Image::new(ClusterId(Uuid::nil())))?;
+            create(storage, data_dir, &Image::default())?;
         }
         let path = data_dir.join(FILE);
         let file = storage.open_existing(&path).map_err(StorageError::at("open", &path))?;

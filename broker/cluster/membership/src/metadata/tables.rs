@@ -204,15 +204,13 @@ fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<
         if was.is_none_or(|was| {
             (was.version, &was.config, was.has_page_writes) != (topic.version, &topic.config, topic.has_page_writes)
         }) {
-            let (key, value) = rows::encode_topic(name, topic);
-            topics.insert(&*key, &*value)?;
+            topics.insert(name.as_str().as_bytes(), &*rows::encode_topic(topic))?;
         }
         let known = was.map_or(&[][..], |was| &was.partitions);
         for (index, partition) in topic.partitions.iter().enumerate() {
             if known.get(index) != Some(partition) {
                 let index = PartitionIndex(u32::try_from(index).expect("at most PARTITIONS_MAX"));
-                let (key, value) = rows::encode_partition(topic.id, index, partition);
-                partitions.insert(&*key, &*value)?;
+                partitions.insert(&*rows::partition_key(topic.id, index), &*rows::encode_partition(partition))?;
             }
         }
     }
@@ -222,8 +220,7 @@ fn persist_topics(write: &WriteTransaction, old: &Image, new: &Image) -> Result<
 fn persist_deletions(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
     let mut deletions = write.open_table(DELETIONS)?;
     for (id, name) in new.deletions.iter().filter(|(id, _)| !old.deletions.contains_key(*id)) {
-        let (key, value) = rows::encode_deletion(*id, name);
-        deletions.insert(&*key, &*value)?;
+        deletions.insert(&id.0.as_bytes()[..], &*rows::encode_plain(name))?;
     }
     for id in old.deletions.keys().filter(|id| !new.deletions.contains_key(*id)) {
         deletions.remove(&id.0.as_bytes()[..])?;
@@ -252,14 +249,13 @@ fn persist_modules(write: &WriteTransaction, old: &Image, new: &Image) -> Result
     let mut modules = write.open_table(MODULES)?;
     let mut versions = write.open_table(MODULE_VERSIONS)?;
     for (name, was, image) in new.modules.changes(&old.modules) {
-        match image.map(|image| rows::encode_module(name, image)) {
-            Some((key, value)) => modules.insert(&*key, &*value)?,
+        match image {
+            Some(image) => modules.insert(name.as_str().as_bytes(), &*rows::encode_module(image))?,
             None => modules.remove(name.as_str().as_bytes())?,
         };
         for (number, version) in image.iter().flat_map(|module| module.numbered_versions()) {
             if was.and_then(|module| module.version(number)) != Some(version) {
-                let (key, value) = rows::encode_module_version(name, number, version);
-                versions.insert(&*key, &*value)?;
+                versions.insert(&*rows::module_version_key(name, number), &*rows::encode_plain(version))?;
             }
         }
         for (number, _) in was.iter().flat_map(|module| module.numbered_versions()) {
