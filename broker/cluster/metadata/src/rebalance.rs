@@ -130,9 +130,9 @@ impl Image {
             return progress;
         }
         let mut progress = RebalanceProgress { moves: rebalance.moves.len() as u64, ..RebalanceProgress::default() };
-        for (place, planned) in rebalance.moves.iter().enumerate() {
+        for (index, planned) in rebalance.moves.iter().enumerate() {
             match self.view_of(planned) {
-                _ if place >= rebalance.begun => {}
+                _ if index >= rebalance.begun => {}
                 Some(view) if planned.is_running(view.row) => {
                     progress.bytes_copied += copied(planned).min(planned.bytes);
                 }

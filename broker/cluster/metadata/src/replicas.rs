@@ -40,11 +40,11 @@ impl Image {
     /// # Errors
     /// When it names a node twice or one that is no member, or does not fit `replication.factor`.
     pub fn check_assignment(&self, topic: &TopicImage, replicas: &[NodeId]) -> Result<(), Refusal> {
-        for (place, node) in replicas.iter().enumerate() {
+        for (index, node) in replicas.iter().enumerate() {
             if !self.nodes.is_member(*node) {
                 return Err(Refusal::Assignment(format!("there is no node {node}")));
             }
-            if replicas[..place].contains(node) {
+            if replicas[..index].contains(node) {
                 return Err(Refusal::Assignment(format!("node {node} is named twice")));
             }
         }

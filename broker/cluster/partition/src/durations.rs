@@ -74,8 +74,8 @@ impl Drop for PendingSync<'_> {
         let duration = self.began.elapsed();
         let mut syncs = self.timer.0.lock();
         syncs.durations.add(duration);
-        let place = syncs.pending.iter().position(|began| *began == self.began);
-        syncs.pending.swap_remove(place.expect("`begin` has added it"));
+        let index = syncs.pending.iter().position(|began| *began == self.began);
+        syncs.pending.swap_remove(index.expect("`begin` has added it"));
     }
 }
 

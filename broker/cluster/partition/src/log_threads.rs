@@ -230,8 +230,8 @@ impl RunQueue {
             state.add(partition, job, is_for_round);
         } else {
             let at = Instant::now() + linger;
-            let place = state.lingering.partition_point(|(other, ..)| *other <= at);
-            state.lingering.insert(place, (at, partition, job, is_for_round));
+            let index = state.lingering.partition_point(|(other, ..)| *other <= at);
+            state.lingering.insert(index, (at, partition, job, is_for_round));
         }
         state.needs_thread()
     }

@@ -30,7 +30,7 @@ pub struct PartitionLoad {
     pub is_fixed: bool,
 }
 
-/// Nodes and partitions are places in its lists.
+/// Nodes and partitions are indexes into its lists.
 struct Search {
     /// For each node, the first node of its rack.
     racks: Vec<usize>,

@@ -181,18 +181,18 @@ impl Leader {
 
     /// Decides the response to a fetch. It may be called again for the same fetch.
     pub fn on_fetch(&mut self, fetch: &Fetch, log: &LeaderLog, now: Tick) -> FetchVerdict {
-        let place = self.followers.iter().position(|follower| follower.node == fetch.node);
-        let Some(place) = place else { return FetchVerdict::NotReplica };
-        let follower = &mut self.followers[place];
+        let index = self.followers.iter().position(|follower| follower.node == fetch.node);
+        let Some(index) = index else { return FetchVerdict::NotReplica };
+        let follower = &mut self.followers[index];
         match fetch.epoch.cmp(&self.epoch).then(fetch.incarnation.cmp(&follower.incarnation)) {
             Ordering::Greater => return FetchVerdict::Ahead,
             Ordering::Equal if follower.is_live && fetch.serial >= follower.serial => follower.serial = fetch.serial,
             Ordering::Equal | Ordering::Less => return FetchVerdict::Stale,
         }
-        if !self.compare(place, fetch, log) {
+        if !self.compare(index, fetch, log) {
             return FetchVerdict::Ahead;
         }
-        let follower = &mut self.followers[place];
+        let follower = &mut self.followers[index];
         let Divergence { epoch, end } = log.divergence();
         let differs = fetch.last_epoch.is_some() && (epoch < fetch.last_epoch || end < fetch.from);
         if differs && fetch.from > log.start {

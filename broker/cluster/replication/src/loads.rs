@@ -37,10 +37,10 @@ impl Loads {
         if row.stage == Stage::Dropped {
             return;
         }
-        for (place, node) in row.target().enumerate() {
+        for (index, node) in row.target().enumerate() {
             let load = self.0.entry(node).or_default();
             change(&mut load.replicas);
-            if place == 0 {
+            if index == 0 {
                 change(&mut load.leaders);
             }
         }

@@ -48,10 +48,10 @@ impl<'a> Placement<'a> {
         self.is_by_topic = true;
         self.loads.values_mut().for_each(|load| (load.topic_replicas, load.topic_leaders) = (0, 0));
         for row in rows.iter().filter(|row| row.stage != Stage::Dropped) {
-            for (place, node) in row.target().enumerate() {
+            for (index, node) in row.target().enumerate() {
                 if let Some(load) = self.loads.get_mut(&node) {
                     load.topic_replicas += 1;
-                    load.topic_leaders += usize::from(place == 0);
+                    load.topic_leaders += usize::from(index == 0);
                 }
             }
         }
@@ -97,8 +97,8 @@ impl<'a> Placement<'a> {
         let best = replicas.iter().copied().enumerate().min_by_key(|(_, node)| {
             (unfitness(self.nodes, *node), self.loads.get(node).map(|load| (load.topic_leaders, load.leaders)))
         });
-        if let Some((place, node)) = best {
-            replicas[..=place].rotate_right(1);
+        if let Some((index, node)) = best {
+            replicas[..=index].rotate_right(1);
             self.count_leader(node);
         }
     }

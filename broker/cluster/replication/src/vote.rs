@@ -46,13 +46,13 @@ impl<Id: Copy + Ord> VoterLog<'_, Id> {
 
     /// Whether the newest members have this node as a voter, and how many unapplied entries are before them.
     fn newest_members(&self) -> (bool, usize) {
-        let newest = self.unapplied.iter().enumerate().rev().find_map(|(place, (_, kind))| match kind {
-            EntryKind::Members { is_voter } => Some((*is_voter, place)),
+        let newest = self.unapplied.iter().enumerate().rev().find_map(|(index, (_, kind))| match kind {
+            EntryKind::Members { is_voter } => Some((*is_voter, index)),
             EntryKind::Command | EntryKind::TermStart => None,
         });
         match newest {
-            Some((_, place)) if PlantedFault::AppliedMembersDecide.is_planted() => (self.is_applied_voter, place),
-            Some((is_voter, place)) if PlantedFault::BaseWithNewestMembers.is_planted() => (is_voter, place + 1),
+            Some((_, index)) if PlantedFault::AppliedMembersDecide.is_planted() => (self.is_applied_voter, index),
+            Some((is_voter, index)) if PlantedFault::BaseWithNewestMembers.is_planted() => (is_voter, index + 1),
             newest => newest.unwrap_or((self.is_applied_voter, 0)),
         }
     }

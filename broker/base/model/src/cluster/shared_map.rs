@@ -31,7 +31,7 @@ pub struct SharedMap<K, V> {
 pub struct SharedEntries<'a, K, V> {
     chunks: &'a [Chunk<K, V>],
     /// The next entry of the first chunk.
-    place: usize,
+    index: usize,
 }
 
 impl<K, V> SharedMap<K, V> {
@@ -46,7 +46,7 @@ impl<K, V> SharedMap<K, V> {
 
     /// The entries, in order.
     pub fn iter(&self) -> SharedEntries<'_, K, V> {
-        SharedEntries { chunks: &self.chunks, place: 0 }
+        SharedEntries { chunks: &self.chunks, index: 0 }
     }
 
     /// The keys, in order.
@@ -66,8 +66,8 @@ impl<K: Ord, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, place) = self.find(key).ok()?;
-        Some(&self.chunks[chunk][place].1)
+        let (chunk, index) = self.find(key).ok()?;
+        Some(&self.chunks[chunk][index].1)
     }
 
     /// Whether it has a key.
@@ -80,27 +80,27 @@ impl<K: Ord, V> SharedMap<K, V> {
 
     /// The entries whose keys are within these bounds, in order.
     pub fn range(&self, bounds: impl RangeBounds<K>) -> impl Iterator<Item = (&K, &V)> {
-        let (chunk, place) = match bounds.start_bound() {
+        let (chunk, index) = match bounds.start_bound() {
             Bound::Included(key) | Bound::Excluded(key) => self.find(key).unwrap_or_else(|free| free),
             Bound::Unbounded => (0, 0),
         };
-        let mut rest = SharedEntries { chunks: &self.chunks[chunk..], place: 0 };
-        rest.advance(place);
+        let mut rest = SharedEntries { chunks: &self.chunks[chunk..], index: 0 };
+        rest.advance(index);
         if rest.peek().is_some_and(|(first, _)| bounds.start_bound() == Bound::Excluded(first)) {
             rest.advance(1);
         }
         rest.take_while(move |(key, _)| bounds.contains(key))
     }
 
-    /// The chunk and the place that a key has, or would get.
+    /// The chunk and the index that a key has, or would get.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<(usize, usize), (usize, usize)>
     where
         K: Borrow<Q>,
     {
         let Some((_, later)) = self.chunks.split_first() else { return Err((0, 0)) };
         let chunk = later.partition_point(|chunk| chunk[0].0.borrow() <= key);
-        let place = self.chunks[chunk].binary_search_by(|(own, _)| own.borrow().cmp(key));
-        place.map(|place| (chunk, place)).map_err(|place| (chunk, place))
+        let index = self.chunks[chunk].binary_search_by(|(own, _)| own.borrow().cmp(key));
+        index.map(|index| (chunk, index)).map_err(|index| (chunk, index))
     }
 
     /// The keys of the chunks that the maps do not share, each with its value in `old` and in this map.
@@ -110,10 +110,10 @@ impl<K: Ord, V> SharedMap<K, V> {
         iter::from_fn(move || {
             while let ([first, old_rest @ ..], [same, new_rest @ ..]) = (old.chunks, new.chunks)
                 && Arc::ptr_eq(first, same)
-                && old.place == new.place
+                && old.index == new.index
             {
                 (old, new) =
-                    (SharedEntries { chunks: old_rest, place: 0 }, SharedEntries { chunks: new_rest, place: 0 });
+                    (SharedEntries { chunks: old_rest, index: 0 }, SharedEntries { chunks: new_rest, index: 0 });
             }
             let order = match (old.peek(), new.peek()) {
                 (Some((old, _)), Some((new, _))) => old.cmp(new),
@@ -141,8 +141,8 @@ impl<K: Ord, V> SharedMap<K, Arc<V>> {
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// The value of a key, to change it. Clones of the map keep the old one.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let (chunk, place) = self.find(key).ok()?;
-        Some(&mut self.chunk_mut(chunk)[place].1)
+        let (chunk, index) = self.find(key).ok()?;
+        Some(&mut self.chunk_mut(chunk)[index].1)
     }
 
     /// All values, to change them. Afterwards the map shares no chunk with its clones.
@@ -152,8 +152,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Sets the value of a key. Returns the one that it replaces.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (chunk, place) = match self.find(&key) {
-            Ok((chunk, place)) => return Some(std::mem::replace(&mut self.chunk_mut(chunk)[place].1, value)),
+        let (chunk, index) = match self.find(&key) {
+            Ok((chunk, index)) => return Some(std::mem::replace(&mut self.chunk_mut(chunk)[index].1, value)),
             Err(free) => free,
         };
         if self.is_empty() {
@@ -161,7 +161,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
         self.len += 1;
         let entries = self.chunk_mut(chunk);
-        entries.insert(place, (key, value));
+        entries.insert(index, (key, value));
         if entries.len() > CHUNK_ENTRIES_MAX {
             let upper = Arc::new(entries.split_off(CHUNK_ENTRIES_MAX / 2));
             Arc::make_mut(&mut self.chunks).insert(chunk + 1, upper);
@@ -171,8 +171,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Removes a key. Returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let (chunk, place) = self.find(key).ok()?;
-        let (_, value) = self.chunk_mut(chunk).remove(place);
+        let (chunk, index) = self.find(key).ok()?;
+        let (_, value) = self.chunk_mut(chunk).remove(index);
         self.len -= 1;
         let chunks = Arc::make_mut(&mut self.chunks);
         if chunks[chunk].is_empty() {
@@ -191,17 +191,17 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
 impl<'a, K, V> SharedEntries<'a, K, V> {
     fn peek(&self) -> Option<(&'a K, &'a V)> {
-        let (key, value) = &self.chunks.first()?[self.place];
+        let (key, value) = &self.chunks.first()?[self.index];
         Some((key, value))
     }
 
     /// Skips entries of the first chunk.
     fn advance(&mut self, count: usize) {
-        self.place += count;
+        self.index += count;
         if let [first, rest @ ..] = self.chunks
-            && self.place == first.len()
+            && self.index == first.len()
         {
-            (self.chunks, self.place) = (rest, 0);
+            (self.chunks, self.index) = (rest, 0);
         }
     }
 }
@@ -216,7 +216,7 @@ impl<'a, K, V> Iterator for SharedEntries<'a, K, V> {
 
 impl<K, V> Clone for SharedEntries<'_, K, V> {
     fn clone(&self) -> Self {
-        Self { chunks: self.chunks, place: self.place }
+        Self { chunks: self.chunks, index: self.index }
     }
 }
 

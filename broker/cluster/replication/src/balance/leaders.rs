@@ -22,8 +22,8 @@ struct Leaders<'a> {
 struct Link {
     source: usize,
     target: usize,
-    /// The place of the partition in the list of `source`.
-    place: usize,
+    /// The position of the partition in the list of `source`.
+    position: usize,
 }
 
 /// Reorders the replicas. `topics` has the partitions of each topic.
@@ -49,8 +49,8 @@ impl Leaders<'_> {
         let mut led = vec![Vec::new(); self.totals.len()];
         parts.iter().for_each(|part| led[self.parts[*part].to[0]].push(*part));
         while let Some(chain) = self.find_chain(&led, keeps_topics) {
-            for Link { source, target, place } in chain {
-                let index = led[source].swap_remove(place);
+            for Link { source, target, position } in chain {
+                let index = led[source].swap_remove(position);
                 led[target].push(index);
                 let part = &mut self.parts[index];
                 put_first(&mut part.to, target);
@@ -96,16 +96,16 @@ impl Leaders<'_> {
 
     fn links_from(&self, source: usize, led: &[usize], keeps_topics: bool) -> impl Iterator<Item = Link> {
         let parts = led.iter().map(|part| &self.parts[*part]).enumerate().take_while(|_| self.checks.take());
-        parts.filter(|(_, part)| !part.is_fixed).flat_map(move |(place, part)| {
+        parts.filter(|(_, part)| !part.is_fixed).flat_map(move |(position, part)| {
             let counts = &self.counts[part.topic];
             let targets = part.to[1..].iter().filter(move |target| !keeps_topics || counts[source] > counts[**target]);
-            targets.map(move |&target| Link { source, target, place })
+            targets.map(move |&target| Link { source, target, position })
         })
     }
 }
 
 fn put_first(replicas: &mut [usize], node: usize) {
-    if let Some(place) = replicas.iter().position(|replica| *replica == node) {
-        replicas[..=place].rotate_right(1);
+    if let Some(position) = replicas.iter().position(|replica| *replica == node) {
+        replicas[..=position].rotate_right(1);
     }
 }

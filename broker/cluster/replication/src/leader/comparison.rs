@@ -99,8 +99,8 @@ impl Leader {
         self.lacks_until().is_some()
     }
 
-    /// Notes what a fetch shows of the log of the follower at this place. Returns whether the fetch may get a reply.
-    pub(super) fn compare(&mut self, place: usize, fetch: &Fetch, log: &LeaderLog) -> bool {
+    /// Notes what a fetch shows of the log of the follower with this index. Returns whether the fetch may get a reply.
+    pub(super) fn compare(&mut self, index: usize, fetch: &Fetch, log: &LeaderLog) -> bool {
         let Divergence { epoch, end } = log.divergence();
         let is_ahead = match fetch.last_epoch {
             Some(_) => end == log.end && (fetch.from > end || (epoch.is_some() && epoch < fetch.last_epoch)),
@@ -114,7 +114,7 @@ impl Leader {
             // It is empty and begins where the store ends. If the successor differs from the store, it drops its log.
             || (epoch.is_none() && Some(log.end) == log.stored_end)
             || PlantedFault::NewerEpochSucceeds.is_planted();
-        let follower = self.followers[place];
+        let follower = self.followers[index];
         let longer = ComparedLog::Longer(fetch.last_epoch, fetch.from);
         if may_count && fetch.high_watermark > log.end {
             // After an unclean election that is expected, and no reason to wait if the follower dies.
@@ -122,16 +122,16 @@ impl Leader {
                 let comparison = self.comparison.get_or_insert_default();
                 comparison.lacks_until = comparison.lacks_until.max(Some(fetch.high_watermark));
             }
-            self.followers[place].log = longer;
+            self.followers[index].log = longer;
         } else if follower.log == ComparedLog::Unknown {
             let has_more = may_count && continues_log && !self.is_given_up(fetch.last_epoch, log.end);
             // One in sync has a current high watermark, and the controller may just have taken the leadership from it.
             let succeeds = !follower.is_in_sync && (has_more || (is_ahead && follower.is_eligible));
-            self.followers[place].log =
+            self.followers[index].log =
                 if succeeds && self.comparison.is_some() { longer } else { ComparedLog::NoSuccessor };
         }
         self.decide_comparison();
-        !self.is_comparing() || self.followers[place].log == ComparedLog::NoSuccessor
+        !self.is_comparing() || self.followers[index].log == ComparedLog::NoSuccessor
     }
 
     /// Stops waiting for followers that have been silent for too long.

@@ -24,11 +24,11 @@ pub(super) fn restore_all<'a>(
 ) -> Result<Vec<Vec<&'a JournalEntry>>, OpenError> {
     // In the order of their first entries, so that a simulation repeats itself.
     let mut logs = Vec::<Vec<&JournalEntry>>::new();
-    let mut places = HashMap::new();
+    let mut indexes = HashMap::new();
     for entry in entries {
-        let place = *places.entry((entry.log.topic, entry.log.partition)).or_insert(logs.len());
-        logs.resize_with(places.len(), Vec::new);
-        logs[place].push(entry);
+        let index = *indexes.entry((entry.log.topic, entry.log.partition)).or_insert(logs.len());
+        logs.resize_with(indexes.len(), Vec::new);
+        logs[index].push(entry);
     }
     let is_restored: Vec<_> = logs.iter().map(|_| AtomicBool::new(false)).collect();
     try_each(host, logs.len(), &|index| {

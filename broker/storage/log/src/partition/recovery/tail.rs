@@ -62,10 +62,10 @@ impl Opening<'_> {
         replay: &mut Replay,
     ) -> Result<Tail, StorageError> {
         let mut last = index_holding(segments, recovery_point);
-        for (place, segment) in segments[..last].iter().enumerate().skip(index_holding(segments, scan_from)) {
+        for (index, segment) in segments[..last].iter().enumerate().skip(index_holding(segments, scan_from)) {
             let mut walk = self.walk_from(segment, scan_from)?;
             self.scan_below(segment, &mut walk, replay)?;
-            self.pass_roll(&segments[place + 1..], replay);
+            self.pass_roll(&segments[index + 1..], replay);
         }
         let mut tail = self.scan_to_end(&segments[last], scan_from, recovery_point, replay)?;
         while segments.get(last + 1).is_some_and(|next| next.base_offset() == tail.end.offset) {

@@ -16,17 +16,17 @@ impl PartitionLog {
     /// the caller [syncs](Self::sync) each log that is not [durable](Self::is_durable). If the journal has failed, that
     /// returns the error.
     pub fn sync_together(journal: &Arc<Journal>, mut logs: Vec<(&mut Self, &[Batch])>) -> bool {
-        let (places, entries): (Vec<_>, Vec<_>) = logs
+        let (indexes, entries): (Vec<_>, Vec<_>) = logs
             .iter()
             .enumerate()
-            .filter_map(|(place, (log, batches))| Some((place, log.new_entry(batches)?)))
+            .filter_map(|(index, (log, batches))| Some((index, log.new_entry(batches)?)))
             .unzip();
         if entries.is_empty() {
             return false;
         }
         let appended = journal.append(&entries);
-        for place in places {
-            let log = &mut *logs[place].0;
+        for index in indexes {
+            let log = &mut *logs[index].0;
             // Also without a success: the entry may be in the file.
             log.journal.get_or_insert_with(|| journal.clone());
             match &appended {
