@@ -77,16 +77,8 @@ struct SavedTime {
 impl ClockGuard {
     /// A guard that trusts the clock.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let guard = Self {
-            clock,
-            trusted_origin: AtomicI64::new(0),
-            is_doubted: AtomicBool::new(false),
-            doubt: Mutex::default(),
-            saved_at: Mutex::default(),
-        };
-        let (wall, tick) = guard.read();
-        guard.trusted_origin.store(origin(wall, tick), Ordering::Relaxed);
-        guard
+        let trusted_origin = AtomicI64::new(origin(clock.now(), clock.tick()));
+        Self { clock, trusted_origin, is_doubted: false.into(), doubt: Mutex::default(), saved_at: Mutex::default() }
     }
 
     /// The time of day, according to the clock.
@@ -135,11 +127,8 @@ impl ClockGuard {
         data_dir: &Path,
         newest_change: impl FnOnce() -> Option<Timestamp>,
     ) -> Result<(), StorageError> {
-        let saved = match load(storage, &data_dir.join(FILE))? {
-            Some(saved) => Some(saved),
-            None => newest_change().map(SavedTime::trusted),
-        };
-        if let Some(saved) = saved {
+        let saved = load(storage, &data_dir.join(FILE))?;
+        if let Some(saved) = saved.or_else(|| newest_change().map(SavedTime::trusted)) {
             self.compare(saved);
         }
         Ok(())

@@ -12,7 +12,6 @@ mod directory;
 mod durations;
 mod error;
 mod hang;
-mod isolation;
 mod journal;
 mod latency;
 mod log_threads;
@@ -26,13 +25,12 @@ pub use counters::{AppendCounters, Counter, PartitionCounters};
 pub use directory::{DirectoryOptions, LogDirectory, WriteFailure};
 pub use durations::{Durations, SyncStats};
 pub use error::{FenceError, PartitionError};
-pub use isolation::Isolation;
 pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use node_clock::{CLOCK_SKEW_MS_MAX, NodeClock};
 pub use partition::{
     Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
-    Conflicts, FetchPosition, FetchReply, Fetcher, LeaderMarks, MappedBatches, NewAppend, Partition, PartitionKey,
-    PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader,
-    WaitingReaders, remedy,
+    Conflicts, FetchPosition, FetchReply, Fetcher, Isolation, LeaderMarks, MappedBatches, NewAppend, Partition,
+    PartitionKey, PartitionSpec, PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange,
+    WaitingReader, WaitingReaders, remedy,
 };

@@ -236,13 +236,6 @@ impl RunQueue {
         state.needs_thread()
     }
 
-    /// Runs the next job when its linger has passed. Returns false when the thread must end.
-    fn run_next(&self) -> bool {
-        let Some(next_run) = self.next() else { return false };
-        self.run(next_run);
-        true
-    }
-
     /// Runs the next job now. Returns false if none is scheduled.
     pub(crate) fn run_now(&self) -> bool {
         let mut state = self.state.lock();
@@ -301,6 +294,7 @@ impl RunQueue {
         }
     }
 
+    /// Waits for the next job, and for the end of its linger. Returns none when the thread must end.
     fn next(&self) -> Option<NextRun> {
         let mut state = self.state.lock();
         loop {
@@ -344,7 +338,10 @@ impl LogThreads {
             let builder = thread::Builder::new().name(format!("log-{number}"));
             let thread = builder.spawn(move || {
                 let _vital = Vital;
-                while directory.run_queue().run_next() {}
+                let queue = directory.run_queue();
+                while let Some(next_run) = queue.next() {
+                    queue.run(next_run);
+                }
             });
             thread.expect("the system allows a few threads")
         });

@@ -43,6 +43,7 @@ pub(crate) use following::ReceivedReply;
 pub use mapped::MappedBatches;
 pub use misplaced::PartitionUnavailable;
 pub use queue::{Acks, AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
+pub use reading::Isolation;
 pub use repeats::Repeat;
 pub use role::Assignment;
 pub(crate) use round::store_round;
@@ -52,7 +53,7 @@ pub(crate) use tier::local_retention;
 pub use waiters::{WaitingReader, WaitingReaders};
 
 use crate::open_files::LogUse;
-use crate::{AppendCounters, Isolation, LogDirectory, NextReport, PartitionError};
+use crate::{AppendCounters, LogDirectory, NextReport, PartitionError};
 use committing::Committing;
 use compaction::Compaction;
 use misplaced::MisplacedLog;

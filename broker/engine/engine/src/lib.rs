@@ -86,8 +86,8 @@ pub use levada_peers::{
 };
 pub use levada_reads::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
-    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TopicPart, TopicReader, TopicStart,
-    TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
+    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TopicPart, TopicReader, TopicStart, TopicsReader,
+    TopicsStart, UnpackedStart, VolumeRequest,
 };
 pub use levada_replicas::ReplicationStats;
 pub use levada_replication::ClusterTiming;

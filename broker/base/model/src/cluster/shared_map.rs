@@ -22,6 +22,7 @@ type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
 /// A sorted map. Its methods and its serialized form are those of a `BTreeMap`. Keys and values should be cheap to
 /// clone.
+#[derive(Clone)]
 pub struct SharedMap<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
@@ -217,12 +218,6 @@ impl<'a, K, V> Iterator for SharedEntries<'a, K, V> {
 impl<K, V> Clone for SharedEntries<'_, K, V> {
     fn clone(&self) -> Self {
         Self { chunks: self.chunks, index: self.index }
-    }
-}
-
-impl<K, V> Clone for SharedMap<K, V> {
-    fn clone(&self) -> Self {
-        Self { chunks: self.chunks.clone(), len: self.len }
     }
 }
 

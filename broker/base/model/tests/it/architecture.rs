@@ -158,9 +158,7 @@ fn nothing_that_is_only_for_tests_is_released() {
         let crates: Vec<_> = released.iter().filter(|(found, _)| found == name).collect();
         assert!(!crates.is_empty(), "the program is built from {name}");
         let planted = crates.iter().any(|(_, features)| {
-            features
-                .iter()
-                .any(|feature| ["sim", "testing", "openapi", "test-util"].contains(&feature.as_str()))
+            features.iter().any(|feature| ["sim", "testing", "openapi", "test-util"].contains(&feature.as_str()))
         });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }

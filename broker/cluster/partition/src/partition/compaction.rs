@@ -195,10 +195,7 @@ impl Partition {
         // What a pass leaves because of its memory is still dirty, so only the first pass has to be forced.
         while let Some(pass) = self.pass(forced && whole.is_none(), on_damage, kept_from)? {
             let done = pass.is_done;
-            whole = Some(match whole {
-                Some(before) => joined(before, pass),
-                None => pass,
-            });
+            whole = Some(joined(whole.unwrap_or_default(), pass));
             if done {
                 break;
             }

@@ -7,8 +7,19 @@ use std::sync::Arc;
 use levada_log::{BatchHeader, ReadChunk, ReadError};
 use levada_model::Offset;
 use levada_threads::{run_blocking, run_to_completion};
+use serde::{Deserialize, Serialize};
 
-use crate::{Isolation, Partition};
+use crate::Partition;
+
+/// What a reader may see of transactions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Isolation {
+    /// Committed records, up to the last stable offset.
+    #[default]
+    ReadCommitted,
+    /// All records up to the high watermark.
+    ReadUncommitted,
+}
 
 impl Partition {
     /// Reads from the tail cache, else from the files. All reads of records use this, or [`map`](Self::map). `from`

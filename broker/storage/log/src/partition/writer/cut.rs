@@ -46,14 +46,6 @@ impl PartitionLog {
         })
     }
 
-    /// What a follower needs to copy the log from its start on.
-    ///
-    /// # Errors
-    /// When the file system fails.
-    pub fn snapshot(&self) -> Result<LogSnapshot, ReadError> {
-        self.snapshot_at(Offset(0))
-    }
-
     /// What a follower needs to copy the log from the batch that holds a committed offset, or from its start if that is
     /// later.
     ///

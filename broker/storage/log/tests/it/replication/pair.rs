@@ -276,7 +276,7 @@ impl Pair {
             Some(_) => from < first || (is_first && from < reader.dropped_end()),
         };
         if must_begin {
-            let snapshot = self.replicas[leader].log.snapshot()?.encode();
+            let snapshot = self.replicas[leader].log.snapshot_at(Offset(0))?.encode();
             let snapshot = LogSnapshot::decode(&snapshot).expect("was just encoded");
             self.is_in_sync = false;
             self.replicas[follower].log.begin_from(&snapshot)?;
@@ -497,7 +497,7 @@ impl Pair {
         let mut remembered = Vec::new();
         for Replica { log, .. } in [first, second] {
             log.truncate_front(end)?;
-            let snapshot = log.snapshot()?.encode();
+            let snapshot = log.snapshot_at(Offset(0))?.encode();
             // Each replica has its own compaction, which the first bytes describe; the last ones are a checksum.
             remembered.push(snapshot[8..snapshot.len() - 4].to_vec());
         }

@@ -182,7 +182,7 @@ fn a_compaction_keeps_tombstones_from_a_limit_on_and_reports_the_removed_ones() 
     assert_eq!(again.reader().dropped_end(), Offset(4));
     // A log that begins from this one lacks the same tombstones.
     let mut follower = open(&crate::transactions::disk());
-    follower.begin_from(&again.snapshot().expect("reads")).expect("begins");
+    follower.begin_from(&again.snapshot_at(Offset(0)).expect("reads")).expect("begins");
     assert_eq!(follower.reader().dropped_end(), Offset(4));
 }
 
