@@ -5,7 +5,6 @@
 
 mod activity;
 mod assignors;
-mod classic;
 mod coordinator;
 mod fetch;
 mod forecast;
@@ -38,7 +37,6 @@ use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
 use activity::Ranking;
 pub use activity::{GroupActivity, GroupSelection, GroupTopic, ReadGroupActivity};
 pub use assignors::{AssignorVote, UnknownAssignor};
-pub use classic::{AssignorObstacle, ClassicGroup, UnusedAssignor};
 pub use coordinator::LastFetches;
 pub(crate) use coordinator::NEWS_WAIT;
 pub use forecast::{Forecast, Lag, Loss};
@@ -46,7 +44,7 @@ pub use kafka::KafkaGroupError;
 pub use kind::GroupKind;
 pub(crate) use kind::Watched;
 pub(crate) use marks::{refresh_soon, surviving_soon};
-pub use members::{new_member_id, split};
+pub use members::new_member_id;
 pub use offsets::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use outlooks::ReadOutlooks;
 pub(crate) use pages::{first_of_all, page_of};
@@ -54,11 +52,10 @@ pub use settings::GroupSettingError;
 pub(crate) use transaction_offsets::EndTransactionError;
 pub use transaction_offsets::{PendingOffsets, pending_error};
 pub use types::{
-    AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
-    GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, OffsetReset,
-    RejectRecords, TransactionOffset, TransactionOffsets,
+    AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupOptions,
+    GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, RejectRecords, TransactionOffset,
+    TransactionOffsets,
 };
-pub use uncommitted::UncommittedLag;
 
 /// The maximum number of logs whose segments are read for forecasts at the same time.
 const RETENTION_READS_MAX: usize = 2;

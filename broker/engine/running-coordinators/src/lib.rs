@@ -14,14 +14,14 @@ mod shards;
 mod transactions;
 
 pub use groups::{
-    AssignorName, AssignorObstacle, AssignorVote, ClassicGroup, CommitWhat, CommittedOffset, Forecast, GroupActivity,
-    GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupKind, GroupMember, GroupOffset, GroupOptions,
-    GroupPart, GroupPosition, GroupSelection, GroupSettingError, GroupStats, GroupTopic, Groups, JoinGroup,
-    KafkaGroupError, Lag, LastFetches, Loss, Membership, OffsetCommit, OffsetReset, PendingOffsets, ReadGroupActivity,
-    ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets, UncommittedLag, UnknownAssignor,
-    UnusedAssignor, highest_reset_epoch, new_member_id, pending_error, refuse_internal, split, split_reset_epoch,
+    AssignorName, AssignorVote, CommitWhat, CommittedOffset, Forecast, GroupActivity, GroupCursor, GroupDescription,
+    GroupFetch, GroupFetched, GroupKind, GroupOptions, GroupPart, GroupPosition, GroupSelection, GroupSettingError,
+    GroupStats, GroupTopic, Groups, JoinGroup, KafkaGroupError, Lag, LastFetches, Loss, Membership, OffsetCommit,
+    PendingOffsets, ReadGroupActivity, ReadOutlooks, RejectRecords, TransactionOffset, TransactionOffsets,
+    UnknownAssignor, highest_reset_epoch, new_member_id, pending_error, refuse_internal, split_reset_epoch,
     with_reset_epoch,
 };
+pub use levada_api::{GroupLag as GroupOffset, GroupMember, OffsetReset, UncommittedLag};
 pub use pattern::{PatternError, select_by_pattern};
 pub use queue_types::OwnWorker;
 pub use queues::{

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use futures_util::future::join3;
 use levada_access_control::TallyKind;
-use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary, split_vote};
+use levada_api::AssignorFallback;
+use levada_coordinator::{GroupSummary, GroupView, split_vote};
 use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_model::{
     CollectTree, GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId,
     TopicName, dead_letter,
 };
-use levada_node_context::Context;
 use levada_running_coordinators::{
-    AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
-    JoinGroup, Lag, LastFetches, Membership, OffsetCommit, RejectRecords, refuse_internal, split,
+    AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, JoinGroup, Lag,
+    Membership, OffsetCommit, RejectRecords, refuse_internal,
 };
 use levada_threads::boxed;
 
@@ -157,9 +157,10 @@ impl Engine {
     #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
         self.authorize_description(who, group)?;
+        let groups = &self.parts.groups;
         // Before the view, so that a partition with a commit in between is in both, and not in neither.
-        let mut uncommitted = self.parts.groups.uncommitted(group).await?;
-        let (view, last_fetches) = self.parts.groups.view(group).await?;
+        let mut uncommitted = groups.uncommitted(group).await?;
+        let (view, last_fetches) = groups.view(group).await?;
         let GroupView { state, generation, assignor, fallback, classic, mut members, mut offsets } = view;
         offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
         let committed: BTreeSet<_> = offsets.iter().map(|(at, _)| *at).collect_tree();
@@ -170,29 +171,31 @@ impl Engine {
             member.view.owned_partitions.retain(|owned| self.sees_topic(who, &owned.topic));
         }
         let (assignor, assignor_config) = assignor.as_deref().map(split_vote).unzip();
-        let fallback =
-            fallback.map(|fallback| AssignorFallback { assignor: split_vote(&fallback.assignor).0.into(), ..fallback });
+        let fallback = fallback.map(|fallback| AssignorFallback {
+            generation: fallback.generation.0,
+            assignor: split_vote(&fallback.assignor).0.to_owned(),
+            reason: fallback.reason,
+        });
         let (offsets, uncommitted_lags, forecast) = join3(
-            self.parts.groups.offsets_with_lag(offsets),
-            self.parts.groups.uncommitted_lags(&uncommitted),
-            self.parts.groups.forecast(group, &|readings| {
+            groups.offsets_with_lag(offsets),
+            groups.uncommitted_lags(&uncommitted),
+            groups.forecast(group, &|readings| {
                 readings.retain(|reading| committed.contains(&reading.at));
                 readings.extend_from_slice(&uncommitted);
             }),
         )
         .await;
+        let (classic, assignor_warning) = classic.map(|classic| groups.classic_group(classic)).unzip();
         Ok(GroupDescription {
             group: group.clone(),
             state,
             generation: generation.0,
             assignor: assignor.map(Arc::from),
             assignor_config: assignor_config.flatten().map(Arc::from),
+            assignor_warning: assignor_warning.flatten(),
             fallback,
-            classic: classic.map(|classic| self.parts.groups.classic_group(classic)),
-            members: members
-                .into_iter()
-                .map(|member| group_member(&self.parts.context, member, &last_fetches))
-                .collect(),
+            classic,
+            members: members.into_iter().map(|member| groups.describe_member(member, &last_fetches)).collect(),
             offsets,
             uncommitted: uncommitted_lags,
             forecast,
@@ -278,27 +281,5 @@ impl Engine {
     #[boxed]
     pub async fn group_coordinator(&self, group: &str) -> Result<NodeId, GroupError> {
         Ok(self.parts.groups.shards().node_of(group).await?)
-    }
-}
-
-fn group_member(context: &Context, summary: MemberSummary, last_fetches: &LastFetches) -> GroupMember {
-    let MemberSummary { view, instance_id, client, topics, classic_assignment } = summary;
-    let (mut assignment, revoked) = split(view.owned_partitions);
-    for (name, partitions) in classic_assignment {
-        let Some(state) = context.catalog.get(&name).map(|topic| topic.state_full()) else { continue };
-        let existing = partitions.into_iter().filter(|index| state.partition(*index).is_some());
-        assignment.extend(existing.map(|index| (name.clone(), index)));
-    }
-    let (last_fetch_ago_ms, max_poll_interval_ms) = last_fetches.get(&view.member_id).copied().unzip();
-    GroupMember {
-        member_id: view.member_id,
-        instance_id,
-        client,
-        topics,
-        assignment,
-        revoked,
-        state: view.state,
-        last_fetch_ago_ms,
-        max_poll_interval_ms,
     }
 }

@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use levada_coordinator::{Committed, Coordinator, split_vote};
+use levada_api::ClassicGroup;
+use levada_coordinator::{ClassicView, Committed, Coordinator, MODULE_PROTOCOLS, split_vote};
 use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorPartition, AssignorTopic, ModuleConfigError,
     ModuleDigest, ModuleWork, NATIVE_ASSIGNORS, TopicPartition, native_assignor,
 };
 use levada_model::limits::ASSIGNOR_CONFIG_BYTES_MAX;
-use levada_model::{GroupName, ModuleRef, Principal, json};
+use levada_model::{Feature, GroupName, ModuleRef, Principal, json};
 use levada_module_registry::{Extension, Modules};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, boxed, run_for};
@@ -26,6 +27,9 @@ use super::types::AssignorName;
 const ITEM_BYTES: usize = 1_024;
 /// The config of a module if the member names none.
 const NO_CONFIG: &str = "{}";
+/// Why a built-in assignor that is set for a classic group has no effect.
+const BUILT_IN_OBSTACLE: &str =
+    "members of the classic protocol choose among the built-in assignors in their own configuration";
 
 /// Adds the lag of each partition that has a committed offset.
 pub(super) fn with_lags(
@@ -76,6 +80,31 @@ impl Groups {
     /// Works like `votes`, for the coordinators that are loaded on this node now.
     pub fn known_votes(&self) -> Vec<AssignorVote> {
         self.shards.read_loaded(votes_of).flatten().collect()
+    }
+
+    /// Describes a group of Kafka's classic protocol. Also returns a warning if its assignor is set but has no effect.
+    pub fn classic_group(&self, view: ClassicView) -> (ClassicGroup, Option<String>) {
+        let module_obstacle = if view.has_module_protocol() {
+            let image = self.context.metadata.image();
+            image.nodes.require(Feature::ClassicAssignors).err().map(|older| older.to_string())
+        } else {
+            // The members have their own rules, as those of Kafka Streams do.
+            let ClassicView { protocol, protocol_type, .. } = &view;
+            Some(format!(
+                "the members use the classic protocol {protocol:?} of the type {protocol_type:?}, but a module can \
+                 replace only the consumer protocols {}",
+                MODULE_PROTOCOLS.join(", ")
+            ))
+        };
+        let warning = view.setting.and_then(|setting| {
+            let (name, _) = split_vote(&setting);
+            let obstacle = match ModuleRef::in_setting(name) {
+                Some(_) => module_obstacle.as_deref()?,
+                None => BUILT_IN_OBSTACLE,
+            };
+            Some(format!("the assignor {name} is not used: {obstacle}"))
+        });
+        (ClassicGroup { protocol: view.protocol, module_obstacle }, warning)
     }
 }
 

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_api::ResetCause;
+use levada_api::{OffsetReset, ResetCause};
 use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionStart};
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::{TopicPartition, murmur2};
@@ -24,7 +24,7 @@ use levada_reads::{PartitionReader, PartitionSet};
 use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::marks::refresh_soon;
-use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset};
+use super::types::{GroupCursor, GroupPart, GroupPosition};
 
 /// Reads the partitions of a member.
 pub(super) struct MemberReader {
@@ -184,9 +184,8 @@ impl MemberReader {
     }
 
     fn note_reset(&mut self, holding: &OwnedPartition, to: Offset, cause: ResetCause) {
-        let topic = holding.topic.clone();
-        let partition = holding.partition.partition;
-        self.resets.push(OffsetReset { topic, partition, to, cause });
+        let partition = holding.partition.partition.0;
+        self.resets.push(OffsetReset { topic: holding.topic.to_string(), partition, offset: to.0, cause });
     }
 
     /// The offset at which the group starts in a partition.
@@ -214,17 +213,14 @@ impl MemberReader {
             if self.context.metadata.image().is_rebuilt_start(key.0, key.1, to) {
                 continue;
             }
-            let reset = OffsetReset {
-                topic: self.held[&key].topic.clone(),
-                partition: key.1,
-                to,
-                cause: ResetCause::BelowStart,
-            };
-            let mut noted = self.resets.iter();
-            if !noted.any(|earlier| {
-                earlier.topic == reset.topic && earlier.partition == reset.partition && earlier.to == reset.to
-            }) {
-                self.resets.push(reset);
+            let topic = self.held[&key].topic.to_string();
+            let (partition, offset) = (key.1.0, to.0);
+            if !self
+                .resets
+                .iter()
+                .any(|noted| noted.topic == topic && noted.partition == partition && noted.offset == offset)
+            {
+                self.resets.push(OffsetReset { topic, partition, offset, cause: ResetCause::BelowStart });
             }
         }
     }

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use levada_api::{GroupHeartbeat, GroupMember, GroupPartition};
 use levada_coordinator::{
-    AssignmentEpoch, MemberCommit, MemberError, MemberView, NewMember, Now, OwnedPartition, Step,
+    AssignmentEpoch, MemberCommit, MemberError, MemberState, MemberSummary, MemberView, NewMember, Now, OwnedPartition,
+    Step,
 };
 use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_extension::TopicPartition;
@@ -14,7 +16,7 @@ use levada_topic_catalog::Topic;
 
 use super::marks::learn_cursor;
 use super::types::{CommitWhat, GroupCursor, GroupPosition, JoinGroup, Membership};
-use super::{Groups, assignors};
+use super::{Groups, LastFetches, assignors};
 
 impl Groups {
     /// Adds a new member. Never waits for other members.
@@ -136,6 +138,29 @@ impl Groups {
         }
     }
 
+    /// Describes a member, without the partitions of a classic assignment that do not exist.
+    pub fn describe_member(&self, summary: MemberSummary, last_fetches: &LastFetches) -> GroupMember {
+        let MemberSummary { view, instance_id, client, topics, classic_assignment } = summary;
+        let (mut assignment, revoked) = split(view.owned_partitions);
+        for (name, partitions) in classic_assignment {
+            let Some(state) = self.context.catalog.get(&name).map(|topic| topic.state_full()) else { continue };
+            let existing = partitions.into_iter().filter(|index| state.partition(*index).is_some());
+            assignment.extend(existing.map(|index| (name.clone(), index)));
+        }
+        let (last_fetch_ago_ms, max_poll_interval_ms) = last_fetches.get(&view.member_id).copied().unzip();
+        GroupMember {
+            member_id: view.member_id.into(),
+            instance_id: instance_id.map(Into::into),
+            client,
+            topics: topics.into_iter().map(Into::into).collect(),
+            assignment: group_partitions(&assignment),
+            revoked: group_partitions(&revoked),
+            state: member_state(view.state),
+            last_fetch_ago_ms,
+            max_poll_interval_ms,
+        }
+    }
+
     /// What a member that joins now stores about its principal. Nodes of earlier versions cannot read it.
     pub(crate) fn principal_of_member(&self, who: &Principal) -> Option<Arc<str>> {
         self.context.access.has_principals().then(|| who.as_str().into())
@@ -176,6 +201,19 @@ impl Groups {
             commit
         });
         commits.collect()
+    }
+}
+
+impl Membership {
+    /// The membership as responses and frames have it.
+    pub fn describe(&self) -> GroupHeartbeat {
+        GroupHeartbeat {
+            generation: self.generation,
+            assignment: group_partitions(&self.assignment),
+            revoked: group_partitions(&self.revoked),
+            revoke_deadline_ms: self.revoke_deadline.map(|deadline| deadline.0),
+            state: member_state(self.state),
+        }
     }
 }
 
@@ -241,7 +279,7 @@ pub(super) fn membership(view: MemberView, now: Now) -> Membership {
 }
 
 /// The partitions that a member keeps, and those that it must give up, both sorted.
-pub fn split(owned_partitions: Vec<OwnedPartition>) -> (PartitionNames, PartitionNames) {
+fn split(owned_partitions: Vec<OwnedPartition>) -> (PartitionNames, PartitionNames) {
     let mut kept = Vec::new();
     let mut revoked = Vec::new();
     for OwnedPartition { topic, partition, revoked: is_revoked, .. } in owned_partitions {
@@ -251,6 +289,19 @@ pub fn split(owned_partitions: Vec<OwnedPartition>) -> (PartitionNames, Partitio
     kept.sort();
     revoked.sort();
     (kept, revoked)
+}
+
+fn group_partitions(names: &[(TopicName, PartitionIndex)]) -> Vec<GroupPartition> {
+    names.iter().map(|(topic, index)| GroupPartition { topic: topic.to_string(), partition: index.0 }).collect()
+}
+
+fn member_state(state: MemberState) -> levada_api::MemberState {
+    match state {
+        MemberState::Assigning => levada_api::MemberState::Assigning,
+        MemberState::Reconciling => levada_api::MemberState::Reconciling,
+        MemberState::Stable => levada_api::MemberState::Stable,
+        MemberState::Idle => levada_api::MemberState::Idle,
+    }
 }
 
 pub(super) fn member_error(error: MemberError) -> GroupError {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_api::GroupLag;
 use levada_coordinator::{Committed, Coordinator};
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::TopicPartition;
@@ -23,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Groups;
 use super::marks::{refresh_soon, surviving_soon};
-use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
+use super::types::{CommittedOffset, OffsetCommit};
 
 /// Partitions whose lag in time is read at once.
 pub(super) const LAG_READS_MAX: usize = 16;
@@ -128,12 +129,21 @@ impl Groups {
     /// Committed offsets with their lag in offsets and in time, sorted, without those of deleted topics and dropped
     /// partitions. Reads a record of each partition, several at once.
     #[boxed]
-    pub async fn offsets_with_lag(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<GroupOffset> {
+    pub async fn offsets_with_lag(&self, committed: Vec<(TopicPartition, Committed)>) -> Vec<GroupLag> {
         let offsets = self.existing_offsets(committed).await;
         let positions =
             offsets.iter().map(|(offset, topic, partition)| (offset.committed, topic.clone(), partition.clone()));
         let lags = self.time_lags(positions.collect()).await;
-        offsets.into_iter().zip(lags).map(|((offset, ..), lag_ms)| GroupOffset { offset, lag_ms }).collect()
+        let described = offsets.into_iter().zip(lags).map(|((offset, ..), lag_ms)| GroupLag {
+            topic: offset.topic.into(),
+            partition: offset.partition.0,
+            committed: offset.committed.0,
+            high_watermark: offset.high_watermark.0,
+            lag: offset.lag,
+            lag_ms,
+            committed_at: offset.committed_at.0,
+        });
+        described.collect()
     }
 
     /// The age of the record at each position. Reads several partitions at once.

@@ -4,17 +4,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::ResetCause;
-use levada_coordinator::{AssignmentEpoch, AssignorFallback, GroupState, MemberState, Start};
+use levada_api::{AssignorFallback, ClassicGroup, GroupLag, GroupMember, OffsetReset, UncommittedLag};
+use levada_coordinator::{AssignmentEpoch, GroupState, MemberState, Start};
 use levada_metadata::StartPosition;
 use levada_model::{
     GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, Timestamp, TopicId, TopicName, limits,
 };
 use levada_reads::Fetched;
 
-use super::classic::ClassicGroup;
 use super::forecast::Forecast;
-use super::uncommitted::UncommittedLag;
 
 /// The settings of all consumer groups and queues.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -194,15 +192,6 @@ pub struct GroupPart {
     pub fetched: Fetched,
 }
 
-/// A position that was changed, so that the member skips or repeats records.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetReset {
-    pub topic: TopicName,
-    pub partition: PartitionIndex,
-    pub to: Offset,
-    pub cause: ResetCause,
-}
-
 /// The offsets of a member's commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommitWhat {
@@ -252,6 +241,8 @@ pub struct GroupDescription {
     pub assignor: Option<Arc<str>>,
     /// The assignor's config, as JSON text, if it has one.
     pub assignor_config: Option<Arc<str>>,
+    /// Why the assignor that is set for a classic group has no effect.
+    pub assignor_warning: Option<String>,
     /// Why the assignment is from the built-in assignor, or from a classic leader, instead of the requested assignor.
     pub fallback: Option<AssignorFallback>,
     /// The state of the classic protocol, or `None` unless the members have chosen one.
@@ -259,39 +250,9 @@ pub struct GroupDescription {
     /// The members, sorted by id.
     pub members: Vec<GroupMember>,
     /// The offsets, sorted by topic and partition, without those of deleted topics.
-    pub offsets: Vec<GroupOffset>,
+    pub offsets: Vec<GroupLag>,
     /// The partitions that it reads without a committed offset, in the same order.
     pub uncommitted: Vec<UncommittedLag>,
     /// What becomes of the lag in both.
     pub forecast: Forecast,
-}
-
-/// A member of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMember {
-    pub member_id: MemberId,
-    /// The id of a static member, which survives restarts.
-    pub instance_id: Option<InstanceId>,
-    /// The name of the client.
-    pub client: String,
-    /// The topics that it reads.
-    pub topics: Vec<TopicName>,
-    /// The partitions that it holds and keeps.
-    pub assignment: Vec<(TopicName, PartitionIndex)>,
-    /// The partitions that it must give up.
-    pub revoked: Vec<(TopicName, PartitionIndex)>,
-    pub state: MemberState,
-    /// Milliseconds since its last fetch; `None` if its fetches do not go through the coordinator.
-    pub last_fetch_ago_ms: Option<u64>,
-    /// The time without a fetch after which the member is removed.
-    pub max_poll_interval_ms: Option<u64>,
-}
-
-/// A committed offset with its lag in time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupOffset {
-    pub offset: CommittedOffset,
-    /// Milliseconds since the timestamp of the next record to read; 0 without such a record, or if the timestamp is in
-    /// the future. None if the record cannot be read.
-    pub lag_ms: Option<u64>,
 }

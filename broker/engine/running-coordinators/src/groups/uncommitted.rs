@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use levada_api::UncommittedLag;
 use levada_coordinator::{PartitionStart, Reading, ReadingOrigin, UncommittedPartition};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
-use levada_model::{Feature, GroupName, Offset, PartitionIndex, Principal, Timestamp, TopicName, ordered};
+use levada_model::{Feature, GroupName, Offset, Principal, Timestamp, ordered};
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
 use levada_threads::{boxed, join_all};
@@ -21,20 +22,6 @@ use super::offsets::LAG_READS_MAX;
 
 /// How long all searches for start times may take together. Then the remaining starts are not known.
 const SEARCH_WAIT: Duration = Duration::from_secs(1);
-
-/// The lag of a group in a partition without a committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UncommittedLag {
-    pub topic: TopicName,
-    pub partition: PartitionIndex,
-    /// The group's first offset to read; `None` if it is not known.
-    pub start: Option<Offset>,
-    pub high_watermark: Offset,
-    /// Offsets between the start, or else the log start, and the last stable offset.
-    pub lag: u64,
-    /// The lag in time, as in [`GroupOffset::lag_ms`](super::GroupOffset::lag_ms).
-    pub lag_ms: Option<u64>,
-}
 
 impl Groups {
     /// The readings of an existing group in the partitions in which it has no committed offset. It is empty while a
@@ -60,10 +47,10 @@ impl Groups {
             let Some(partition) = self.context.partition_at(*at) else { continue };
             let next = partition.log_start().max(*next);
             lags.push(UncommittedLag {
-                topic: topic.name().clone(),
-                partition: at.partition,
-                start: (*origin != ReadingOrigin::UnknownStart).then_some(next),
-                high_watermark: partition.high_watermark(),
+                topic: topic.name().to_string(),
+                partition: at.partition.0,
+                start: (*origin != ReadingOrigin::UnknownStart).then_some(next.0),
+                high_watermark: partition.high_watermark().0,
                 lag: partition.lag(next, Isolation::ReadCommitted),
                 lag_ms: None,
             });

@@ -9,7 +9,7 @@ mod members;
 mod partitions;
 mod records;
 
-pub(crate) use conversion::{committed, group_start, group_state, heartbeat};
+pub(crate) use conversion::{committed, group_start, group_state};
 pub(crate) use members::join_request;
 pub(crate) use partitions::{group_places, read_partitions};
 pub(crate) use records::read_cursor;

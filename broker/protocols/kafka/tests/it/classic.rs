@@ -8,7 +8,6 @@ use levada_kafka::messages::{
     sync_group,
 };
 use levada_kafka::{ErrorCode, TestClient};
-use levada_model::PartitionIndex;
 
 use crate::consumers::group;
 use crate::harness::{Broker, me, name};
@@ -273,9 +272,10 @@ async fn the_topics_and_partitions_of_a_consumer_are_known_and_only_its_topics_k
         client.call(&request).await;
 
         let member = broker.engine.describe_group(&me(), &group()).await.expect("a group").members.remove(0);
-        assert_eq!(member.topics, if is_known { vec![name("u")] } else { Vec::new() });
-        let assigned = if protocol_type == "consumer" { vec![(name("u"), PartitionIndex(1))] } else { Vec::new() };
-        assert_eq!(member.assignment, assigned);
+        assert_eq!(member.topics, if is_known { vec!["u"] } else { Vec::new() });
+        let assigned = if protocol_type == "consumer" { vec![("u", 1)] } else { Vec::new() };
+        let assignment = member.assignment.iter().map(|owned| (owned.topic.as_str(), owned.partition));
+        assert_eq!(assignment.collect::<Vec<_>>(), assigned);
         let codes = [offsets::delete(&mut client, "t").await, offsets::delete(&mut client, "u").await];
         assert_eq!(codes, if is_known { [ErrorCode::NONE, kept] } else { [unknown; 2] });
         assert_eq!(offsets::fetch(&mut client, false).await.1, if is_known { -1 } else { 5 });

@@ -8,7 +8,7 @@ use levada_extension::JsonTest;
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::of;
 use levada_harness::{Node, START, create, fetch, modules, produce, record, to};
-use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, limits};
+use levada_model::{Header, PartitionIndex, Record, Timestamp, limits};
 use levada_processors::{Guarantee, ProcessorError, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
@@ -139,7 +139,7 @@ async fn users_can_read_the_group_of_a_processor_but_not_change_it() {
     produce(&engine, "in", vec![record("k", "a")]).await;
     caught_up(&engine).await;
     let described = engine.describe_group(&me(), &group()).await.expect("there");
-    assert_eq!((described.offsets[0].offset.committed, described.offsets[0].offset.lag), (Offset(1), 0));
+    assert_eq!((described.offsets[0].committed, described.offsets[0].lag), (1, 0));
     let refused = engine.delete_group(&me(), &group()).await;
     assert!(matches!(refused, Err(levada_engine::GroupError::Internal(_))), "{refused:?}");
     let commit = levada_engine::OffsetCommit {

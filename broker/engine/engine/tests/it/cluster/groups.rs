@@ -84,7 +84,7 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
             assert_eq!(engine.group_activity(None).await.len(), 3);
             let described = engine.describe_group(&me(), &names[0]).await.expect("a group");
             assert!(described.members[0].last_fetch_ago_ms.is_some());
-            assert_eq!(described.offsets.iter().map(|partition| partition.offset.lag).collect::<Vec<_>>(), [7; 3]);
+            assert_eq!(described.offsets.iter().map(|partition| partition.lag).collect::<Vec<_>>(), [7; 3]);
             assert!(matches!(engine.delete_group(&me(), &names[0]).await, Err(GroupError::Active(1))));
         }
     });
@@ -111,7 +111,7 @@ fn a_group_reads_the_records_that_have_the_offsets_of_lost_ones() {
             let member = members[0].at(engine.engine.clone());
             member.cursor.take_if(|_| !keeps_cursor);
             let two = GroupFetch { max_records: 2, ..member.fetching(SECOND) };
-            assert_eq!(member.try_fetch(two).await.expect("a fetch").resets[0].to, Offset(0));
+            assert_eq!(member.try_fetch(two).await.expect("a fetch").resets[0].offset, 0);
             member.commit().await.expect("committed");
             assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 2)]);
             work(&cluster, &mut members).await;

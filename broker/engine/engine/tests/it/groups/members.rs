@@ -24,7 +24,10 @@ async fn a_long_description_of_a_client_is_truncated() {
         let joined = engine.join_group(&me(), &group("g"), JoinGroup { client, ..joining(&["t"]) }).await;
         let id = joined.expect("it joins").member_id;
         let members = engine.describe_group(&me(), &group("g")).await.expect("a group").members;
-        assert_eq!(members.iter().find(|member| member.member_id == id).map(|member| &member.client), Some(&kept));
+        assert_eq!(
+            members.iter().find(|member| member.member_id == id.as_str()).map(|member| &member.client),
+            Some(&kept)
+        );
     }
 }
 

@@ -1,10 +1,11 @@
 //! Groups as an operator sees them.
 
-use levada_engine::{GroupError, GroupState, GroupStats, MemberState, OffsetCommit, RejectRecords, StartPosition};
+use levada_api::MemberState;
+use levada_engine::{GroupError, GroupState, GroupStats, OffsetCommit, RejectRecords, StartPosition};
 use levada_harness::{Bench, START, create, me, name, p, until};
 use levada_model::Offset;
 
-use super::{Member, committed, fill, filled, group, joining, names, open};
+use super::{Member, committed, fill, filled, group, joining, open};
 
 fn reset(offset: u64) -> Vec<OffsetCommit> {
     vec![OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Offset(Offset(offset)) }]
@@ -27,16 +28,20 @@ async fn a_group_is_described_with_its_members_and_lags() {
     assert_eq!(described.assignor.as_deref(), Some("cooperative-sticky"));
     assert!(described.fallback.is_none());
     let [of] = &described.members[..] else { panic!("one member") };
-    assert_eq!((&of.member_id, of.client.as_str(), of.state), (&member.id, "test", MemberState::Stable));
-    assert_eq!(of.topics, [name("t")]);
-    assert_eq!(names(&of.assignment), [("t".to_owned(), 0), ("t".to_owned(), 1)]);
+    assert_eq!(
+        (of.member_id.as_str(), of.client.as_str(), of.state),
+        (member.id.as_str(), "test", MemberState::Stable)
+    );
+    assert_eq!(of.topics, ["t"]);
+    let assignment: Vec<_> = of.assignment.iter().map(|owned| (owned.topic.as_str(), owned.partition)).collect();
+    assert_eq!(assignment, [("t", 0), ("t", 1)]);
     let lag = |place: usize| {
         let offset = &described.offsets[place];
-        (offset.offset.committed.0, offset.offset.high_watermark.0, offset.offset.lag, offset.lag_ms)
+        (offset.committed, offset.high_watermark, offset.lag, offset.lag_ms)
     };
     assert_eq!(lag(0), (2, 5, 3, Some(250)), "since the next record to read");
     assert_eq!(lag(1), (2, 2, 0, Some(0)));
-    assert_eq!(described.offsets[0].offset.committed_at, START);
+    assert_eq!(described.offsets[0].committed_at, START.0);
     // A clock that went back makes no negative lag.
     bench.clock.set(START);
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");

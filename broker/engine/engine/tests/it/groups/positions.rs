@@ -1,7 +1,7 @@
 //! Positions that have become invalid: they are reset, and the reset is reported.
 
-use levada_api::ResetCause;
-use levada_engine::{GroupFetch, JoinGroup, OffsetReset};
+use levada_api::{OffsetReset, ResetCause};
+use levada_engine::{GroupFetch, JoinGroup};
 use levada_harness::{Bench, LONG, create, me, name, p, produce, record};
 use levada_log::{CrashPlan, Damage};
 use levada_model::Offset;
@@ -13,7 +13,7 @@ const HOUR_MS: i64 = 60 * 60 * 1_000;
 const WEEK_MS: i64 = 7 * 24 * HOUR_MS;
 
 fn reset(to: u64, cause: ResetCause) -> OffsetReset {
-    OffsetReset { topic: name("t"), partition: p(0), to: Offset(to), cause }
+    OffsetReset { topic: "t".to_owned(), partition: 0, offset: to, cause }
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn a_committed_offset_in_a_compacted_range_continues_at_the_next_record() 
     assert_eq!(offsets, [7, 8, 9, 10]);
     member.commit().await.expect("committed");
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
-    assert_eq!(described.offsets[0].offset.lag, 0);
+    assert_eq!(described.offsets[0].lag, 0);
 }
 
 #[tokio::test]
@@ -190,7 +190,7 @@ async fn a_position_passes_a_compacted_range_without_a_record_after_it() {
     assert_eq!(fetched.cursor.positions[0].next, Offset(4), "nothing is left, and it says where to continue");
     member.commit().await.expect("committed");
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
-    assert_eq!((described.offsets[0].offset.lag, described.offsets[0].lag_ms), (0, Some(0)));
+    assert_eq!((described.offsets[0].lag, described.offsets[0].lag_ms), (0, Some(0)));
 }
 
 #[tokio::test]
@@ -204,7 +204,10 @@ async fn removed_records_do_not_count_as_lag() {
     let lag = async || {
         let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
         let reported = engine.group_offsets(&me(), &group("g")).await.expect("offsets");
-        assert_eq!(described.offsets[0].offset, reported[0]);
+        let (lag, offset) = (&described.offsets[0], &reported[0]);
+        assert_eq!((lag.topic.as_str(), lag.partition), (offset.topic.as_str(), offset.partition.0));
+        assert_eq!((lag.committed, lag.committed_at), (offset.committed.0, offset.committed_at.0));
+        assert_eq!((lag.high_watermark, lag.lag), (offset.high_watermark.0, offset.lag));
         (reported[0].committed.0, reported[0].lag, described.offsets[0].lag_ms)
     };
     assert_eq!(lag().await, (0, 5, Some(0)));

@@ -277,7 +277,7 @@ async fn every_acknowledged_commit_join_and_assignment_survives_a_power_cut() {
             let engine = open(&bench.with(disk.clone()));
             let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
             acknowledged.members.retain(|id, is_member| {
-                !*is_member || described.members.iter().any(|member| member.member_id == *id) || {
+                !*is_member || described.members.iter().any(|member| member.member_id == id.as_str()) || {
                     panic!("seed {seed}, cut {cut}: {id} is gone")
                 }
             });

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::ResetCause;
-use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, OffsetReset, StartPosition};
+use levada_api::{OffsetReset, ResetCause};
+use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, StartPosition};
 use levada_harness::{Bench, START, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
 use levada_soak::quick_or_full;
@@ -149,7 +149,7 @@ async fn a_group_whose_offsets_have_expired_starts_again_and_reports_it() {
     fill(&engine, "t", 1, 3..4).await;
     next.settled().await;
     let fetched = next.fetch().await;
-    let reset = OffsetReset { topic: name("t"), partition: p(0), to: Offset(3), cause: ResetCause::Expired };
+    let reset = OffsetReset { topic: "t".to_owned(), partition: 0, offset: 3, cause: ResetCause::Expired };
     assert_eq!((fetched.resets, next.values()), (vec![reset], vec!["t/0/3"]));
 }
 

@@ -15,11 +15,11 @@ const IDLE_MS: i64 = 20_000;
 async fn uncommitted(engine: &Engine) -> (Vec<(u32, Option<u64>, u64)>, Forecast) {
     let described = engine.describe_group(&me(), &group("g")).await.expect("a group");
     let uncommitted: u64 = described.uncommitted.iter().map(|lag| lag.lag).sum();
-    let total = uncommitted + described.offsets.iter().map(|lag| lag.offset.lag).sum::<u64>();
+    let total = uncommitted + described.offsets.iter().map(|lag| lag.lag).sum::<u64>();
     let (_, lag) = engine.group_lags().await.pop().expect("the group has metrics");
     assert_eq!((lag.total(), lag.uncommitted, &lag.forecast), (total, uncommitted, &described.forecast));
     assert!(engine.group_activity(Some(&name("t"))).await[&group("g")].lag() >= total);
-    let lags = described.uncommitted.iter().map(|lag| (lag.partition.0, lag.start.map(|start| start.0), lag.lag));
+    let lags = described.uncommitted.iter().map(|lag| (lag.partition, lag.start, lag.lag));
     (lags.collect(), described.forecast)
 }
 

@@ -41,8 +41,7 @@ pub(crate) async fn rebalance(
 /// Returns the warning of the group's description.
 async fn set_assignor(engine: &Engine, assignor: &str) -> Option<String> {
     engine.set_group_assignor(&me(), &group(), Some(assignor), false).await.expect("it is set");
-    let classic = engine.describe_group(&me(), &group()).await.ok()?.classic?;
-    classic.unused_assignor.map(|unused| unused.to_string())
+    engine.describe_group(&me(), &group()).await.ok()?.assignor_warning
 }
 
 async fn state(engine: &Engine) -> GroupState {

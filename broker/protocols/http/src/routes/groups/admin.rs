@@ -2,13 +2,13 @@
 
 use http::StatusCode;
 use levada_api::{
-    AssignorConfig, AssignorFallback, ClassicGroup, GroupDescription, GroupLag, GroupList, GroupMember, GroupOffset,
-    GroupOffsets, GroupSummary, OffsetPlace, SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult, UncommittedLag,
+    AssignorConfig, GroupDescription, GroupList, GroupOffset, GroupOffsets, GroupSummary, OffsetPlace,
+    SetGroupAssignor, SetGroupOffsets, SetGroupOffsetsResult,
 };
 use levada_engine::{CommittedOffset, OffsetCommit, StartPosition};
 use levada_model::{GroupName, Offset, Timestamp};
 
-use super::conversion::{group_state, member_state, partitions};
+use super::conversion::group_state;
 use super::members::assignor;
 use super::partitions::read_partitions;
 use crate::request::{GroupPath, JsonBody, NoParams, Page, PageParams, Params};
@@ -45,8 +45,6 @@ pub(super) async fn describe(
 ) -> Result<Json<GroupDescription>, ProblemResponse> {
     let group = engine.describe_group(&who, &group).await?;
     let (catch_up_ms, loss_in_ms, forecast) = forecast_fields(&group.forecast);
-    let unused_assignor = group.classic.as_ref().and_then(|classic| classic.unused_assignor.as_ref());
-    let assignor_warning = unused_assignor.map(ToString::to_string);
     Ok(Json(GroupDescription {
         group: group.group.into(),
         state: group_state(group.state),
@@ -54,19 +52,12 @@ pub(super) async fn describe(
         assignor: group.assignor.map(|name| name.to_string()),
         // The config was checked when a member joined with it.
         assignor_config: group.assignor_config.and_then(|config| AssignorConfig::new(&config).ok()),
-        assignor_warning,
-        classic: group.classic.map(|classic| ClassicGroup {
-            protocol: classic.protocol,
-            module_obstacle: classic.module_obstacle.map(|obstacle| obstacle.to_string()),
-        }),
-        fallback: group.fallback.map(|fallback| AssignorFallback {
-            generation: fallback.generation.0,
-            assignor: fallback.assignor.to_string(),
-            reason: fallback.reason,
-        }),
-        members: group.members.into_iter().map(member).collect(),
-        offsets: group.offsets.into_iter().map(lag).collect(),
-        uncommitted: group.uncommitted.iter().map(uncommitted_lag).collect(),
+        assignor_warning: group.assignor_warning,
+        classic: group.classic,
+        fallback: group.fallback,
+        members: group.members,
+        offsets: group.offsets,
+        uncommitted: group.uncommitted,
         catch_up_ms,
         loss_in_ms,
         forecast,
@@ -122,7 +113,7 @@ pub(super) async fn set_offsets(
     _: NoParams,
     JsonBody(request): JsonBody<SetGroupOffsets>,
 ) -> Result<Json<SetGroupOffsetsResult>, ProblemResponse> {
-    let entries = request.offsets.iter().map(|item| (item.topic.as_str(), item.partition, from(item.offset)));
+    let entries = request.offsets.iter().map(|item| (item.topic.as_str(), item.partition, start_position(item.offset)));
     let commits = read_partitions("offsets", entries)?;
     let commits = commits.into_iter().map(|(topic, partition, offset)| OffsetCommit { topic, partition, offset });
     let offsets = engine.commit_group_offsets(&who, &group, commits.collect(), request.dry_run).await?;
@@ -164,8 +155,8 @@ pub(super) async fn reset_assignor(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn from(place: OffsetPlace) -> StartPosition {
-    match place {
+fn start_position(offset: OffsetPlace) -> StartPosition {
+    match offset {
         OffsetPlace::At(offset) => StartPosition::Offset(Offset(offset)),
         OffsetPlace::Earliest => StartPosition::Earliest,
         OffsetPlace::Latest => StartPosition::Latest,
@@ -186,42 +177,4 @@ fn committed(offset: CommittedOffset) -> GroupOffset {
 
 fn summary(summary: levada_engine::GroupSummary) -> GroupSummary {
     GroupSummary { group: summary.group.into(), state: group_state(summary.state), members: summary.members }
-}
-
-fn member(member: levada_engine::GroupMember) -> GroupMember {
-    GroupMember {
-        member_id: member.member_id.into(),
-        instance_id: member.instance_id.map(Into::into),
-        client: member.client,
-        topics: member.topics.into_iter().map(Into::into).collect(),
-        assignment: partitions(&member.assignment),
-        revoked: partitions(&member.revoked),
-        state: member_state(member.state),
-        last_fetch_ago_ms: member.last_fetch_ago_ms,
-        max_poll_interval_ms: member.max_poll_interval_ms,
-    }
-}
-
-fn lag(group_offset: levada_engine::GroupOffset) -> GroupLag {
-    let offset = group_offset.offset;
-    GroupLag {
-        topic: offset.topic.into(),
-        partition: offset.partition.0,
-        committed: offset.committed.0,
-        high_watermark: offset.high_watermark.0,
-        lag: offset.lag,
-        lag_ms: group_offset.lag_ms,
-        committed_at: offset.committed_at.0,
-    }
-}
-
-fn uncommitted_lag(lag: &levada_engine::UncommittedLag) -> UncommittedLag {
-    UncommittedLag {
-        topic: lag.topic.to_string(),
-        partition: lag.partition.0,
-        start: lag.start.map(|start| start.0),
-        high_watermark: lag.high_watermark.0,
-        lag: lag.lag,
-        lag_ms: lag.lag_ms,
-    }
 }

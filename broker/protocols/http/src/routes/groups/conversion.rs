@@ -1,15 +1,10 @@
 //! Converts between the engine's types of groups and those of the interface.
 
-use levada_api::{CommittedGroup, GroupHeartbeat, GroupPartition, GroupPlace, GroupStart, GroupState, MemberState};
-use levada_engine::{GroupCommitted, Membership};
+use levada_api::{CommittedGroup, GroupPlace, GroupStart, GroupState};
+use levada_engine::GroupCommitted;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use crate::problems::groups::refused_commits;
-
-pub(super) fn partitions(partitions: &[(TopicName, PartitionIndex)]) -> Vec<GroupPartition> {
-    let partitions = partitions.iter();
-    partitions.map(|(topic, partition)| GroupPartition { topic: topic.to_string(), partition: partition.0 }).collect()
-}
 
 pub(super) fn places(places: Vec<(TopicName, PartitionIndex, Offset)>) -> Vec<GroupPlace> {
     let places = places.into_iter();
@@ -21,25 +16,6 @@ pub(super) fn places(places: Vec<(TopicName, PartitionIndex, Offset)>) -> Vec<Gr
 /// The result of a commit.
 pub(crate) fn committed(committed: GroupCommitted) -> CommittedGroup {
     CommittedGroup { committed: places(committed.committed), refused: refused_commits(committed.refused) }
-}
-
-pub(crate) fn heartbeat(membership: &Membership) -> GroupHeartbeat {
-    GroupHeartbeat {
-        generation: membership.generation,
-        assignment: partitions(&membership.assignment),
-        revoked: partitions(&membership.revoked),
-        revoke_deadline_ms: membership.revoke_deadline.map(|deadline| deadline.0),
-        state: member_state(membership.state),
-    }
-}
-
-pub(super) fn member_state(state: levada_engine::MemberState) -> MemberState {
-    match state {
-        levada_engine::MemberState::Assigning => MemberState::Assigning,
-        levada_engine::MemberState::Reconciling => MemberState::Reconciling,
-        levada_engine::MemberState::Stable => MemberState::Stable,
-        levada_engine::MemberState::Idle => MemberState::Idle,
-    }
 }
 
 pub(crate) fn group_start(start: GroupStart) -> levada_engine::GroupStart {

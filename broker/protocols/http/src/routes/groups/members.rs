@@ -13,7 +13,7 @@ use levada_model::limits::{GROUP_TOPICS_MAX, REJECT_REASON_CHARS_MAX, REJECT_REC
 use levada_model::{GroupName, InstanceId, ModuleRef, TopicName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::conversion::{self, group_start, member_state, partitions, places};
+use super::conversion::{self, group_start, places};
 use super::partitions::{group_places, read_partitions, read_records};
 use super::records::read_cursor;
 use crate::problems::groups::member_problem;
@@ -50,13 +50,9 @@ pub(super) async fn join(
     let membership = engine.join_group(&who, &group, join_request(join, &user_agent(&headers))?).await?;
     let group = utf8_percent_encode(group.as_str(), ESCAPED);
     let location = [(header::LOCATION, format!("/v1/groups/{group}/members/{}", membership.member_id))];
-    let joined = JoinedGroup {
-        member_id: membership.member_id.into(),
-        generation: membership.generation,
-        assignment: partitions(&membership.assignment),
-        state: member_state(membership.state),
-        cursor: String::new(),
-    };
+    let GroupHeartbeat { generation, assignment, state, .. } = membership.describe();
+    let member_id = membership.member_id.into();
+    let joined = JoinedGroup { member_id, generation, assignment, state, cursor: String::new() };
     Ok((StatusCode::CREATED, location, Json(joined)).into_response())
 }
 
@@ -76,7 +72,7 @@ pub(super) async fn heartbeat(
 ) -> Result<Json<GroupHeartbeat>, ProblemResponse> {
     let membership = engine.heartbeat(&who, &group, &member).await;
     let membership = membership.map_err(|error| member_problem(&group, error, |_| String::new()))?;
-    Ok(Json(conversion::heartbeat(&membership)))
+    Ok(Json(membership.describe()))
 }
 
 /// Commit offsets as a group member
@@ -214,12 +210,8 @@ fn topics(names: &[String]) -> Result<Vec<TopicName>, Problem> {
             Err(error) => errors.push((format!("/topics/{index}"), error.to_string())),
         }
     }
-    match errors.first() {
-        None => Ok(topics),
-        Some((_, first)) => {
-            Err(Problem::new(ErrorCode::InvalidField, first.clone()).at_each(errors.clone().into_iter()))
-        }
-    }
+    let Some((_, first)) = errors.first() else { return Ok(topics) };
+    Err(Problem::new(ErrorCode::InvalidField, first.clone()).at_each(errors.into_iter()))
 }
 
 pub(super) fn assignor(word: &AssignorWord, config: Option<&AssignorConfig>) -> Result<AssignorName, Problem> {

@@ -46,8 +46,8 @@ pub(super) fn read_records(list: &str, records: &[GroupPlace]) -> Result<Vec<Wit
 }
 
 /// Offsets of a request, for [`read_partitions`].
-pub(crate) fn group_places(places: &[GroupPlace]) -> impl ExactSizeIterator<Item = (&str, u32, Offset)> {
-    places.iter().map(|place| (place.topic.as_str(), place.partition, Offset(place.offset)))
+pub(crate) fn group_places(offsets: &[GroupPlace]) -> impl ExactSizeIterator<Item = (&str, u32, Offset)> {
+    offsets.iter().map(|entry| (entry.topic.as_str(), entry.partition, Offset(entry.offset)))
 }
 
 fn read<'a, O>(

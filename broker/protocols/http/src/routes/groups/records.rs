@@ -8,7 +8,6 @@ use levada_engine::{GroupCursor, GroupFetch};
 use levada_model::limits::READ_RECORDS_DEFAULT;
 use serde::Serialize;
 
-use super::conversion::heartbeat;
 use crate::cursor::{decode_group, encode_group};
 use crate::problems::blame_field;
 use crate::problems::groups::member_problem;
@@ -96,11 +95,8 @@ async fn fetch(
     let fetch = GroupFetch { cursor, max_records, max_bytes, wait };
     let fetched = engine.fetch_group(&who, &group, &member, fetch).await;
     let fetched = fetched.map_err(|error| member_problem(&group, error, |_| String::new()))?;
-    let rest = Rest {
-        resets: fetched.resets.into_iter().map(reset).collect(),
-        cursor: encode_group(&fetched.cursor),
-        membership: heartbeat(&fetched.membership),
-    };
+    let cursor = encode_group(&fetched.cursor);
+    let rest = Rest { resets: fetched.resets, cursor, membership: fetched.membership.describe() };
     let rest = serde_json::to_string(&rest).expect("it is plain data");
     let members = rest.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).expect("it is an object");
     Ok(throttle.count_response(group_json(fetched.parts, form, members)?))
@@ -125,8 +121,4 @@ struct Rest {
     cursor: String,
     #[serde(flatten)]
     membership: GroupHeartbeat,
-}
-
-fn reset(reset: levada_engine::OffsetReset) -> OffsetReset {
-    OffsetReset { topic: reset.topic.into(), partition: reset.partition.0, offset: reset.to.0, cause: reset.cause }
 }

@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
-use levada_api::{JoinGroup, Problem, ResetCause, ServerFrame, SkipCause, StreamGap, StreamMember};
+use levada_api::{JoinGroup, OffsetReset, Problem, ResetCause, ServerFrame, SkipCause, StreamGap, StreamMember};
 use levada_engine::{
     ColdReadError, CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, MemberState, Membership,
-    OffsetReset,
 };
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX, READ_WAIT_MS_MAX, WS_SUBSCRIPTION_TOPICS_MAX};
@@ -28,7 +27,7 @@ use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use crate::problems::groups::member_problem;
 use crate::problems::{fetch, group_name, invalid_field};
-use crate::routes::groups::{committed, heartbeat, join_request, read_cursor};
+use crate::routes::groups::{committed, join_request, read_cursor};
 use crate::routes::read::ReadPermissions;
 use positions::MemberPositions;
 
@@ -121,7 +120,7 @@ impl Member {
             resumed,
             cursor: positions.cursor(),
             waiting_for: "credit",
-            member: Some(StreamMember { member_id: member.to_string(), membership: heartbeat(&membership) }),
+            member: Some(StreamMember { member_id: member.to_string(), membership: membership.describe() }),
         };
         let heartbeat_ms = (session_ms / HEARTBEATS_A_SESSION).clamp(1, HEARTBEAT_MS_MAX);
         let mut heartbeats = interval(Duration::from_millis(heartbeat_ms));
@@ -271,7 +270,7 @@ impl Member {
         let was_quick = fetching.since.elapsed() < self.heartbeats.period();
         self.waits_for_heartbeat = self.was_empty && fetching.waits && was_quick && !has_changed;
         for reset in resets {
-            self.report_reset(&reset);
+            self.report_reset(reset);
         }
         for topic in self.positions.topics_from(self.out.backlog().topic_count()) {
             self.out.backlog().add_topic(topic.clone());
@@ -324,14 +323,14 @@ impl Member {
         self.out.backlog().retain(|topic, partition| kept.contains(&(topic, partition)));
         self.uncommitted
             .retain(|partition, _| kept.contains(&(&partition.0, partition.1)) || revoked.contains(partition));
-        let membership = heartbeat(&self.membership);
+        let membership = self.membership.describe();
         let cursor = self.positions.cursor();
         self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id().clone(), membership, cursor });
         true
     }
 
     /// Notifies the client that the group continues at another position than its committed one.
-    fn report_reset(&mut self, reset: &OffsetReset) {
+    fn report_reset(&mut self, reset: OffsetReset) {
         let cause = match reset.cause {
             ResetCause::Expired => SkipCause::Expired,
             ResetCause::BeyondEnd => SkipCause::BeyondEnd,
@@ -339,8 +338,7 @@ impl Member {
             ResetCause::BelowStart => return,
         };
         let id = self.out.id().clone();
-        let topic = reset.topic.to_string();
-        let gap = StreamGap { id, topic, partition: reset.partition.0, from: None, to: reset.to.0, cause };
+        let gap = StreamGap { id, topic: reset.topic, partition: reset.partition, from: None, to: reset.offset, cause };
         self.out.push_frame(&ServerFrame::Gap(gap));
     }
 

@@ -141,7 +141,7 @@ fn a_group_rebalances_and_is_described_but_loses_no_dead_letter_and_is_not_reset
             node.commit_group_offsets(&me(), &group(), vec![commit], false).await.expect("it needs no record");
             let began = Instant::now();
             let described = node.describe_group(&me(), &group()).await.expect("a group");
-            assert_eq!((described.offsets[0].offset.lag, described.offsets[0].lag_ms), (4, None));
+            assert_eq!((described.offsets[0].lag, described.offsets[0].lag_ms), (4, None));
             assert!(began.elapsed() < 2 * SECOND);
 
             let mut first = Member::join(&node).await;

@@ -198,9 +198,7 @@ async fn a_position_is_shown_only_when_the_outputs_before_it_can_be_read() {
             long_wait()
                 .until("the group has the position", async || {
                     let group = broker.describe_group(&me(), &group()).await;
-                    group.is_ok_and(|group| {
-                        group.offsets.iter().any(|partition| partition.offset.committed == Offset(1))
-                    })
+                    group.is_ok_and(|group| group.offsets.iter().any(|partition| partition.committed == 1))
                 })
                 .await;
             let seen = (broker.total(|task| task.lag).await, broker.disk.crash(&CrashPlan::all_lost()));
