@@ -18,7 +18,6 @@ mod produce;
 mod query;
 mod session;
 mod socket;
-mod start;
 mod subscription;
 mod worker;
 

@@ -9,8 +9,8 @@ use super::socket::{Outgoing, WRITE_BYTES};
 
 /// The frames of a subscription.
 pub(super) struct FrameQueue {
-    id: FrameId,
-    backlog: Backlog,
+    pub(super) id: FrameId,
+    pub(super) backlog: Backlog,
     credit: CreditBalance,
     ready: Vec<Outgoing>,
     /// Whether the client was notified that it has all records.
@@ -26,14 +26,6 @@ impl FrameQueue {
             ready: vec![first.to_json().into()],
             is_caught_up: false,
         }
-    }
-
-    pub(super) fn id(&self) -> &FrameId {
-        &self.id
-    }
-
-    pub(super) fn backlog(&mut self) -> &mut Backlog {
-        &mut self.backlog
     }
 
     pub(super) fn grant(&mut self, credit: Credit) {
@@ -110,9 +102,9 @@ impl FrameQueue {
         std::mem::take(&mut self.ready)
     }
 
-    /// All frames that are ready, and the last one.
-    pub(super) fn end(mut self, last: &ServerFrame) -> Vec<Outgoing> {
-        self.push_frame(last);
+    /// All frames that are ready, and the one that confirms the client's `unsubscribe`.
+    pub(super) fn unsubscribe(mut self) -> Vec<Outgoing> {
+        self.push_frame(&ServerFrame::Unsubscribed { id: self.id.clone() });
         self.ready
     }
 

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
-use levada_api::{JoinGroup, OffsetReset, Problem, ResetCause, ServerFrame, SkipCause, StreamGap, StreamMember};
+use levada_api::{
+    CommittedGroup, JoinGroup, OffsetReset, Problem, ResetCause, ServerFrame, SkipCause, StreamGap, StreamMember,
+};
 use levada_engine::{
     ColdReadError, CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, MemberState, Membership,
 };
@@ -21,12 +23,12 @@ use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX, READ_WAIT_MS_MA
 use levada_model::{Denied, GroupName, MemberId, Offset, PartitionIndex, Principal, TopicName};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
-use super::backlog::{ClientPositions, Read};
+use super::backlog::ClientPositions;
 use super::channels::{Channels, Command, SubscriptionContext, no_queue, not_live};
 use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
 use crate::problems::groups::member_problem;
-use crate::problems::{fetch, group_name, invalid_field};
+use crate::problems::{blame_field, fetch, group_name, invalid_field};
 use crate::routes::groups::{committed, join_request, read_cursor};
 use crate::routes::read::ReadPermissions;
 use positions::MemberPositions;
@@ -72,6 +74,7 @@ pub(super) struct Member {
 }
 
 /// The calls of one member to the engine.
+#[derive(Clone)]
 struct MemberCalls {
     engine: Engine,
     who: Principal,
@@ -147,15 +150,13 @@ impl Member {
     /// Serves until the end. Returns the last frames, if the session can still send them.
     pub(super) async fn serve(mut self, channels: &mut Channels) -> Option<Vec<Outgoing>> {
         let end = self.run(channels).await;
-        if end.leaves(self.calls.is_static) {
+        // A member with an instance id leaves only if the client unsubscribes.
+        if matches!(end, End::Unsubscribed) || !self.calls.is_static {
             self.calls.leave().await;
         }
         match end {
             End::Gone => None,
-            End::Unsubscribed => {
-                let last = ServerFrame::Unsubscribed { id: self.out.id().clone() };
-                Some(self.out.end(&last))
-            }
+            End::Unsubscribed => Some(self.out.unsubscribe()),
             End::Failed(problem) => Some(self.out.fail(*problem)),
         }
     }
@@ -216,7 +217,7 @@ impl Member {
                     self.waits_for_heartbeat = false;
                     if !has_frame {
                         // Credit may never come, so drop what was read. It is read again from the client's position.
-                        self.out.backlog().clear();
+                        self.out.backlog.clear();
                     }
                     match self.calls.heartbeat().await {
                         Ok(membership) => _ = self.set_membership(membership),
@@ -242,7 +243,7 @@ impl Member {
 
     fn fetch(&mut self) -> Fetching {
         // Records that wait for credit are read again from the client's position.
-        self.out.backlog().clear();
+        self.out.backlog.clear();
         let waits = self.was_empty && !self.has_revoked();
         let wait = if waits { Duration::from_millis(READ_WAIT_MS_MAX) } else { Duration::ZERO };
         // A cursor without positions means that the client knows no partition yet, so the fetch returns the first ones
@@ -251,11 +252,7 @@ impl Member {
         // Many bytes at a time: a batch that has to be cut is decompressed again for each piece.
         let max_bytes = READ_BYTES_DEFAULT;
         let fetch = GroupFetch { cursor, max_records: READ_RECORDS_MAX, max_bytes, wait };
-        let MemberCalls { engine, who, group, member, .. } = &self.calls;
-        let engine = engine.clone();
-        let who = who.clone();
-        let group = group.clone();
-        let member = member.clone();
+        let MemberCalls { engine, who, group, member, .. } = self.calls.clone();
         let result = Box::pin(async move { engine.fetch_group(&who, &group, &member, fetch).await });
         Fetching { result, since: Instant::now(), waits }
     }
@@ -265,32 +262,27 @@ impl Member {
         let fetching = self.fetching.take().expect("it has just finished");
         self.failed_fetches = 0;
         self.was_empty = parts.is_empty();
-        let reads: Vec<Read> = self.positions.begin_reads(cursor, parts);
+        let reads = self.positions.begin_reads(cursor, parts);
         let has_changed = self.set_membership(membership);
         let was_quick = fetching.since.elapsed() < self.heartbeats.period();
         self.waits_for_heartbeat = self.was_empty && fetching.waits && was_quick && !has_changed;
         for reset in resets {
             self.report_reset(reset);
         }
-        for topic in self.positions.topics_from(self.out.backlog().topic_count()) {
-            self.out.backlog().add_topic(topic.clone());
+        for topic in self.positions.topics_from(self.out.backlog.topic_count()) {
+            self.out.backlog.add_topic(topic.clone());
         }
         self.out.push_reads(reads);
         self.check_end();
     }
 
     fn add_next_frame(&mut self) -> Result<(), RecordsError> {
-        let lag = self.lag_after_reads();
+        // The offsets that follow everything that was fetched.
+        let lag = self.calls.engine.group_lag(self.positions.group_cursor()).saturating_sub(self.out.backlog.left());
         self.out.add_next(&mut self.positions, lag)?;
         self.uncommitted.extend(self.positions.take_changed());
         self.check_end();
         Ok(())
-    }
-
-    /// How many offsets follow everything that was fetched.
-    fn lag_after_reads(&mut self) -> u64 {
-        let lag = self.calls.engine.group_lag(self.positions.group_cursor());
-        lag.saturating_sub(self.out.backlog().left())
     }
 
     /// Notifies the client when it has all records.
@@ -320,12 +312,12 @@ impl Member {
         let kept: BTreeSet<(&TopicName, PartitionIndex)> =
             assignment.iter().map(|assigned| (&assigned.0, assigned.1)).collect();
         let revoked: BTreeSet<&Partition> = revoked.iter().collect();
-        self.out.backlog().retain(|topic, partition| kept.contains(&(topic, partition)));
+        self.out.backlog.retain(|topic, partition| kept.contains(&(topic, partition)));
         self.uncommitted
             .retain(|partition, _| kept.contains(&(&partition.0, partition.1)) || revoked.contains(partition));
         let membership = self.membership.describe();
         let cursor = self.positions.cursor();
-        self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id().clone(), membership, cursor });
+        self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id.clone(), membership, cursor });
         true
     }
 
@@ -337,7 +329,7 @@ impl Member {
             // The next read begins with the gap.
             ResetCause::BelowStart => return,
         };
-        let id = self.out.id().clone();
+        let id = self.out.id.clone();
         let gap = StreamGap { id, topic: reset.topic, partition: reset.partition, from: None, to: reset.offset, cause };
         self.out.push_frame(&ServerFrame::Gap(gap));
     }
@@ -350,13 +342,13 @@ impl Member {
         let cursor = match read_cursor(cursor) {
             Ok(cursor) => cursor,
             Err(problem) => {
-                let detail = problem.detail.clone();
-                self.out.push_error(problem.at("/cursor", detail));
+                self.out.push_error(blame_field(problem, "/cursor"));
                 return Ok(());
             }
         };
         let cursor = cursor.unwrap_or_else(|| GroupCursor { group: self.calls.group.clone(), positions: Vec::new() });
-        match self.calls.commit(cursor).await {
+        let MemberCalls { engine, who, group, member, .. } = &self.calls;
+        match engine.commit_member(who, group, member, CommitWhat::Cursor(cursor)).await {
             Ok(result) => {
                 for (topic, partition, offset) in &result.committed {
                     let partition = (topic.clone(), *partition);
@@ -364,18 +356,16 @@ impl Member {
                         self.uncommitted.remove(&partition);
                     }
                 }
-                let id = self.out.id().clone();
-                let result = committed(result);
-                let committed = result.committed;
-                let refused = result.refused;
+                let id = self.out.id.clone();
+                let CommittedGroup { committed, refused } = committed(result);
                 self.out.push_frame(&ServerFrame::Committed { id, committed, refused });
                 Ok(())
             }
             Err(error @ (GroupError::UnknownMember(_) | GroupError::FencedInstance { .. })) => {
-                Err(Box::new(problem(&self.calls.group, error)))
+                Err(Box::new(problem(group, error)))
             }
             Err(error) => {
-                self.out.push_error(problem(&self.calls.group, error));
+                self.out.push_error(problem(group, error));
                 Ok(())
             }
         }
@@ -399,13 +389,6 @@ enum End {
     Failed(Box<Problem>),
 }
 
-impl End {
-    /// Whether the member leaves its group: a member with an instance id only if the client unsubscribes.
-    fn leaves(&self, is_static: bool) -> bool {
-        matches!(self, Self::Unsubscribed) || !is_static
-    }
-}
-
 /// Whether the next try may succeed.
 fn may_pass(error: &GroupError) -> bool {
     matches!(
@@ -421,10 +404,6 @@ fn may_pass(error: &GroupError) -> bool {
 impl MemberCalls {
     async fn heartbeat(&self) -> Result<Membership, GroupError> {
         self.engine.heartbeat(&self.who, &self.group, &self.member).await
-    }
-
-    async fn commit(&self, cursor: GroupCursor) -> Result<levada_engine::GroupCommitted, GroupError> {
-        self.engine.commit_member(&self.who, &self.group, &self.member, CommitWhat::Cursor(cursor)).await
     }
 
     /// Leaves the group. An error means that the group has removed the member before.
@@ -443,7 +422,7 @@ async fn topics_of(context: &SubscriptionContext, group: &GroupName) -> Result<V
     const NO_TOPICS: &str = "the group has no topics yet: expected topics";
     let topics = match context.engine.group_topics(&context.who, group).await {
         Ok(topics) => topics,
-        Err(GroupError::NotFound(_)) => return Err(invalid_field("", NO_TOPICS)),
+        Err(GroupError::NotFound(_)) => Vec::new(),
         Err(error) => return Err(problem(group, error)),
     };
     if topics.len() > WS_SUBSCRIPTION_TOPICS_MAX {

@@ -1,4 +1,5 @@
-//! A subscription of topics: a task that reads them and sends frames to the session while there is credit.
+//! A subscription of topics: where it begins, and a task that reads them and sends frames to the session while there is
+//! credit.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -7,21 +8,21 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
 use levada_api::{
-    ErrorCode, GroupPlace, IsolationWord, Problem, ReaderKind, ServerFrame, StreamFilter, StreamForm, StreamStart,
+    ErrorCode, GroupPlace, IsolationWord, Problem, ReaderKind, ServerFrame, StreamFilter, StreamForm, StreamStart, echo,
 };
-use levada_engine::{FetchError, Isolation, Positions, RecordFilter};
+use levada_engine::{FetchError, Isolation, Positions, RecordFilter, StartPosition, TopicsStart};
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX};
 use levada_model::{Denied, ModuleRef, Offset, PartitionIndex, TopicName};
+use levada_processors::named_start;
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::{ClientPositions, Read, value_form};
 use super::channels::{Channels, Command, SubscriptionContext, no_queue, not_live};
 use super::frame_queue::FrameQueue;
 use super::socket::Outgoing;
-use super::start;
-use crate::cursor::encode_topics;
-use crate::problems::{blame_field, denied, fetch, invalid_field};
+use crate::cursor::{decode_topics, encode_topics};
+use crate::problems::{blame_field, denied, fetch, invalid_field, topic_at};
 use crate::readers::{LiveReader, Registration};
 use crate::record_texts::ReplayTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
@@ -100,8 +101,8 @@ impl Subscription {
             IsolationWord::ReadCommitted => Isolation::ReadCommitted,
             IsolationWord::ReadUncommitted => Isolation::ReadUncommitted,
         };
-        let topics = start::topics(names)?;
-        let begins = start::topics_start(begin, &topics)?;
+        let topics = topic_names(names)?;
+        let begins = topics_start(begin, &topics)?;
         let reader = context.engine.topics_reader(&context.who, &topics, begins, isolation).await;
         let reader = reader.map_err(|error| reader_problem(&error, &topics))?;
         let reader = match &context.filter {
@@ -115,7 +116,7 @@ impl Subscription {
         let subscribed = ServerFrame::Subscribed {
             id: context.id.clone(),
             positions: group_places(&topics, &positions),
-            resumed: is_whole && start::has_exact_positions(begin),
+            resumed: is_whole && has_exact_positions(begin),
             cursor: positions.cursor(),
             waiting_for: "credit",
             member: None,
@@ -131,7 +132,7 @@ impl Subscription {
             filter: filter.clone(),
         });
         let mut out = FrameQueue::new(context.id.clone(), context.form, &subscribed);
-        topics.iter().for_each(|topic| out.backlog().add_topic(topic.clone()));
+        topics.iter().for_each(|topic| out.backlog.add_topic(topic.clone()));
         let permissions = ReadPermissions { engine: context.engine.clone(), who: context.who.clone(), topics, filter };
         let reader = FedReader::new(reader, permissions.clone(), isolation, context.state.backend()?.queries.feeds());
         let mut this = Self {
@@ -174,10 +175,7 @@ impl Subscription {
                     }
                     Command::Acknowledge(_) => self.out.push_error(no_queue()),
                     Command::Sync(_) => self.out.push_error(not_live()),
-                    Command::End => {
-                        let last = ServerFrame::Unsubscribed { id: self.out.id().clone() };
-                        return Some(self.out.end(&last));
-                    }
+                    Command::End => return Some(self.out.unsubscribe()),
                 },
                 permit = channels.outbox.reserve(), if has_frame => {
                     let permit = permit.ok()?;
@@ -205,7 +203,7 @@ impl Subscription {
     /// nothing.
     fn read_more(&mut self, throttle: &Throttle) {
         // Before all is sent, only if more records are there.
-        let is_ahead = self.lag > 0 && self.out.backlog().left() <= self.refill_at;
+        let is_ahead = self.lag > 0 && self.out.backlog.left() <= self.refill_at;
         let is_needed = self.failed.is_none()
             && (self.reads_without_credit || self.out.needs_records() || (self.out.has_credit() && is_ahead));
         if let Reader::Idle(reader) = &mut self.reader
@@ -251,12 +249,12 @@ impl Subscription {
         (self.read_positions, self.lag) = (reader.positions(), reader.lag());
         // Records that were removed since do not count as lag: the client gets a gap.
         self.reads_without_credit = !reader.is_whole();
-        if self.has_filter && self.out.backlog().set_dropped(reader.dropped()) && self.reports_progress {
+        if self.has_filter && self.out.backlog.set_dropped(reader.dropped()) && self.reports_progress {
             self.unreported = parts.is_empty().then(|| reader.dropped());
         }
         self.reader = Reader::Idle(Some(fed_reader));
         self.out.push_reads(parts);
-        self.refill_at = self.out.backlog().left() / 2;
+        self.refill_at = self.out.backlog.left() / 2;
         self.check_end();
     }
 
@@ -267,8 +265,8 @@ impl Subscription {
             reader.log.go_back(&self.positions);
             self.lag = reader.log.lag();
             self.read_positions.clone_from(&self.positions);
-            self.out.backlog().clear();
-            tracing::debug!(id = %self.out.id(), "records that wait for credit are dropped");
+            self.out.backlog.clear();
+            tracing::debug!(id = %self.out.id, "records that wait for credit are dropped");
         }
     }
 
@@ -282,7 +280,7 @@ impl Subscription {
     /// Adds a `progress` frame if one is pending and no records wait before it.
     fn report_progress(&mut self) {
         if let Some(dropped) = self.unreported.take_if(|_| self.out.is_empty()) {
-            let id = self.out.id().clone();
+            let id = self.out.id.clone();
             let cursor = self.positions.cursor();
             self.out.push_frame(&ServerFrame::Progress { id, cursor, lag: self.lag, dropped });
         }
@@ -348,15 +346,15 @@ async fn filter_of(context: &SubscriptionContext, filter: &StreamFilter) -> Resu
 }
 
 fn group_places(topics: &[TopicName], positions: &[Positions]) -> Vec<GroupPlace> {
-    let mut places = Vec::new();
+    let mut all = Vec::new();
     for (topic, Positions { next, .. }) in topics.iter().zip(positions) {
-        places.extend(next.iter().map(|(partition, offset)| GroupPlace {
+        all.extend(next.iter().map(|(partition, offset)| GroupPlace {
             topic: topic.to_string(),
             partition: partition.0,
             offset: offset.0,
         }));
     }
-    places
+    all
 }
 
 /// The error of a reader, with the index of the topic that it is about.
@@ -369,4 +367,68 @@ fn reader_problem(error: &FetchError, topics: &[TopicName]) -> Problem {
         }
         _ => problem,
     }
+}
+
+/// The topics of a subscription.
+///
+/// # Errors
+/// The first invalid name.
+fn topic_names(names: &[String]) -> Result<Vec<TopicName>, Problem> {
+    names.iter().enumerate().map(|(index, name)| topic_at(name, &format!("/topics/{index}"))).collect()
+}
+
+/// Converts the start for the engine.
+///
+/// # Errors
+/// When the start is invalid.
+fn topics_start(start: &StreamStart, topics: &[TopicName]) -> Result<TopicsStart, Problem> {
+    Ok(match start {
+        StreamStart::Default => TopicsStart::From(StartPosition::Latest),
+        StreamStart::At(offset) => TopicsStart::From(StartPosition::Offset(Offset(*offset))),
+        StreamStart::From(text) => match named_start(text) {
+            Some(start) => TopicsStart::From(start),
+            None => TopicsStart::Positions(decode_topics(text).ok_or_else(|| invalid_start("from", text))?),
+        },
+        StreamStart::Cursor(text) => {
+            TopicsStart::Positions(decode_topics(text).ok_or_else(|| invalid_start("cursor", text))?)
+        }
+        StreamStart::Positions(given) => TopicsStart::Places(start_positions(given, topics)?),
+    })
+}
+
+/// Whether the client has requested exact positions.
+fn has_exact_positions(start: &StreamStart) -> bool {
+    match start {
+        StreamStart::Default => false,
+        StreamStart::At(_) | StreamStart::Cursor(_) | StreamStart::Positions(_) => true,
+        StreamStart::From(text) => named_start(text).is_none(),
+    }
+}
+
+fn start_positions(
+    given: &[GroupPlace],
+    topics: &[TopicName],
+) -> Result<Vec<(TopicName, PartitionIndex, Offset)>, Problem> {
+    let mut positions: Vec<(TopicName, PartitionIndex, Offset)> = Vec::with_capacity(given.len());
+    for (index, entry) in given.iter().enumerate() {
+        let topic = topics.iter().find(|topic| topic.as_str() == entry.topic).ok_or_else(|| {
+            invalid_field(format!("/positions/{index}/topic"), "the subscription does not contain this topic")
+        })?;
+        let partition = PartitionIndex(entry.partition);
+        if positions.iter().any(|(other, index, _)| other == topic && *index == partition) {
+            return Err(invalid_field(format!("/positions/{index}/partition"), "the partition is there twice"));
+        }
+        positions.push((topic.clone(), partition, Offset(entry.offset)));
+    }
+    Ok(positions)
+}
+
+fn invalid_start(name: &str, text: &str) -> Problem {
+    let rule = if name == "from" {
+        "an offset, earliest, latest, time:MS, time:DATE (like 2026-01-31T12:00:00Z), tail:N or an unchanged cursor of this broker"
+    } else {
+        "an unchanged cursor of this broker"
+    };
+    let detail = format!("invalid value {:?} for {name}: expected {rule}", echo(text));
+    Problem::new(ErrorCode::InvalidCursor, &*detail).at(format!("/{name}"), detail)
 }
