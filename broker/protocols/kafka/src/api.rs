@@ -7,7 +7,6 @@
 //! lets other connections use the thread.
 
 mod access;
-mod acknowledgements;
 mod acls;
 mod brokers;
 mod classic;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{
-    GroupName, HeldBytes, MemberId, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName, limits,
+    GroupName, HeldBytes, MemberId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName, limits,
 };
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -18,7 +18,7 @@ use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::login::ClientLogin;
 use crate::options::AdvertisedAddress;
-use crate::share_session::{ConnectionSessions, ShareSessions};
+use crate::share_session::ConnectionSessions;
 
 /// How long a request waits for the newest metadata. Without a quorum, clients still need what this node knows.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
@@ -54,33 +54,6 @@ pub(crate) struct Session {
     /// Where the next Fetch begins to read in its list of partitions.
     pub(crate) first_partition: AtomicUsize,
     pub(crate) share: ConnectionSessions,
-}
-
-impl Session {
-    pub(crate) fn new(
-        peer: SocketAddr,
-        login: ClientLogin,
-        node: NodeId,
-        endpoint: Option<String>,
-        advertised: AdvertisedAddress,
-        share_sessions: &ShareSessions,
-    ) -> Self {
-        Self {
-            peer,
-            login,
-            node_id: node.0.cast_signed(),
-            endpoint,
-            advertised,
-            new_members: Mutex::default(),
-            first_partition: AtomicUsize::new(0),
-            share: ConnectionSessions::new(share_sessions),
-        }
-    }
-
-    /// The id, host and port of this node.
-    pub(crate) fn node(&self) -> (i32, String, i32) {
-        (self.node_id, self.advertised.host.clone(), self.advertised.port.into())
-    }
 }
 
 impl Call<'_> {

@@ -12,6 +12,7 @@ mod throttle;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,7 +33,7 @@ use crate::login::ClientLogin;
 use crate::messages::produce;
 use crate::metrics::Metrics;
 use crate::options::{KafkaEndpoint, KafkaOptions};
-use crate::share_session::ShareSessions;
+use crate::share_session::{ConnectionSessions, ShareSessions};
 use frames::{Frame, read_frame, read_start, write_frame};
 use input::Input;
 use throttle::Throttle;
@@ -151,8 +152,16 @@ async fn exchange_frames(
     let Some(engine) = shared.wait_for_input(shared.engine.wait()).await else { return Ok(()) };
     let advertised = endpoint.advertise.clone().unwrap_or(stream.tcp().local_addr()?.into());
     let login = ClientLogin::new(engine, peer, stream.is_tls(), stream.client_identity());
-    let session =
-        Session::new(peer, login, engine.node_id(), endpoint.name.clone(), advertised, &shared.share_sessions);
+    let session = Session {
+        peer,
+        login,
+        node_id: engine.node_id().0.cast_signed(),
+        endpoint: endpoint.name.clone(),
+        advertised,
+        new_members: Mutex::default(),
+        first_partition: AtomicUsize::new(0),
+        share: ConnectionSessions::new(&shared.share_sessions),
+    };
     let connection =
         Connection { shared, engine, session, admit, window: Semaphore::new(limits::KAFKA_INFLIGHT_BYTES_MAX) };
     let (input, output) = io::split(stream);
@@ -241,7 +250,7 @@ impl Connection<'_> {
         let mut counted = None;
         self.count(&mut counted)?;
         while !shared.draining.initialized()
-            && let Ok(place) = begun.reserve().await
+            && let Ok(slot) = begun.reserve().await
             && let Some(has_more) = shared.wait_for_input(input.has_more()).await
             && has_more?
             && let Some(frame) = shared.unless_draining(self.next_frame(&mut input, sizes)).await
@@ -257,7 +266,7 @@ impl Connection<'_> {
                 self.engine.check_login(self.session.login.who()).map_err(ConnectionError::LoginEnded)?;
             }
             self.count(&mut counted)?;
-            place.send(exchange);
+            slot.send(exchange);
             self.session.login.check_exchange()?;
         }
         Ok(())

@@ -3,7 +3,6 @@
 
 mod access;
 mod groups;
-mod queues;
 mod records;
 pub(crate) mod transactions;
 

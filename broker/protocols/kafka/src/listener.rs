@@ -139,14 +139,9 @@ impl Connections {
         let task = self.tasks.spawn(async move {
             if shared.wait_for_start(&stream).await {
                 let endpoint = &shared.options.endpoints[endpoint];
+                let admit = &|| drop(silent.lock().remove(&number));
                 // Boxed, so that a silent connection needs neither this state nor a buffer.
-                absorb_own_wakes(
-                    Box::pin(connection::serve(&shared, stream, peer, endpoint, &|| {
-                        drop(silent.lock().remove(&number))
-                    }))
-                    .as_mut(),
-                )
-                .await;
+                absorb_own_wakes(Box::pin(connection::serve(&shared, stream, peer, endpoint, admit)).as_mut()).await;
             }
             silent.lock().remove(&number);
         });
@@ -164,13 +159,13 @@ fn bind(address: &mut SocketAddr) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Accepts at any socket, and sets `place` to it. The search begins after `place`, so that a busy socket delays no
+/// Accepts at any socket, and sets `index` to it. The search begins after `index`, so that a busy socket delays no
 /// other.
-async fn accept(sockets: &[TcpListener], place: &mut usize) -> io::Result<(TcpStream, SocketAddr)> {
+async fn accept(sockets: &[TcpListener], index: &mut usize) -> io::Result<(TcpStream, SocketAddr)> {
     let accepted = poll_fn(|context| {
         for _ in sockets {
-            *place = (*place + 1) % sockets.len();
-            if let Poll::Ready(accepted) = sockets[*place].poll_accept(context) {
+            *index = (*index + 1) % sockets.len();
+            if let Poll::Ready(accepted) = sockets[*index].poll_accept(context) {
                 return Poll::Ready(accepted);
             }
         }

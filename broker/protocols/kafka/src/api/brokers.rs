@@ -32,10 +32,10 @@ impl Brokers {
         let others = others.filter_map(|node| other_broker(node, call.session.endpoint.as_deref()));
         let (mut dead, mut live): (Vec<_>, Vec<_>) = others.partition(|broker| broker.is_fenced);
         let rack = cluster.nodes.iter().find(|node| node.id == cluster.node).and_then(|own| own.details.rack.clone());
-        let (broker_id, host, port) = call.session.node();
+        let AdvertisedAddress { host, port } = call.session.advertised.clone();
         // Its image may be old, and name this node as a leader. The other nodes tell the client the real leaders.
         let is_fenced = !live.is_empty() && has_replacement(call.engine, call.session.endpoint.as_deref());
-        let own = Broker { broker_id, host, port, rack, is_fenced };
+        let own = Broker { broker_id: call.session.node_id, host, port: port.into(), rack, is_fenced };
         if is_fenced {
             dead.push(own);
         } else {

@@ -2,6 +2,7 @@
 //! groups can change.
 
 use std::collections::{BTreeMap, HashSet};
+use std::fmt::Display;
 
 use levada_engine::{AlterTopic, TopicDescription};
 use levada_model::{CollectTree, GroupName, Operation, QueueConfig, Resource};
@@ -180,11 +181,8 @@ async fn describe(
             let group = group_name(name)?;
             let session_timeout_ms = call.engine.group_session_timeout(call.who, &group).await?;
             let assignor = call.engine.group_assignor(call.who, &group).await?;
-            Ok(settings::of_group(
-                session_timeout_ms,
-                assignor.as_deref(),
-                &call.engine.queue_settings(call.who, &group).await?,
-            ))
+            let queue = call.engine.queue_settings(call.who, &group).await?;
+            Ok(settings::of_group(session_timeout_ms, assignor.as_deref(), &queue))
         }
         BROKER if name == node.to_string() => Ok(settings::of_broker(call)),
         BROKER if !name.is_empty() => Err(invalid(format!("this is node {node}, not {name}"))),
@@ -208,8 +206,7 @@ async fn alter(call: &Call<'_>, alteration: &Alteration<'_>) -> Result<(), Failu
         GROUP => alter_group(call, alteration).await,
         // No client has set anything, so nothing is left to delete. After a reassignment, tools delete its throttles.
         BROKER if operations.iter().all(|operation| operation.config_operation == DELETE) => Ok(()),
-        _ => Err(Failure::new(
-            ErrorCode::INVALID_CONFIG,
+        _ => Err(invalid_config(
             "only the settings of topics and groups can be changed; those of the broker are options of `levada serve`",
         )),
     }
@@ -257,10 +254,7 @@ impl GroupChanges {
                 let rule = format!(
                     "a group can only give a value to {ASSIGNOR}, to {SESSION_TIMEOUT} and to the settings of queues"
                 );
-                return Err(Failure::new(
-                    ErrorCode::INVALID_CONFIG,
-                    format!("cannot change {name} in this way: {rule}"),
-                ));
+                return Err(invalid_config(format!("cannot change {name} in this way: {rule}")));
             }
         };
         if is_of_queue {
@@ -289,9 +283,7 @@ impl GroupChanges {
 }
 
 fn parse_millis(name: &str, text: &str) -> Result<u64, Failure> {
-    text.trim().parse().map_err(|_| {
-        Failure::new(ErrorCode::INVALID_CONFIG, format!("invalid value {text} for {name}: expected milliseconds"))
-    })
+    text.trim().parse().map_err(|_| invalid_config(format!("invalid value {text} for {name}: expected milliseconds")))
 }
 
 /// The value of a setting after an operation; none for its default.
@@ -311,9 +303,11 @@ fn new_value(topic: &TopicDescription, config: &incremental::AlterableConfig) ->
             }
             Ok(Some(policies.join(",").into()))
         }
-        APPEND | SUBTRACT => {
-            Err(Failure::new(ErrorCode::INVALID_CONFIG, format!("{name} is not a list; set its whole value")))
-        }
+        APPEND | SUBTRACT => Err(invalid_config(format!("{name} is not a list; set its whole value"))),
         other => Err(invalid(format!("unknown operation {other} for {name}"))),
     }
+}
+
+fn invalid_config(message: impl Display) -> Failure {
+    Failure::new(ErrorCode::INVALID_CONFIG, message)
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use levada_engine::{
     ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, MemberState, TopicPartition, new_member_id,
 };
-use levada_model::{TopicId, limits};
+use levada_model::limits;
 
-use super::names::{group_name, host, instance_id, member_id, per_topic};
-use crate::call::{Call, partition_index, topic_name};
+use super::names::{chosen_member_id, group_name, host, instance_id, partition_at, per_topic, subscribed_topics};
+use crate::call::Call;
 use crate::error_code::ErrorCode;
 use crate::failure::{Failure, invalid};
 use crate::messages::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartitions};
@@ -52,15 +52,10 @@ async fn send(call: &Call<'_>, request: &Request) -> Result<Option<ConsumerAssig
 
 fn heartbeat(call: &Call<'_>, request: &Request) -> Result<ConsumerHeartbeat, Failure> {
     let action = action(request).map_err(invalid)?;
-    // A topic with an invalid name is like any other that does not exist.
-    let topics = request
-        .subscribed_topic_names
-        .as_ref()
-        .map(|names| names.iter().filter_map(|name| topic_name(name).ok()).collect());
+    let topics = request.subscribed_topic_names.as_deref().map(subscribed_topics);
     let is_join = action == ConsumerAction::Join;
     Ok(ConsumerHeartbeat {
-        member_id: member_id(&request.member_id)
-            .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?,
+        member_id: chosen_member_id(&request.member_id)?,
         action,
         instance_id: instance_id(request.instance_id.as_deref())?,
         client: call.client_id.clone(),
@@ -90,13 +85,7 @@ fn action(request: &Request) -> Result<ConsumerAction, &'static str> {
 }
 
 fn owned(topics: &[TopicPartitions]) -> BTreeSet<TopicPartition> {
-    let partitions = topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|index| TopicPartition { topic: TopicId(topic.topic_id), partition: partition_index(*index) })
-    });
-    partitions.collect()
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| partition_at(topic.topic_id, *index))).collect()
 }
 
 fn assignment(partitions: BTreeSet<TopicPartition>) -> Assignment {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_engine::{Generation, KafkaCaller, KafkaTransaction, Producer, TopicPartition};
 use levada_model::{
-    GroupName, InstanceId, MemberId, Operation, ProducerEpoch, ProducerId, TopicName, TransactionalId, limits,
+    GroupName, InstanceId, MemberId, Operation, ProducerEpoch, ProducerId, TopicId, TopicName, TransactionalId, limits,
 };
 use uuid::Uuid;
 
-use crate::call::{Call, partition_index};
+use crate::call::{Call, partition_index, topic_name};
 use crate::error_code::ErrorCode;
 use crate::failure::{Failure, invalid};
 
@@ -28,6 +28,16 @@ pub(super) fn member_id(id: &str) -> Result<MemberId, Failure> {
         }
     }
     MemberId::new(&escaped).map_err(|error| Failure::new(ErrorCode::UNKNOWN_MEMBER_ID, error))
+}
+
+/// The id that a member has chosen itself, so an invalid one makes the request invalid.
+pub(super) fn chosen_member_id(id: &str) -> Result<MemberId, Failure> {
+    member_id(id).map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })
+}
+
+/// The topics of a subscription. A topic with an invalid name is like any other that does not exist.
+pub(super) fn subscribed_topics(names: &[String]) -> Vec<TopicName> {
+    names.iter().filter_map(|name| topic_name(name).ok()).collect()
 }
 
 /// Some clients send an empty text instead of null.
@@ -60,6 +70,10 @@ pub(super) fn transaction(id: &str, is_older: bool) -> Result<KafkaTransaction, 
 
 pub(super) fn pair(id: i64, epoch: i16) -> Producer {
     Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
+}
+
+pub(super) fn partition_at(topic: Uuid, index: i32) -> TopicPartition {
+    TopicPartition { topic: TopicId(topic), partition: partition_index(index) }
 }
 
 /// The topic that a request names, for [`find_partition`]. If this node lacks the topic or one of the partitions, it

@@ -127,15 +127,9 @@ pub(super) fn log_dir(call: &Call<'_>) -> String {
 
 async fn coordinator(call: &Call<'_>, brokers: &Brokers, key_type: i8, key: String) -> find_coordinator::Coordinator {
     let found = match key_type {
-        GROUP_KEY | TRANSACTION_KEY => {
-            let key =
-                if key_type == GROUP_KEY { CoordinatorKey::Group(&key) } else { CoordinatorKey::TransactionalId(&key) };
-            find_broker(call, brokers, key).await
-        }
-        other => {
-            let message = format!("invalid key type {other}: expected 0 (group) or 1 (transaction)");
-            Err(invalid(message))
-        }
+        GROUP_KEY => find_broker(call, brokers, CoordinatorKey::Group(&key)).await,
+        TRANSACTION_KEY => find_broker(call, brokers, CoordinatorKey::TransactionalId(&key)).await,
+        other => Err(invalid(format!("invalid key type {other}: expected 0 (group) or 1 (transaction)"))),
     };
     let (error_code, error_message) = code_and_message(&found);
     let (node_id, host, port) =

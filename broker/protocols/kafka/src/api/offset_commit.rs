@@ -40,10 +40,8 @@ pub(super) async fn offset_commit(call: &Call<'_>, mut request: offset_commit::R
         topics.push(offset_commit::ResponseTopic { name, topic_id, partitions: partitions.collect() });
     }
     let code = code_of(&commit(call, &request, commits).await);
-    let valid = topics
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
-        .filter(|partition| partition.error_code == ErrorCode::NONE);
+    let entries = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let valid = entries.filter(|partition| partition.error_code == ErrorCode::NONE);
     valid.for_each(|partition| partition.error_code = code);
     offset_commit::Response { topics, ..Default::default() }
 }
@@ -71,10 +69,8 @@ pub(super) async fn txn_offset_commit(
         topics.push(txn_offset_commit::ResponseTopic { name, partitions: partitions.collect() });
     }
     let code = code_of(&commit_in_transaction(call, &request, commits).await);
-    let valid = topics
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
-        .filter(|partition| partition.error_code == ErrorCode::NONE);
+    let entries = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let valid = entries.filter(|partition| partition.error_code == ErrorCode::NONE);
     valid.for_each(|partition| partition.error_code = TransactionCodes::OFFSET_COMMIT.in_version(code, call.version));
     txn_offset_commit::Response { topics, ..Default::default() }
 }
@@ -94,10 +90,8 @@ pub(super) async fn offset_delete(call: &Call<'_>, request: offset_delete::Reque
         topics.push(offset_delete::ResponseTopic { name, partitions: partitions.collect() });
     }
     let deleted = delete(call, &request.group_id, &existing).await;
-    let valid = topics
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
-        .filter(|partition| partition.error_code == ErrorCode::NONE);
+    let entries = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let valid = entries.filter(|partition| partition.error_code == ErrorCode::NONE);
     for (index, partition) in valid.enumerate() {
         let is_kept = deleted.as_ref().is_ok_and(|deleted| !deleted[index]);
         partition.error_code = if is_kept { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { code_of(&deleted) };

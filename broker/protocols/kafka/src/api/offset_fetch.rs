@@ -10,8 +10,8 @@ use crate::call::Call;
 use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::messages::offset_fetch::{
-    Request, RequestTopics, Response, ResponseGroup, ResponsePartition, ResponsePartitions, ResponseTopic,
-    ResponseTopics,
+    Request, RequestTopic, RequestTopics, Response, ResponseGroup, ResponsePartition, ResponsePartitions,
+    ResponseTopic, ResponseTopics,
 };
 
 /// The first version whose requests have a list of groups.
@@ -19,16 +19,7 @@ const MANY_GROUPS_FROM: i16 = 8;
 
 pub(super) async fn offset_fetch(call: &Call<'_>, request: Request) -> Response {
     if call.version < MANY_GROUPS_FROM {
-        let topics = request.topics.map(|topics| {
-            topics
-                .into_iter()
-                .map(|topic| RequestTopics {
-                    name: topic.name,
-                    partition_indexes: topic.partition_indexes,
-                    ..Default::default()
-                })
-                .collect()
-        });
+        let topics = request.topics.map(|topics| topics.into_iter().map(newer_topic).collect());
         let ResponseGroup { topics, error_code, .. } =
             of_group(call, request.group_id, topics, request.require_stable).await;
         return Response { topics: topics.into_iter().map(older_topic).collect(), error_code, ..Default::default() };
@@ -116,6 +107,10 @@ fn no_offset(partition_index: i32, error_code: ErrorCode) -> ResponsePartitions 
         metadata: Some(String::new()),
         error_code,
     }
+}
+
+fn newer_topic(topic: RequestTopic) -> RequestTopics {
+    RequestTopics { name: topic.name, partition_indexes: topic.partition_indexes, ..Default::default() }
 }
 
 fn older_topic(topic: ResponseTopics) -> ResponseTopic {

@@ -95,10 +95,8 @@ async fn producers(
     topic: &str,
     partition: i32,
 ) -> Result<Vec<describe_producers::ProducerState>, ErrorCode> {
-    let states = call
-        .engine
-        .describe_producers(call.who, &topic_name(topic).map_err(|failure| failure.code)?, partition_index(partition))
-        .await;
+    let topic = topic_name(topic).map_err(|failure| failure.code)?;
+    let states = call.engine.describe_producers(call.who, &topic, partition_index(partition)).await;
     let states = states.map_err(|error| read_code(&error.into()))?;
     let states = states.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let states = states.into_iter().map(|state| describe_producers::ProducerState {

@@ -3,16 +3,18 @@
 //! Any node serves any partition, so no response names another leader.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use levada_engine::{RangeAcknowledgements, ShareFetch, ShareFetched, SharePartition, TopicPartition};
-use levada_model::{Operation, Resource, TopicId};
+use levada_engine::{
+    Acknowledgement, DEFAULT_REJECT_REASON, RangeAcknowledgements, ShareFetch, ShareFetched, SharePartition,
+    TopicPartition,
+};
+use levada_model::{Offset, Operation, Resource};
 use tokio::time::sleep;
-use uuid::Uuid;
 
-use super::acknowledgements::ranges;
 use super::fetch::byte_count;
-use super::names::{group_name, member_id, per_topic};
+use super::names::{chosen_member_id, group_name, partition_at, per_topic};
 use crate::call::{Call, partition_index, wait_time};
 use crate::codec::Records;
 use crate::error_code::ErrorCode;
@@ -24,6 +26,13 @@ use crate::messages::share_fetch::{
 };
 use crate::share_session::{CLOSING_EPOCH, OPENING_EPOCH, PartitionChanges, SessionKey, ShareSession};
 
+// The types of acknowledgements. With a gap, the client says that an offset has no record.
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
 // The acquire modes.
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
@@ -34,7 +43,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 /// The partitions that a request names, each with its acknowledgements.
 type NamedPartitions = BTreeMap<TopicPartition, Vec<AcknowledgementBatch>>;
 
-/// Blocks the segment swaps of compactions from now on.
+/// The entries of a response, by partition.
 #[derive(Default)]
 struct PartitionResults(BTreeMap<TopicPartition, PartitionData>);
 
@@ -109,8 +118,7 @@ async fn serve(
     if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&mode) {
         return Err(invalid(format!("invalid acquire mode {mode}: expected 0 or 1")));
     }
-    let member = member_id(request.member_id.as_deref().unwrap_or_default())
-        .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?;
+    let member = chosen_member_id(request.member_id.as_deref().unwrap_or_default())?;
     let mut changes = PartitionChanges::default();
     if kind == RequestKind::Fetch {
         let forgotten = request.forgotten_topics_data.iter();
@@ -144,7 +152,7 @@ async fn serve(
         // After an error of the whole request, franz-go gives up its session and so its locks. They survive a failover.
         Err(failure) if failure.is_of_coordinator() => {
             for at in acknowledged {
-                results.set_acknowledged(at, &Err(failure.clone()));
+                results.set_acknowledged(at, &Err::<(), _>(failure.clone()));
             }
             if wants_records(request) {
                 // Java's client retries a fetch only after the codes of partitions.
@@ -187,10 +195,6 @@ fn wants_records(request: &Request) -> bool {
     request.max_records > 0 && !request.is_renew_ack && request.share_session_epoch != CLOSING_EPOCH
 }
 
-fn partition_at(topic: Uuid, index: i32) -> TopicPartition {
-    TopicPartition { topic: TopicId(topic), partition: partition_index(index) }
-}
-
 fn failed(failure: Failure) -> Response {
     Response { error_code: failure.code, error_message: Some(failure.message), ..Response::default() }
 }
@@ -201,8 +205,7 @@ impl PartitionResults {
         let mut valid = Vec::new();
         for (at, batches) in named {
             let checked = ranges(batches, may_renew);
-            let entry = self.entry(*at);
-            (entry.acknowledge_error_code, entry.acknowledge_error_message) = code_and_message(&checked);
+            self.set_acknowledged(*at, &checked);
             if let Ok(ranges) = checked
                 && !ranges.is_empty()
             {
@@ -212,7 +215,7 @@ impl PartitionResults {
         valid
     }
 
-    fn set_acknowledged(&mut self, at: TopicPartition, result: &Result<(), Failure>) {
+    fn set_acknowledged<T>(&mut self, at: TopicPartition, result: &Result<T, Failure>) {
         let entry = self.entry(at);
         (entry.acknowledge_error_code, entry.acknowledge_error_message) = code_and_message(result);
     }
@@ -235,5 +238,47 @@ impl PartitionResults {
             current_leader: LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 },
             ..PartitionData::default()
         })
+    }
+}
+
+/// The fewest ranges for the batches of one partition. A batch can declare any number of offsets, so the work depends
+/// only on the number of its types. `may_renew` is the request's `is_renew_ack`.
+fn ranges(batches: &[AcknowledgementBatch], may_renew: bool) -> Result<Vec<(Range<Offset>, Acknowledgement)>, Failure> {
+    let mut ranges: Vec<(Range<Offset>, Acknowledgement)> = Vec::new();
+    for AcknowledgementBatch { first_offset, last_offset, acknowledge_types } in batches {
+        let lowest = ranges.last().map_or(0, |(offsets, _)| offsets.end.0.cast_signed());
+        if *first_offset < lowest || !(*first_offset..i64::MAX).contains(last_offset) {
+            let rule = format!("expected ascending offsets from {lowest} on");
+            return Err(invalid(format!("invalid acknowledgement of {first_offset} to {last_offset}: {rule}")));
+        }
+        let first = first_offset.cast_unsigned();
+        let count = last_offset.abs_diff(*first_offset) + 1;
+        let offsets_per_type = match acknowledge_types.len() as u64 {
+            1 => count,
+            types if types == count => 1,
+            types => return Err(invalid(format!("{count} offsets have {types} types: expected 1 or {count}"))),
+        };
+        for (index, number) in (0..).zip(acknowledge_types) {
+            let start = Offset(first + index);
+            let end = start.advance(offsets_per_type);
+            let acknowledgement = acknowledgement_of(*number, may_renew)?;
+            match ranges.last_mut() {
+                Some((offsets, before)) if *before == acknowledgement && offsets.end == start => offsets.end = end,
+                _ => ranges.push((start..end, acknowledgement)),
+            }
+        }
+    }
+    Ok(ranges)
+}
+
+fn acknowledgement_of(number: i8, may_renew: bool) -> Result<Acknowledgement, Failure> {
+    match number {
+        GAP | ACCEPT => Ok(Acknowledgement::Accept),
+        RELEASE => Ok(Acknowledgement::Release { delay_ms: None, jitter_percent: 0 }),
+        REJECT => Ok(Acknowledgement::Reject { reason: DEFAULT_REJECT_REASON.into() }),
+        RENEW if may_renew => Ok(Acknowledgement::Extend { lock_ms: None }),
+        _ => {
+            Err(invalid(format!("invalid type {number} of an acknowledgement: expected 0 to 3, or 4 with IsRenewAck")))
+        }
     }
 }

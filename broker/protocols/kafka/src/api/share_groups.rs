@@ -6,9 +6,8 @@ use levada_engine::{
 use levada_model::TopicName;
 
 use super::groups::{by_topic, operations, share_state_name};
-use super::names::{distinct, group_name, host, member_id, per_topic};
+use super::names::{chosen_member_id, distinct, group_name, host, per_topic, subscribed_topics};
 use crate::call::{Call, topic_name};
-use crate::error_code::ErrorCode;
 use crate::failure::{Failure, invalid};
 use crate::messages::{share_group_describe as describe, share_group_heartbeat as heartbeat};
 
@@ -67,17 +66,12 @@ pub(super) async fn share_group_describe(call: &Call<'_>, request: describe::Req
 async fn send(call: &Call<'_>, request: &heartbeat::Request) -> Result<Option<ShareAssignment>, Failure> {
     let queue = group_name(&request.group_id)?;
     let heartbeat = ShareHeartbeat {
-        member_id: member_id(&request.member_id)
-            .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?,
+        member_id: chosen_member_id(&request.member_id)?,
         action: action(request).map_err(invalid)?,
         client: call.client_id.clone(),
         host: host(call),
         principal: None,
-        // A topic with an invalid name is like any other that does not exist.
-        topics: request
-            .subscribed_topic_names
-            .as_ref()
-            .map(|names| names.iter().filter_map(|name| topic_name(name).ok()).collect()),
+        topics: request.subscribed_topic_names.as_deref().map(subscribed_topics),
     };
     Ok(call.engine.share_heartbeat(call.who, &queue, heartbeat).await?)
 }

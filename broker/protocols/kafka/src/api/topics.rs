@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use levada_engine::{AlterTopic, CreateTopic, OffsetQuery, TopicDescription, TopicError};
+use levada_engine::{AlterTopic, CreateTopic, Isolation, OffsetQuery, TopicDescription, TopicError};
 use levada_model::{CollectTree, NodeId, Offset, Operation, Principal, Resource, TopicName};
 use tokio::task::coop::consume_budget;
 use uuid::Uuid;
 
 use super::brokers::node_ids;
 use super::metadata::listed_count;
-use super::names::once_each;
+use super::names::{code_of, once_each};
 use super::settings::{CLEANUP_POLICY, REPLICATION_FACTOR};
 use super::{lookups, settings};
 use crate::call::{Call, topic_name};
@@ -99,14 +99,10 @@ pub(super) async fn delete_records(call: &Call<'_>, request: delete_records::Req
                 Ok(name) => truncate(call, name, wanted).await,
                 Err(failure) => Err(failure.clone()),
             };
-            let (low_watermark, error_code) = match result {
-                Ok(log_start) => (log_start.0.cast_signed(), ErrorCode::NONE),
-                Err(failure) => (-1, failure.code),
-            };
             partitions.push(delete_records::PartitionResult {
                 partition_index: wanted.partition_index,
-                low_watermark,
-                error_code,
+                error_code: code_of(&result),
+                low_watermark: result.map_or(-1, |log_start| log_start.0.cast_signed()),
             });
         }
         response.topics.push(delete_records::TopicResult { name: topic.name, partitions });
@@ -273,10 +269,8 @@ async fn truncate(call: &Call<'_>, topic: &TopicName, wanted: &delete_records::P
     let before = if wanted.offset == ALL_RECORDS {
         // The lookup needs the permission to read, which a client that deletes may lack.
         call.authorize(Operation::Delete, Resource::Topic(topic))?;
-        let end = call
-            .engine
-            .find_offset(&Principal::broker(), &address, OffsetQuery::Latest, levada_engine::Isolation::ReadUncommitted)
-            .await;
+        let broker = Principal::broker();
+        let end = call.engine.find_offset(&broker, &address, OffsetQuery::Latest, Isolation::ReadUncommitted).await;
         end.map_err(|error| Failure::new(read_code(&error), error))?.expect("a log has an end").offset
     } else {
         // Another negative offset becomes one beyond every end.

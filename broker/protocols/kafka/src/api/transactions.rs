@@ -63,10 +63,8 @@ pub(super) async fn add_offsets_to_txn(
     call: &Call<'_>,
     request: add_offsets_to_txn::Request,
 ) -> add_offsets_to_txn::Response {
-    add_offsets_to_txn::Response {
-        error_code: coordinator_code(call, &add_group(call, &request).await),
-        ..Default::default()
-    }
+    let error_code = coordinator_code(call, &add_group(call, &request).await);
+    add_offsets_to_txn::Response { error_code, ..Default::default() }
 }
 
 pub(super) async fn end_txn(call: &Call<'_>, request: end_txn::Request) -> end_txn::Response {
