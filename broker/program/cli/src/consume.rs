@@ -125,20 +125,7 @@ pub(crate) enum RecordStyle {
 }
 
 pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Printer) -> anyhow::Result<ExitCode> {
-    let ConsumeCommand {
-        topics,
-        from,
-        from_beginning,
-        until,
-        partition,
-        follow,
-        filter,
-        filter_config,
-        max,
-        key_separator,
-        template,
-        group,
-    } = command;
+    let ConsumeCommand { topics, from, until, partition, follow, max, key_separator, template, group, .. } = command;
     // No topic name has this character. In `kcat` and `rpk`, a format follows `-f`.
     if topics.iter().any(|topic| topic.contains('%')) {
         return Err(Usage("-f is short for --follow; give a format with --template".to_owned()).into());
@@ -151,20 +138,16 @@ pub(crate) async fn run(command: ConsumeCommand, client: &Client, printer: Print
         return Err(Usage(format!("{flag} needs --output text; as JSON each record has its key")).into());
     }
     let from = from.unwrap_or_else(|| {
-        let starts_live = follow && !from_beginning && group.name().is_none();
+        let starts_live = follow && !command.from_beginning && group.name().is_none();
         if starts_live { "latest" } else { "earliest" }.to_owned()
     });
     let style = RecordStyle::Value(template.unwrap_or_else(|| Template::of_value(key_separator.as_deref())));
     // The module can also have the spelling of the HTTP interface.
-    let module = filter.as_deref().map(|filter| filter.strip_prefix("module:").unwrap_or(filter));
-    let filtered =
-        module.map(|module| client.with_filter(module, filter_config.as_deref().map_or("{}", RawValue::get)));
-    read(
-        ReadOptions { topics, from, until, partition, follow, max, style, group },
-        filtered.as_ref().unwrap_or(client),
-        printer,
-    )
-    .await
+    let module = command.filter.as_deref().map(|filter| filter.strip_prefix("module:").unwrap_or(filter));
+    let config = command.filter_config.as_deref().map_or("{}", RawValue::get);
+    let filtered = module.map(|module| client.with_filter(module, config));
+    let options = ReadOptions { topics, from, until, partition, follow, max, style, group };
+    read(options, filtered.as_ref().unwrap_or(client), printer).await
 }
 
 /// Reads and prints records until the maximum, the end of the topic, or a signal.
@@ -188,7 +171,7 @@ pub(crate) async fn read(options: ReadOptions, client: &Client, printer: Printer
         }
         (None, _) => return Err(Usage("several topics need --group".to_owned()).into()),
     }
-    printer.end()?;
+    printer.printer.end_items()?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -360,11 +343,6 @@ impl RecordPrinter {
             }
         }
         Ok(self.printer.flush()?)
-    }
-
-    /// Call this after the last record.
-    fn end(&mut self) -> anyhow::Result<()> {
-        Ok(self.printer.end_items()?)
     }
 
     fn print(&mut self, topic: &str, record: &Record) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@ mod reset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use levada_api::{GroupPartition, GroupSummary};
 use levada_client::Client;
 use levada_model::{CollectTree, GroupName};
@@ -21,36 +21,30 @@ pub(crate) enum GroupCommand {
     /// List the consumer groups. Only JSON output includes the internal groups of processors.
     List,
     /// Show a group's members, assigned partitions, committed offsets and lag.
-    Describe(Describe),
+    Describe {
+        /// Name of the group.
+        group: String,
+    },
     /// Change a group's committed offsets.
     Reset(reset::Reset),
     /// Delete a group and its committed offsets.
-    Delete(Delete),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Describe {
-    /// Name of the group.
-    group: String,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Delete {
-    /// Name of the group.
-    group: String,
-    #[command(flatten)]
-    confirmation: Confirmation,
+    Delete {
+        /// Name of the group.
+        group: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 pub(crate) async fn run(command: GroupCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     match command {
         GroupCommand::List => list(&client.groups().await?, &mut printer)?,
-        GroupCommand::Describe(Describe { group }) => {
+        GroupCommand::Describe { group } => {
             let group = client.group(&group).await?;
             printer.result(&group, describe::text(&group))?;
         }
         GroupCommand::Reset(reset) => reset::run(reset, client, &mut printer).await?,
-        GroupCommand::Delete(Delete { group, confirmation }) => {
+        GroupCommand::Delete { group, confirmation } => {
             confirmation.required()?.ask(deletion_question(client, &group)).await?;
             client.delete_group(&group).await?;
             printer.result(&json!({ "deleted": group }), format!("deleted group {group}"))?;

@@ -36,7 +36,16 @@ pub(crate) enum QueueCommand {
     /// Resume a paused queue.
     Resume(QueueName),
     /// Move a queue to another position, and discard its locks, delays and delivery counts.
-    Reset(Reset),
+    Reset {
+        /// Name of the queue.
+        name: String,
+        /// The new position: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970) or `time:-2h` (two hours
+        /// ago).
+        #[arg(long, value_parser = start)]
+        to: GroupStart,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Delete a queue. The queue's topic and dead letters are kept.
     Delete(Delete),
     /// Manage the webhook with which the broker posts a queue's records to a URL.
@@ -87,18 +96,6 @@ pub(crate) struct Alter {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Reset {
-    /// Name of the queue.
-    name: String,
-    /// The new position: `earliest`, `latest`, a date, `time:MS` (milliseconds since 1970) or `time:-2h` (two hours
-    /// ago).
-    #[arg(long, value_parser = start)]
-    to: GroupStart,
-    #[command(flatten)]
-    confirmation: Confirmation,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Name of the queue.
     name: String,
@@ -119,7 +116,7 @@ pub(crate) async fn run(command: QueueCommand, client: &Client, mut printer: Pri
         QueueCommand::Resume(QueueName { name }) => {
             printer.result(&client.resume_queue(&name).await?, format!("resumed queue {name}"))?;
         }
-        QueueCommand::Reset(Reset { name, to, confirmation }) => {
+        QueueCommand::Reset { name, to, confirmation } => {
             let text = format!("Reset queue {name}? The broker forgets its position, locks and delivery counts.");
             confirmation.ask(question(client, &name, text)).await?;
             let queue = client.reset_queue(&name, to).await?;

@@ -12,7 +12,7 @@ use levada_api::{
 use levada_client::{Backoff, Client, ClientError, GroupConsumer, GroupFetched, GroupQuery, GroupRecord};
 use levada_model::CollectTree;
 use serde::Serialize;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::{RecordPrinter, WAIT_MS, Waiting};
@@ -135,13 +135,6 @@ struct GroupStatus {
     state: MemberState,
 }
 
-/// The result of a commit.
-enum Committed {
-    /// All partitions except these.
-    AllExcept(BTreeSet<(String, u32)>),
-    Nothing,
-}
-
 impl Member {
     async fn run(&mut self, follow: bool, shutdown: &mut Shutdown, printer: &mut RecordPrinter) -> anyhow::Result<()> {
         let mut cursor = None;
@@ -191,10 +184,7 @@ impl Member {
                 self.commit(shutdown).await?;
             }
             Commit::Before => {
-                let lost = match self.commit(shutdown).await? {
-                    Committed::AllExcept(lost) => lost,
-                    Committed::Nothing => return Ok(()),
-                };
+                let Some(lost) = self.commit(shutdown).await? else { return Ok(()) };
                 // The new owners of the lost partitions get the same records.
                 let own = records.iter().filter(|r| !lost.contains(&(r.topic.clone(), r.record.partition)));
                 printer.print_all(own.map(|record| (record.topic.as_str(), &record.record)))?;
@@ -203,8 +193,9 @@ impl Member {
         Ok(())
     }
 
-    /// Commits all fetched records. It retries until it has a response; after a signal it stops soon.
-    async fn commit(&mut self, shutdown: &mut Shutdown) -> anyhow::Result<Committed> {
+    /// Commits all fetched records. It retries until it has a response; after a signal it stops soon. Returns the
+    /// partitions that were not committed, or `None` if the member has lost all.
+    async fn commit(&mut self, shutdown: &mut Shutdown) -> anyhow::Result<Option<BTreeSet<(String, u32)>>> {
         let time_is_over = async {
             shutdown.requested().await;
             sleep_until(Instant::now() + LAST_COMMIT).await;
@@ -222,11 +213,11 @@ impl Member {
                 for RefusedCommit { topic, partition, reason } in &refused {
                     note(format!("not committed: {topic} {partition} ({reason}); {consequence}"));
                 }
-                Ok(Committed::AllExcept(refused.into_iter().map(|r| (r.topic, r.partition)).collect_tree()))
+                Ok(Some(refused.into_iter().map(|r| (r.topic, r.partition)).collect_tree()))
             }
             Err(error) if has_lost_partitions(&error) => {
                 note(format!("not committed: {error}; {consequence}"));
-                Ok(Committed::Nothing)
+                Ok(None)
             }
             Err(error) => Err(error.into()),
         }
@@ -282,7 +273,8 @@ struct Heartbeats {
     client: Client,
     group: String,
     interval: Duration,
-    running: Option<(String, JoinHandle<()>)>,
+    /// The member, and its task, which ends when it is dropped.
+    running: Option<(String, JoinSet<()>)>,
 }
 
 impl Heartbeats {
@@ -291,14 +283,15 @@ impl Heartbeats {
         if self.running.as_ref().map(|(member, _)| member.as_str()) == member {
             return;
         }
-        self.stop();
+        self.running = None;
         let Some(member) = member else { return };
         let client = self.client.clone();
         let group = self.group.clone();
         let id = member.to_owned();
         let mut ticks = interval(self.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let task = tokio::spawn(async move {
+        let mut task = JoinSet::<()>::new();
+        task.spawn(async move {
             loop {
                 ticks.tick().await;
                 // The next fetch reports any error.
@@ -306,18 +299,6 @@ impl Heartbeats {
             }
         });
         self.running = Some((member.to_owned(), task));
-    }
-
-    fn stop(&mut self) {
-        if let Some((_, task)) = self.running.take() {
-            task.abort();
-        }
-    }
-}
-
-impl Drop for Heartbeats {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
 
