@@ -26,10 +26,8 @@ impl ProcessorService {
         let image = self.engine.image();
         let is_running = info.state == ProcessorState::Running;
         let group = GroupName::of_processor(&info.name);
-        let forecast = self
-            .engine
-            .forecast(&group, &|readings| self.complete_readings(&image, &info.name, is_running, readings))
-            .await;
+        let groups = self.engine.groups();
+let forecast = groups.forecast(&group, &|readings| self.complete_readings(&image, &info.name, is_running, readings)).await;
         // After a reset or a restore, the group gets the new positions only when the processor runs.
         if is_running { forecast } else { Forecast { catch_up_ms: None, ..forecast } }
     }
@@ -42,13 +40,13 @@ impl ProcessorService {
         let mut names = Vec::new();
         let mut readers = Vec::new();
         for (name, processor) in &image.processors {
-            if let Some(mut readings) = self.engine.readings_here(&GroupName::of_processor(name)) {
+            if let Some(mut readings) = self.engine.groups().readings_here(&GroupName::of_processor(name)) {
                 self.complete_readings(&image, name, !processor.paused, &mut readings);
                 names.push(name.clone());
                 readers.push(readings);
             }
         }
-        names.into_iter().zip(self.engine.lags(&readers).await).collect()
+        names.into_iter().zip(self.engine.groups().lags(&readers).await).collect()
     }
 
     /// Turns the readings of a processor's group into those of its inputs. The group also has the positions in earlier

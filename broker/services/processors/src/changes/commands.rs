@@ -306,7 +306,7 @@ impl Processors {
     async fn delete_positions(&self, name: &ProcessorName, epoch: u64) -> Result<(), ProcessorError> {
         let mut backoff = DELETE_BACKOFF;
         loop {
-            match self.engine.delete_positions(&GroupName::of_processor(name), epoch).await {
+            match self.engine.groups().delete_positions(&GroupName::of_processor(name), epoch).await {
                 Ok(()) | Err(GroupError::NotFound(_)) => return Ok(()),
                 Err(GroupError::Closing) => return Err(ProcessorError::Closing),
                 Err(GroupError::Storage(error)) => return Err(ProcessorError::Storage(error)),

@@ -82,7 +82,7 @@ impl Processors {
             image.processors.keys().chain(image.rebuilds.keys()).map(GroupName::of_processor).collect();
         for group in groups {
             if group.name.as_str().starts_with(prefix.as_str()) && !used.contains(&group.name) {
-                self.engine.delete_positions(&group.name, u64::MAX).await?;
+                self.engine.groups().delete_positions(&group.name, u64::MAX).await?;
             }
         }
         Ok(())

@@ -59,7 +59,7 @@ impl Processors {
         if commits.is_empty() {
             return Ok(());
         }
-        Ok(self.engine.commit_first_positions(&group, commits).await?)
+        Ok(self.engine.groups().commit_first_positions(&group, commits).await?)
     }
 
     /// The offset of a start position in a source. The earliest row of a table comes after those of an earlier
@@ -95,6 +95,6 @@ impl Processors {
         if commits.is_empty() {
             return Ok(());
         }
-        Ok(self.engine.commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
+        Ok(self.engine.groups().commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine_errors::ModuleError;
-use levada_extension::{ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment};
+use levada_extension::{ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment};
 use levada_metadata::ModuleVersionImage;
 use levada_model::{ModuleName, ModuleRef, Principal, TopicName};
 use levada_module_registry::{Extension, FromModule, ModuleUser};
@@ -80,17 +80,6 @@ impl EngineHandle {
     ) -> Result<ModuleDigest, ModuleError> {
         let version = self.load_module(extension.module()).await?;
         extension.check_version(&self.context.modules, version, who, work).await
-    }
-
-    /// Calls a module without records, in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
-    pub async fn call_module<E: FromModule + ?Sized, R: Send + 'static>(
-        &self,
-        who: &Principal,
-        extension: &Arc<Extension<E>>,
-        work: ModuleWork,
-        call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
-    ) -> Result<R, ModuleCallError> {
-        extension.call(&self.module_user(who, Arc::default()), work, call).await
     }
 
     /// A principal that runs modules on the records of these topics.

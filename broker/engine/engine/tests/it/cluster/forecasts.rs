@@ -181,7 +181,7 @@ fn a_processor_has_a_rate_and_one_node_reports_it_also_after_a_failover() {
         let own = GroupName::of_processor(&processor);
         load.run_until(&cluster, 24).await;
         let coordinator = coordinator(&cluster, own.as_str()).await;
-        let readings = cluster.node(coordinator).processors.engine().readings_here(&own).expect("positions");
+        let readings = cluster.node(coordinator).processors.engine().groups().readings_here(&own).expect("positions");
         assert_eq!(
             readings[0].rate.map(Rate::per_ms).map(|rate| (rate * 1_000.0).round() as u64),
             Some(WRITTEN_PER_SECOND)

@@ -94,8 +94,8 @@ async fn check_merge(
     wrong: &mut WrongFields,
 ) -> Result<(), ProcessorError> {
     let moment = engine.moment(None);
-    let merges =
-        engine.call_module(who, aggregator, ModuleWork::Process, move |module, _| supports_merge(module, moment));
+    let user = engine.module_user(who, Arc::default());
+let merges = aggregator.call(&user, ModuleWork::Process, move |module, _| supports_merge(module, moment));
     let detail = match merges.await {
         Ok(true) => return Ok(()),
         Ok(false) => NEEDS_MERGE.to_owned(),

@@ -228,7 +228,7 @@ impl CommitSession {
         }
         let Some(transaction) = self.begin(processors).await? else {
             self.flush().await?;
-            return Ok(processors.engine.commit_positions(group, positions).await?);
+            return Ok(processors.engine.groups().commit_positions(group, positions).await?);
         };
         // The appends continue meanwhile.
         processors.engine.add_positions(transaction, group, positions).await?;
