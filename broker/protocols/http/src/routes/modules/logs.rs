@@ -55,16 +55,13 @@ pub(super) async fn logs(
 ) -> Result<Response, ProblemResponse> {
     let is_stream = accepts(&headers, &[JSON, EVENT_STREAM])? == EVENT_STREAM;
     let version = version(&mut params)?;
-    if is_stream {
-        params.finish()?;
-        let position = last_event(&headers, position_after)?;
-        let throttle = Throttle::new(&backend.engine, &who);
-        return Ok(respond(state, throttle, Reader { backend, who, name, version, position, dropped: 0 }).await?);
-    }
+let mut reader = Reader { backend, who, name, version, position: None, dropped: 0 };
+if is_stream { params.finish()?; reader.position = last_event(&headers, position_after)?; let throttle = Throttle::new(&reader.backend.engine, &reader.who);
+ return Ok(respond(state, throttle, reader).await?); }
     let (from, limit) = page_params(&mut params)?;
     params.finish()?;
-    let throttle = Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
-    let page = page(&backend, &who, &name, version, from, limit).await.map_err(problem)?;
+    let throttle = Throttle::admit(&reader.backend.engine, &reader.who, Quota::BytesOut)?;
+    let page = reader.page(version, from, limit).await.map_err(problem)?;
     Ok(throttle.count_response(Json(page).into_response()))
 }
 
@@ -125,21 +122,6 @@ async fn resolve(
     Ok(version.unwrap_or(active))
 }
 
-async fn page(
-    backend: &Backend,
-    who: &Principal,
-    name: &ModuleName,
-    version: Option<u32>,
-    from: u64,
-    lines_max: usize,
-) -> Result<ModuleLog, ModuleError> {
-    let version = resolve(backend, who, name, version).await?;
-    let module = ModuleRef { name: name.clone(), version: Some(version) };
-    let page = backend.processors.module_logs(who, &module, from, lines_max).await?;
-    let lines = page.lines.into_iter().map(|line| log_line(version, line)).collect();
-    Ok(ModuleLog { version, lines, next: page.next, dropped: page.dropped })
-}
-
 /// The position of an event stream: a version, and the number of its next line.
 type Position = Option<(u32, u64)>;
 
@@ -162,7 +144,7 @@ impl LogReader for Reader {
     const GREETING: &'static str = ": the log of a module\n\n";
 
     async fn check(&self) -> Result<(), Problem> {
-        page(&self.backend, &self.who, &self.name, self.version, 0, 0).await.map(drop).map_err(problem)
+        self.page( self.version, 0, 0).await.map(drop).map_err(problem)
     }
 
     async fn read(&mut self, out: &mut String) -> Result<(), Problem> {
@@ -171,6 +153,14 @@ impl LogReader for Reader {
 }
 
 impl Reader {
+    async fn page(&self, version: Option<u32>, from: u64, lines_max: usize) -> Result<ModuleLog, ModuleError> {
+        let version = resolve(&self.backend, &self.who, &self.name, version).await?;
+        let module = ModuleRef { name: self.name.clone(), version: Some(version) };
+        let page = self.backend.processors.module_logs(&self.who, &module, from, lines_max).await?;
+        let lines = page.lines.into_iter().map(|line| log_line(version, line)).collect();
+        Ok(ModuleLog { version, lines, next: page.next, dropped: page.dropped })
+    }
+
     async fn read_new(&mut self, out: &mut String) -> Result<(), ModuleError> {
         let version = resolve(&self.backend, &self.who, &self.name, self.version).await?;
         let from = match self.position {
@@ -184,11 +174,10 @@ impl Reader {
                 0
             }
         };
-        let Self { backend, who, name, .. } = self;
-        let mut log = page(backend, who, name, Some(version), from, MODULE_LOG_LINES_MAX).await?;
+        let mut log = self.page( Some(version), from, MODULE_LOG_LINES_MAX).await?;
         // If the broker has restarted since, its numbers begin at 0 again.
         if log.next < from {
-            log = page(backend, who, name, Some(version), 0, MODULE_LOG_LINES_MAX).await?;
+            log = self.page( Some(version), 0, MODULE_LOG_LINES_MAX).await?;
             self.dropped = 0;
         }
         write_dropped(out, &mut self.dropped, log.dropped);
@@ -199,8 +188,7 @@ impl Reader {
 
     /// Writes the remaining lines of a version that was active before, if they can still be read.
     async fn read_rest(&mut self, version: u32, next: u64, out: &mut String) {
-        let Self { backend, who, name, .. } = self;
-        match page(backend, who, name, Some(version), next, MODULE_LOG_LINES_MAX).await {
+        match self.page( Some(version), next, MODULE_LOG_LINES_MAX).await {
             Ok(log) => {
                 // Not if the broker has restarted since, and its numbers began at 0 again.
                 if log.next >= next {
@@ -208,7 +196,9 @@ impl Reader {
                 }
                 write_lines(out, &log);
             }
-            Err(error) => tracing::debug!(module = %name, version, %error, "the rest of a module's log cannot be read"),
+            Err(error) => {
+                tracing::debug!(module = %self.name, version, %error, "the rest of a module's log cannot be read");
+            }
         }
     }
 }
