@@ -12,10 +12,7 @@ use crate::request::{content_type, read_json, unsupported_media_type};
 use crate::response::ProblemResponse;
 use crate::state::AppState;
 
-/// A body that is the definition of a processor.
-pub(super) struct DocumentBody(pub(super) Document);
-
-/// A definition, with the options of a dry run.
+/// A body that is the definition of a processor, with the options of a dry run.
 pub(super) struct Document {
     pub(super) spec: ProcessorSpec,
     pub(super) from: Option<String>,
@@ -51,7 +48,7 @@ impl Document {
     }
 }
 
-impl FromRequest<AppState> for DocumentBody {
+impl FromRequest<AppState> for Document {
     type Rejection = ProblemResponse;
 
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
@@ -59,7 +56,7 @@ impl FromRequest<AppState> for DocumentBody {
             return Err(unsupported_media_type(request.headers(), &[JSON]).into());
         }
         let (document, _held) = read_json(request, state, |body| read(body)).await?;
-        Ok(Self(document))
+        Ok(document)
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::conversion::record_out;
-use super::document::{Document, DocumentBody, read, without_option_names};
+use super::document::{Document, read, without_option_names};
 use super::queries::entry;
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
@@ -53,7 +53,7 @@ pub(super) async fn dry_run(
     ProcessorPath(name): ProcessorPath,
     _: NoParams,
     ReadQuota(throttle): ReadQuota,
-    DocumentBody(document): DocumentBody,
+    document: Document,
 ) -> Result<Response, ProblemResponse> {
     let Document { spec, from, max_records, compare_with, until, rules, script } = document;
     let compare_with = match (compare_with, rules) {

@@ -9,7 +9,7 @@ use levada_model::{Offset, ProcessorName};
 use levada_processors::{ResetOutcome, named_start};
 
 use super::conversion::processor;
-use super::document::{DocumentBody, without_option_names};
+use super::document::{Document, without_option_names};
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, ProcessorPath, json_integer, next_cursor};
@@ -41,8 +41,8 @@ pub(super) async fn put(
     _: NoParams,
     request: Request,
 ) -> Result<(StatusCode, Json<Processor>), ProblemResponse> {
-    let body = DocumentBody::from_request(request, &state).await;
-    let DocumentBody(document) = body.map_err(|response| without_option_names(response.0))?;
+    let body = Document::from_request(request, &state).await;
+    let document = body.map_err(|response| without_option_names(response.0))?;
     let spec = document.without_options()?;
     let (info, is_new) = processors.put_processor(&who, &name, spec).await.map_err(problem)?;
     Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(processor(&processors, info).await)))
