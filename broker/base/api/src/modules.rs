@@ -1,10 +1,9 @@
-//! Modules: their versions, logs, statistics and dry runs, and the interface between broker and modules.
+//! Modules: their versions, logs, statistics, dry runs and templates, and the interface between broker and modules.
 //!
 //! Not here: a module's file, which is sent as a raw body.
 
 mod dry_run;
 mod statistics;
-mod templates;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -18,7 +17,6 @@ pub use dry_run::{
     DryRunStoredRecord, DryRunTopic, DryRunVerdict, ModuleDryRun, VerdictWord,
 };
 pub use statistics::{ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats};
-pub use templates::{ModuleTemplate, ModuleTemplateList};
 
 words! {
     /// The kind of a module, which the API calls its world.
@@ -238,6 +236,36 @@ pub struct WitFile {
 impl WorldWord {
     /// All kinds.
     pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
+}
+
+/// All project templates for modules.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ModuleTemplateList {
+    /// One template for each module kind (world) and language.
+    pub templates: Vec<ModuleTemplate>,
+}
+
+/// A project template for a module named `my-WORLD`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ModuleTemplate {
+    /// The kind of module: `transform`, `partitioner`, `assignor`, `aggregator` or `stateful`.
+    pub world: String,
+    /// The language: `rust`, `js`, `ts`, `python` or `go`.
+    pub language: String,
+    /// The command that creates the project and changes into its directory. Run the other commands there.
+    pub new_command: String,
+    /// The command that installs the build tools.
+    pub install_command: String,
+    /// The command that builds the module.
+    pub build_command: String,
+    /// The command that runs the module without a broker.
+    pub test_command: String,
+    /// The path of the built module.
+    pub wasm_path: String,
+    /// The path of the module's source file.
+    pub source_path: String,
+    /// The contents of the module's source file.
+    pub source: String,
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ mod conversion;
 mod dry_run;
 mod handlers;
 mod logs;
-mod templates;
 mod wit;
 
 use crate::openapi::{ApiRouter, operation};
@@ -26,7 +25,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(handlers::delete_version))
         .route(operation!(logs::stats))
         .route(operation!(dry_run::dry_run))
-        .route(operation!(templates::list))
+        .route(operation!(handlers::templates))
         .require_json()
         .merge(others)
 }

@@ -1,19 +1,20 @@
-//! Upload, list, describe, activate, delete and download modules.
+//! Upload, list, describe, activate, delete and download modules, and list the templates of `levada module new`.
 
 use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use levada_api::media::{JAVASCRIPT, WASM, WASM_MAGIC};
-use levada_api::{AlterModule, ErrorCode, Module, ModuleList, PutModule};
+use levada_api::{AlterModule, ErrorCode, Module, ModuleList, PutModule, ModuleTemplate, ModuleTemplateList};
 use levada_model::ModuleName;
 use levada_model::limits::MODULE_TRIAL_MS_MAX;
+use levada_templates::{Language, World, source_file};
 
 use super::conversion::{config_schema, module, worlds};
 use crate::openapi::Binary;
 use crate::problems::modules::problem;
 use crate::request::{JsonBody, ModuleBody, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
-use crate::state::{AppState, EngineCall};
+use crate::state::{AppState, EngineCall, OpenEngine};
 
 /// Upload a module version: WebAssembly or JavaScript
 ///
@@ -224,4 +225,28 @@ pub(super) async fn wasm(
     let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size_bytes)?;
     let wasm = engine.module_wasm(&who, &name, version).await.map_err(problem)?;
     Ok(memory.with(([(header::CONTENT_TYPE, media)], wasm).into_response()))
+}
+
+/// List the templates for new modules
+#[utoipa::path(get, path = "/v1/module-templates", operation_id = "list_module_templates", tag = "Modules",
+    responses((status = 200, description = "The templates for all module kinds (worlds) and languages", body = ModuleTemplateList)))]
+pub(super) async fn templates(_: OpenEngine, _: NoParams) -> Json<ModuleTemplateList> {
+    let templates = World::ALL.into_iter().flat_map(|world| Language::ALL.map(|language| template(world, language)));
+    Json(ModuleTemplateList { templates: templates.collect() })
+}
+
+fn template(world: World, language: Language) -> ModuleTemplate {
+    let name = format!("my-{world}");
+    let (source_path, source) = source_file(&name, world, language);
+    ModuleTemplate {
+        world: world.to_string(),
+        language: language.to_string(),
+        new_command: format!("levada module new {name} --world {world} --lang {language} && cd {name}"),
+        install_command: language.install_command().to_owned(),
+        build_command: language.build_command(world),
+        test_command: language.test_command(world),
+        wasm_path: language.wasm().to_owned(),
+        source_path: source_path.to_owned(),
+        source,
+    }
 }
