@@ -242,35 +242,28 @@ impl InputArgs {
     /// The request with the input lines.
     fn with_lines(&self, world: WorldWord) -> anyhow::Result<DryRunModule> {
         let request = self.without_lines(world)?;
-        let Input { records, members, topics } = read_input(self, world)?;
-        Ok(DryRunModule { records, members, topics, ..request })
+        if world == WorldWord::Assignor {
+            let expected = "an assignor needs the input {\"members\":[…],\"topics\":[…]}";
+            let group = parse_json(&read_text(self.records.path())?);
+            let Input { members, topics } = group.map_err(|error| Usage(format!("{expected}: {error}")))?;
+            return Ok(DryRunModule { members, topics, ..request });
+        }
+        let (lines, notes) = self.records.read_all(self.records.open()?)?;
+        notes.into_iter().for_each(note);
+        let records: Vec<_> = lines.into_iter().map(|(_, record)| record).collect();
+        if records.is_empty() {
+            return Err(Usage("no records in the input".to_owned()).into());
+        }
+        Ok(DryRunModule { records: Some(to_raw_value(&records)?), ..request })
     }
 }
 
-/// The input of a module: records, or members and topics for an assignor.
-#[derive(Default, Deserialize)]
+/// The input of an assignor.
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Input {
-    #[serde(skip)]
-    records: Option<Box<RawValue>>,
     members: Option<Vec<DryRunMember>>,
     topics: Option<Vec<DryRunTopic>>,
-}
-
-fn read_input(args: &InputArgs, world: WorldWord) -> anyhow::Result<Input> {
-    if world == WorldWord::Assignor {
-        return parse_json(&read_text(args.records.path())?).map_err(|error| {
-            let expected = "an assignor needs the input {\"members\":[…],\"topics\":[…]}";
-            Usage(format!("{expected}: {error}")).into()
-        });
-    }
-    let (lines, notes) = args.records.read_all(args.records.open()?)?;
-    notes.into_iter().for_each(note);
-    let records: Vec<_> = lines.into_iter().map(|(_, record)| record).collect();
-    if records.is_empty() {
-        return Err(Usage("no records in the input".to_owned()).into());
-    }
-    Ok(Input { records: Some(to_raw_value(&records)?), ..Input::default() })
 }
 
 /// Prints a report, and returns the exit code.
