@@ -26,7 +26,7 @@ impl PageTimes {
         }
     }
 
-    /// Whether the records of a ticket's holder can reach one of the topics.
+    /// Whether the records of a ticket's bearer can reach one of the topics.
     pub fn are_possible(&self) -> bool {
         self.are_possible
     }

@@ -1,18 +1,18 @@
 //! What the task of a materialized view needs of the queries, which stand above this crate. Not here: that task
-//! (`tasks::view`).
-
-mod flawed_values;
+//! (`tasks::view`), and how a run finds the records with a warning (`in_memory`).
 
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use levada_metadata::ProcessorSpec;
-use levada_model::{Principal, Timestamp, TopicId, Warning};
+use levada_model::{Principal, Timestamp, TopicId, Warning, CollectTree};
 use sha2::{Digest, Sha256};
-
-pub use self::flawed_values::FlawedValues;
+use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
+use levada_sql::{Route, RouteValue, RoutingTerm};
+use serde::{Deserialize, Serialize};
 
 /// The result of a call of [`ViewVersions`].
 pub type ViewFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -77,5 +77,53 @@ impl RowHasher {
 impl fmt::Display for RowHash {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:032x}", self.0)
+    }
+}
+
+/// The maximum number of values. In JSON, a hash takes up to 20 digits and a comma.
+const VALUES_MAX: usize = OMITTED_KEYS_BYTES_MAX / 21;
+
+/// The hashes of all values that the records with a warning have in some columns of a result. The default knows no
+/// column, so it excludes no reader. With them, the bearer of a ticket learns nothing from the bad records of other
+/// customers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FlawedValues {
+    hash_id: u64,
+    columns: BTreeMap<String, BTreeSet<u64>>,
+}
+
+impl FlawedValues {
+    /// Creates an empty set for each column.
+    pub(crate) fn new(columns: impl Iterator<Item = String>) -> Self {
+        Self { hash_id: RouteValue::hash_id(), columns: columns.map(|name| (name, BTreeSet::new())).collect_tree() }
+    }
+
+    pub(crate) fn knows(&self, column: &str) -> bool {
+        self.columns.contains_key(column)
+    }
+
+    /// Adds the route of one record. The columns with the most values are forgotten first: they are seldom a customer.
+    pub(crate) fn add(&mut self, column: &str, route: Route) {
+        match (self.columns.get_mut(column), route) {
+            (Some(values), Route::Value(value)) => _ = values.insert(value.to_bits()),
+            (Some(_), Route::All) => _ = self.columns.remove(column),
+            (Some(_), Route::Nobody) | (None, _) => (),
+        }
+        if self.columns.values().map(BTreeSet::len).sum::<usize>() > VALUES_MAX {
+            let most = self.columns.values().map(BTreeSet::len).max();
+            self.columns.retain(|_, values| Some(values.len()) != most);
+        }
+    }
+
+    /// Whether none of the records belongs to the rows that a term on the result selects.
+    pub(crate) fn are_excluded_by(&self, term: &RoutingTerm) -> bool {
+        let flawed = term.unconverted_name().and_then(|name| self.columns.get(&name));
+        self.hash_id == RouteValue::hash_id()
+            && flawed.is_some_and(|flawed| term.values.iter().all(|value| !flawed.contains(&value.to_bits())))
+    }
+
+    /// Changes with the values.
+    pub(crate) fn checksum(&self) -> usize {
+        self.columns.values().flatten().fold(self.columns.len(), |sum, hash| sum.wrapping_add(*hash as usize))
     }
 }
