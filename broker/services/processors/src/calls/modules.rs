@@ -38,32 +38,17 @@ impl ProcessorService {
         &self,
         who: &Principal,
         name: &ModuleName,
-        request: DryRun,
+        mut request: DryRun,
     ) -> Result<DryRunReport, ModuleError> {
-        self.authorize_dry_run(who, name, &request)?;
-        dry_run_module(&self.engine, &self.dry_runs, who, name, request).await
-    }
-
-    /// Dry-runs a script that is not stored, in place of the active version. `who` must be allowed to upload it.
-    #[boxed]
-    pub async fn dry_run_script(
-        &self,
-        who: &Principal,
-        name: &ModuleName,
-        text: String,
-        request: DryRun,
-    ) -> Result<DryRunReport, ModuleError> {
-        self.authorize_dry_run(who, name, &request)?;
-        let engine = self.engine.with_draft(who, name, text).await?;
-        dry_run_module(&engine, &self.dry_runs, who, name, request).await
-    }
-
-    fn authorize_dry_run(&self, who: &Principal, name: &ModuleName, request: &DryRun) -> Result<(), ModuleError> {
         self.engine.access().authorize(who, Operation::Read, Resource::Module(name))?;
         if let DryRunInput::Topic { topic, .. } = &request.input {
             self.engine.access().authorize(who, Operation::Read, Resource::Topic(topic))?;
         }
-        Ok(())
+        let engine = match request.script.take() {
+            Some(text) => self.engine.with_draft(who, name, text).await?,
+            None => self.engine.clone(),
+        };
+        dry_run_module(&engine, &self.dry_runs, who, name, request).await
     }
 
     async fn load_version(&self, module: &ModuleRef) -> Result<ModuleVersionName, ModuleError> {

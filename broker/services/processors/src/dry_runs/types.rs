@@ -22,6 +22,8 @@ pub struct DryRun {
     pub world: ModuleWorld,
     /// The version; none: the active one.
     pub version: Option<u32>,
+    /// A script that is not stored, in place of the active version. The caller must be allowed to upload it.
+    pub script: Option<String>,
     /// The module's config as JSON text.
     pub config: String,
     pub input: DryRunInput,

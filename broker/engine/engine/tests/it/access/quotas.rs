@@ -58,7 +58,7 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
         let world = ModuleWorld::Transform;
         let input = DryRunInput::Records(Vec::new());
         let dry =
-            DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
+            DryRun { world, version: None, script: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
         let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
         assert!(matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_)))));
         let run = node

@@ -18,7 +18,7 @@ pub(super) fn given(records: &[(&str, &str)]) -> DryRunInput {
 
 pub(super) fn dry_run(world: ModuleWorld, input: DryRunInput) -> DryRun {
     let config = "{}".to_owned();
-    DryRun { world, version: None, config, input, compare_with: None, partition_count: None }
+    DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None }
 }
 
 /// An engine with two versions of a module of all worlds. The second writes upper case and is active.

@@ -10,6 +10,7 @@ use levada_harness::{Bench, Cluster, create, me, name, record, request, simulate
 use levada_metadata::ModuleImage;
 use levada_model::Feature;
 use serde_json::json;
+use levada_processors::DryRun;
 
 use super::dry_runs::{dry_run, given};
 
@@ -81,8 +82,9 @@ async fn a_repeated_upload_restores_a_lost_interpreter() {
 #[tokio::test]
 async fn the_dry_run_of_a_text_stores_nothing() {
     let (engine, _) = engine();
-    let asked = dry_run(ModuleWorld::Transform, given(&[("k", "x"), ("k", "y")]));
-    let report = engine.processors.dry_run_script(&me(), &named("s"), r#"{"traps_on":"y"}"#.to_owned(), asked).await;
+    let script = Some(r#"{"traps_on":"y"}"#.to_owned());
+    let asked = DryRun { script, ..dry_run(ModuleWorld::Transform, given(&[("k", "x"), ("k", "y")])) };
+    let report = engine.processors.dry_run_module(&me(), &named("s"), asked).await;
     let tried = report.expect("it runs").tried;
     assert_eq!((tried.version, tried.faults.len()), (0, 1));
     for module in [named("s"), ModuleImage::interpreter_name()] {

@@ -48,19 +48,11 @@ pub(super) async fn dry_run(
     ModulePath(name): ModulePath,
     _: NoParams,
     ReadQuota(throttle): ReadQuota,
-    JsonBody(mut request): JsonBody<DryRunModule>,
+    JsonBody(request): JsonBody<DryRunModule>,
 ) -> Result<Response, ProblemResponse> {
     let world = request.world;
-    let script = request.script.take();
     let request = engine_request(&who, request).await?;
-    let report = match script {
-        Some(_) if request.version.is_some() => {
-            return Err(invalid_field("/script", "expected either script or version").into());
-        }
-        Some(text) => processors.dry_run_script(&who, &name, text, request).await,
-        None => processors.dry_run_module(&who, &name, request).await,
-    };
-    let report = report.map_err(|error| match error {
+    let report = processors.dry_run_module(&who, &name, request).await.map_err(|error| match error {
         ModuleError::Config { module, error } => {
             let pointer = if matches!(error, ModuleConfigError::World { .. }) { "/world" } else { "/config" };
             blame_field(problem(ModuleError::Config { module, error }), pointer)
@@ -81,9 +73,10 @@ async fn engine_request(who: &Principal, mut request: DryRunModule) -> Result<Dr
     }
     let input =
         if request.world == WorldWord::Assignor { group::group(&request)? } else { records(who, &mut request).await? };
-    Ok(DryRun {
-        world: world(request.world),
-        version: request.version,
+    if request.script.is_some() && request.version.is_some() {
+        return Err(invalid_field("/script", "expected either script or version"));
+    }
+    Ok(DryRun { world: world(request.world), version: request.version, script: request.script,
         config,
         input,
         compare_with: request.compare_with,

@@ -222,7 +222,7 @@ fn modules() -> Vec<Row> {
         "read module m, read topic t" => w.node.processors.dry_run_module(who, &named("m"), dry_run()).await;
         "create module script" => w.put_script(who, &named("script"), "{}", true).await;
         "alter module m, read module m, read topic t" =>
-            w.node.processors.dry_run_script(who, &named("m"), "{}".to_owned(), dry_run()).await;
+            w.node.processors.dry_run_module(who, &named("m"), DryRun { script: Some("{}".to_owned()), ..dry_run() }).await;
         "create module draft, read module draft, read topic in" => w.node.processors.dry_run_processor_script(
             who, parsed(&json!({"stateful": {"module": "draft"}})), String::from_utf8_lossy(&stateful_counter(json!({}))).into(), EARLIEST, 10, None
         ).await;
@@ -457,7 +457,7 @@ fn redrive(dry_run: bool) -> Redrive {
 fn dry_run() -> DryRun {
     let world = ModuleWorld::Transform;
     let input = DryRunInput::Topic { topic: name("t"), from: EARLIEST, max_records: 2 };
-    DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None }
+    DryRun { world, version: None, script: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None }
 }
 
 /// With a topic for late records, and the usual one for dead letters.
