@@ -15,10 +15,11 @@ mod stored_rows;
 mod types;
 
 pub(crate) use explain::explain_window;
+pub use levada_api::{DryRunMember, DryRunTopic};
 pub(crate) use module::dry_run_module;
 pub(crate) use processor::{Span, dry_run_processor};
 pub(crate) use slots::DryRunSlots;
 pub use types::{
-    CompareWith, DecodedText, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow,
-    DryRunSide, DryRunTopic, Explanation, ProcessorDryRun,
+    CompareWith, DecodedText, DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
+    Explanation, ProcessorDryRun,
 };

@@ -1,18 +1,18 @@
 //! What the task of a materialized view needs of the queries, which stand above this crate. Not here: that task
 //! (`tasks::view`), and how a run finds the records with a warning (`in_memory`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use levada_metadata::ProcessorSpec;
-use levada_model::{Principal, Timestamp, TopicId, Warning, CollectTree};
-use sha2::{Digest, Sha256};
 use levada_model::limits::OMITTED_KEYS_BYTES_MAX;
+use levada_model::{CollectTree, Principal, Timestamp, TopicId, Warning};
 use levada_sql::{Route, RouteValue, RoutingTerm};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// The result of a call of [`ViewVersions`].
 pub type ViewFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

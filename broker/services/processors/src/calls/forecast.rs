@@ -27,7 +27,8 @@ impl ProcessorService {
         let is_running = info.state == ProcessorState::Running;
         let group = GroupName::of_processor(&info.name);
         let groups = self.engine.groups();
-let forecast = groups.forecast(&group, &|readings| self.complete_readings(&image, &info.name, is_running, readings)).await;
+        let forecast =
+            groups.forecast(&group, &|readings| self.complete_readings(&image, &info.name, is_running, readings)).await;
         // After a reset or a restore, the group gets the new positions only when the processor runs.
         if is_running { forecast } else { Forecast { catch_up_ms: None, ..forecast } }
     }

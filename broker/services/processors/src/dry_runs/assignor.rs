@@ -1,62 +1,74 @@
 //! Dry runs of assignors: given members and topics, in the form for an assignor, and its result with their names.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use levada_api::{DryRunMember, DryRunTopic};
 use levada_engine::ModuleError;
 use levada_extension::{
     AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, ModuleCallError, ModuleConfigError, ModuleVersion,
     TopicPartition, check_assignment,
 };
-use levada_model::{PartitionIndex, TopicId, TopicName, limits, ordered};
+use levada_model::limits::{DRY_RUN_MEMBERS_MAX, DRY_RUN_PARTITIONS_MAX, GROUP_TOPICS_MAX};
+use levada_model::{InstanceId, MemberId, PartitionIndex, TopicId, TopicName, ordered};
 use uuid::Uuid;
 
-use super::types::{DryRunMember, DryRunTopic};
+use super::types::DryRunInput;
 
 /// The partitions of each member, in the order of the request.
 type Shares = Vec<Vec<(TopicName, PartitionIndex)>>;
 
-/// The input of an assignor.
-pub(super) struct AssignorRun {
-    input: AssignorInput,
-    /// The index in the request of each member of the input.
-    indexes: Vec<usize>,
-    names: HashMap<TopicId, TopicName>,
+/// A JSON pointer into the request, and what is wrong there.
+type WrongField = (String, String);
+
+/// The members and topics of a dry run, in the order of the request.
+#[derive(Clone, Debug)]
+pub struct AssignorGroup {
+    pub(super) members: Vec<AssignorMember>,
+    topics: Vec<(TopicName, DryRunTopic)>,
 }
 
-impl AssignorRun {
+impl DryRunInput {
+    /// The input for an assignor.
+    ///
     /// # Errors
-    /// When there are too many members or topics, one is named twice, or a member has a topic that is not in the
-    /// request.
-    pub(super) fn new(members: &[DryRunMember], topics: &[DryRunTopic]) -> Result<Self, ModuleError> {
-        if !(1..=limits::DRY_RUN_MEMBERS_MAX).contains(&members.len()) {
-            let detail = format!("a dry run has 1 to {} members", limits::DRY_RUN_MEMBERS_MAX);
-            return Err(ModuleError::DryRun(detail));
+    /// The first invalid field.
+    pub fn group(members: &[DryRunMember], topics: &[DryRunTopic]) -> Result<Self, WrongField> {
+        if !(1..=DRY_RUN_MEMBERS_MAX).contains(&members.len()) {
+            return Err(("/members".to_owned(), format!("a dry run has 1 to {DRY_RUN_MEMBERS_MAX} members")));
         }
-        let count: u64 = topics.iter().map(|topic| u64::from(topic.partitions)).sum();
-        if topics.len() > limits::GROUP_TOPICS_MAX || count > limits::DRY_RUN_PARTITIONS_MAX {
-            let topics = limits::GROUP_TOPICS_MAX;
-            let partitions = limits::DRY_RUN_PARTITIONS_MAX;
-            let detail = format!("a dry run has at most {topics} topics, and {partitions} partitions of all of them");
-            return Err(ModuleError::DryRun(detail));
+        if topics.len() > GROUP_TOPICS_MAX {
+            return Err(("/topics".to_owned(), format!("a dry run has at most {GROUP_TOPICS_MAX} topics")));
         }
-        let ids: HashMap<_, _> = topics.iter().enumerate().map(|(index, topic)| (&topic.topic, id(index))).collect();
-        let indexes: HashMap<_, _> = members.iter().map(|member| &member.member_id).zip(0..).collect();
-        if ids.len() < topics.len() || indexes.len() < members.len() {
-            return Err(ModuleError::DryRun("a member or topic is named twice".to_owned()));
+        let mut group = AssignorGroup { members: Vec::new(), topics: Vec::new() };
+        let mut ids = HashMap::new();
+        for (index, given) in topics.iter().enumerate() {
+            let pointer = format!("/topics/{index}/topic");
+            let name = TopicName::new(&given.topic).map_err(|error| (pointer.clone(), error.to_string()))?;
+            if ids.insert(given.topic.as_str(), id(index)).is_some() {
+                return Err((pointer, "the topic is there twice".to_owned()));
+            }
+            group.topics.push((name, given.clone()));
         }
-        let assignor_members = members.iter().map(|member| assignor_member(member, &ids, topics.len()));
-        let assignor_topics = topics.iter().enumerate().map(|(index, topic)| {
-            let partitions = (0..topic.partitions).map(|partition| AssignorPartition {
-                partition: PartitionIndex(partition),
-                lag: topic.lags.get(partition as usize).copied(),
-            });
-            AssignorTopic { topic: id(index), name: topic.topic.clone(), partitions: partitions.collect() }
-        });
-        let input =
-            AssignorInput::new(assignor_members.collect::<Result<_, ModuleError>>()?, assignor_topics.collect());
-        let indexes = input.members.iter().map(|member| indexes[&member.member_id]).collect();
-        let names = ids.into_iter().map(|(name, id)| (id, name.clone())).collect();
-        Ok(Self { input, indexes, names })
+        let mut member_ids = HashSet::new();
+        for (index, given) in members.iter().enumerate() {
+            group.members.push(assignor_member(&format!("/members/{index}"), given, &ids)?);
+            if !member_ids.insert(&given.member_id) {
+                return Err((format!("/members/{index}/member_id"), "the member is there twice".to_owned()));
+            }
+        }
+        Ok(Self::Group(group))
+    }
+}
+
+impl AssignorGroup {
+    /// Checks the number of partitions, which must happen before a call.
+    pub(super) fn check_size(&self) -> Result<(), ModuleError> {
+        if self.topics.iter().map(|(_, topic)| u64::from(topic.partitions)).sum::<u64>() <= DRY_RUN_PARTITIONS_MAX {
+            return Ok(());
+        }
+        Err(ModuleError::DryRun(format!(
+            "a dry run has at most {GROUP_TOPICS_MAX} topics, and {DRY_RUN_PARTITIONS_MAX} partitions of all of them"
+        )))
     }
 
     /// Calls a version, and checks its result as a group's coordinator does. Runs on a thread of the host.
@@ -66,25 +78,38 @@ impl AssignorRun {
         config: &str,
     ) -> Result<Result<Shares, ModuleCallError>, ModuleConfigError> {
         let assignor = version.assignor("module", config)?;
-        let assignment = assignor.assign(&self.input).map_err(|fault| fault.reason).and_then(|assignment| {
-            let checked = check_assignment(&self.input, &assignment);
+        let input = self.input();
+        let names: HashMap<_, _> = input.topics.iter().map(|topic| (topic.topic, &topic.name)).collect();
+        let assignment = assignor.assign(&input).map_err(|fault| fault.reason).and_then(|assignment| {
+            let checked = check_assignment(&input, &assignment);
             checked.map(|()| assignment).map_err(|error| error.to_string())
         });
         let shares = assignment.map(|assignment| {
-            let mut shares = vec![Vec::new(); assignment.len()];
-            for (index, partitions) in self.indexes.iter().zip(assignment) {
-                let partitions = partitions.into_iter().map(|at| (self.names[&at.topic].clone(), at.partition));
-                shares[*index] = partitions.collect();
-                ordered::sort(&mut shares[*index]);
+            let indexes: HashMap<_, usize> = self.members.iter().map(|member| &member.member_id).zip(0..).collect();
+            let mut shares: Shares = vec![Vec::new(); assignment.len()];
+            for (member, partitions) in input.members.iter().zip(assignment) {
+                let share = &mut shares[indexes[&member.member_id]];
+                *share = partitions.into_iter().map(|at| (names[&at.topic].clone(), at.partition)).collect();
+                ordered::sort(share);
             }
             shares
         });
-        Ok(shares.map_err(|reason| ModuleCallError::Failed { reason: self.with_names(reason) }))
+        Ok(shares.map_err(|reason| {
+            // The client does not know the ids of the topics.
+            let reason = names.iter().fold(reason, |text, (id, name)| text.replace(&id.to_string(), name.as_str()));
+            ModuleCallError::Failed { reason }
+        }))
     }
 
-    /// Replaces the ids of topics in a message, which the client does not know, by their names.
-    fn with_names(&self, text: String) -> String {
-        self.names.iter().fold(text, |text, (id, name)| text.replace(&id.to_string(), name.as_str()))
+    fn input(&self) -> AssignorInput {
+        let topics = self.topics.iter().enumerate().map(|(index, (name, topic))| {
+            let partitions = (0..topic.partitions).map(|partition| AssignorPartition {
+                partition: PartitionIndex(partition),
+                lag: topic.lags.get(partition as usize).copied(),
+            });
+            AssignorTopic { topic: id(index), name: name.clone(), partitions: partitions.collect() }
+        });
+        AssignorInput::new(self.members.clone(), topics.collect())
     }
 }
 
@@ -93,26 +118,26 @@ fn id(index: usize) -> TopicId {
     TopicId(Uuid::from_u128(index as u128 + 1))
 }
 
-fn assignor_member(
-    member: &DryRunMember,
-    ids: &HashMap<&TopicName, TopicId>,
-    topic_count: usize,
-) -> Result<AssignorMember, ModuleError> {
-    let subscribed = match &member.topics {
-        Some(topics) => topics.iter().map(|name| find_topic(ids, name)).collect::<Result<_, _>>()?,
-        None => (0..topic_count).map(id).collect(),
+fn assignor_member(at: &str, given: &DryRunMember, ids: &HashMap<&str, TopicId>) -> Result<AssignorMember, WrongField> {
+    let member_id = MemberId::new(&given.member_id).map_err(|error| (format!("{at}/member_id"), error.to_string()))?;
+    let instance_id = given.instance_id.as_deref().map(InstanceId::new).transpose();
+    let instance_id = instance_id.map_err(|error| (format!("{at}/instance_id"), error.to_string()))?;
+    let subscribed = match &given.topics {
+        Some(topics) => {
+            let topics = topics.iter().enumerate();
+            topics
+                .map(|(index, name)| find_topic(ids, name, || format!("{at}/topics/{index}")))
+                .collect::<Result<_, _>>()?
+        }
+        None => (0..ids.len()).map(id).collect(),
     };
-    let owned = member
-        .owned
-        .iter()
-        .map(|(name, partition)| Ok(TopicPartition { topic: find_topic(ids, name)?, partition: *partition }));
-    let owned = owned.collect::<Result<_, ModuleError>>()?;
-    let member_id = member.member_id.clone();
-    let instance_id = member.instance_id.clone();
-    Ok(AssignorMember { member_id, instance_id, subscribed, owned })
+    let owned = given.owned.iter().enumerate().map(|(index, owned)| {
+        let topic = find_topic(ids, &owned.topic, || format!("{at}/owned/{index}/topic"))?;
+        Ok(TopicPartition { topic, partition: PartitionIndex(owned.partition) })
+    });
+    Ok(AssignorMember { member_id, instance_id, subscribed, owned: owned.collect::<Result<_, WrongField>>()? })
 }
 
-fn find_topic(ids: &HashMap<&TopicName, TopicId>, name: &TopicName) -> Result<TopicId, ModuleError> {
-    let id = ids.get(name).copied();
-    id.ok_or_else(|| ModuleError::DryRun(format!("topic {name} of a member is not among the topics")))
+fn find_topic(ids: &HashMap<&str, TopicId>, name: &str, pointer: impl Fn() -> String) -> Result<TopicId, WrongField> {
+    ids.get(name).copied().ok_or_else(|| (pointer(), "it is not one of the topics of the dry run".to_owned()))
 }

@@ -11,11 +11,13 @@ use levada_extension::{
     Aggregator, CallBatch, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError, ModuleVersion,
     ModuleWork, ModuleWorld, Moment, OutputRoom, Partitioner, Transform, Verdict, WithExceptions, check_partitions,
 };
-use levada_model::{ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered, CollectTree};
+use levada_model::{
+    CollectTree, ModuleName, ModuleRef, PartitionIndex, Principal, Timestamp, TopicName, limits, ordered,
+};
 use levada_threads::run_blocking;
 use tokio::time::Instant;
 
-use super::assignor::AssignorRun;
+use super::assignor::AssignorGroup;
 use super::search::{Faults, collect, search};
 use super::slots::DryRunSlots;
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
@@ -37,7 +39,7 @@ type Values = Vec<(Option<Bytes>, Option<Bytes>)>;
 struct ModuleRun {
     world: ModuleWorld,
     config: String,
-    group: Option<AssignorRun>,
+    group: Option<AssignorGroup>,
     topic: TopicName,
     records: Vec<DryRunRecord>,
     undecoded: Undecoded,
@@ -57,18 +59,21 @@ pub(crate) async fn dry_run_module(
 ) -> Result<DryRunReport, ModuleError> {
     let group = match (request.world, &request.input) {
         (ModuleWorld::Stateful, _) => return Err(ModuleError::DryRun(NEEDS_PROCESSOR.to_owned())),
-        (ModuleWorld::Assignor, DryRunInput::Group { members, topics }) => Some(AssignorRun::new(members, topics)?),
+        (ModuleWorld::Assignor, DryRunInput::Group(group)) => {
+            group.check_size()?;
+            Some(group.clone())
+        }
         (ModuleWorld::Assignor, DryRunInput::Records(_) | DryRunInput::Topic { .. }) => {
             let detail = "a dry run of an assignor needs members and topics, not records";
             return Err(ModuleError::DryRun(detail.to_owned()));
         }
-        (_, DryRunInput::Group { .. }) => {
+        (_, DryRunInput::Group(_)) => {
             let detail = "only a dry run of an assignor has members and topics";
             return Err(ModuleError::DryRun(detail.to_owned()));
         }
         _ => None,
     };
-    let members = if let DryRunInput::Group { members, .. } = &request.input { members.len() } else { 0 };
+    let members = group.as_ref().map_or(0, |group| group.members.len());
     let user = &engine.dry_run_user(who);
     user.check_quota().map_err(FetchError::from)?;
     let slot = slots.acquire(who).await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;

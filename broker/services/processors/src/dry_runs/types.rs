@@ -11,10 +11,12 @@ use levada_model::limits::{
     DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_STATE_BYTES_MAX,
 };
 use levada_model::{
-    CollectTree, InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record,
-    SchemaId, Timestamp, TopicName,
+    CollectTree, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, SchemaId, Timestamp,
+    TopicName,
 };
 use levada_streams::StateEntry;
+
+use super::assignor::AssignorGroup;
 
 /// A dry run of a module.
 #[derive(Clone, Debug)]
@@ -44,35 +46,8 @@ pub enum DryRunInput {
         /// The maximum number of records.
         max_records: usize,
     },
-    /// A group, for an assignor.
-    Group {
-        /// The group's members, without duplicates.
-        members: Vec<DryRunMember>,
-        /// The topics that they read, each once.
-        topics: Vec<DryRunTopic>,
-    },
-}
-
-/// A member, for a dry run of an assignor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DryRunMember {
-    pub member_id: MemberId,
-    /// The member's identity across restarts, if it has one.
-    pub instance_id: Option<InstanceId>,
-    /// The topics that it reads; none: all topics.
-    pub topics: Option<Vec<TopicName>>,
-    /// The partitions that it owns before.
-    pub owned: Vec<(TopicName, PartitionIndex)>,
-}
-
-/// A topic, for a dry run of an assignor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DryRunTopic {
-    pub topic: TopicName,
-    /// The number of its partitions.
-    pub partitions: u32,
-    /// The lag of each partition, as far as it is known.
-    pub lags: Vec<u64>,
+    /// A [group](Self::group), for an assignor.
+    Group(AssignorGroup),
 }
 
 /// The result of a dry run of a module.

@@ -125,7 +125,9 @@ impl<'a> Publisher<'a> {
         let mut positions = BTreeMap::new();
         for (RebuiltStage { name, shadow }, stopped) in self.rebuild.stages.iter().zip(self.shadows) {
             if !stopped.committed.is_empty() {
-                engine.groups().commit_first_positions(&GroupName::of_processor(name), stopped.committed.into_iter().collect())
+                engine
+                    .groups()
+                    .commit_first_positions(&GroupName::of_processor(name), stopped.committed.into_iter().collect())
                     .await?;
             }
             positions.insert(shadow.clone(), stopped.moved);

@@ -94,7 +94,8 @@ async fn a_module_is_not_blamed_for_the_records_after_the_limit_of_instructions(
     let input = DryRunInput::Records(vec![(levada_harness::START, to(0, "a").record); 3]);
     let config = "{}".to_owned();
     let world = ModuleWorld::Transform;
-    let request = DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None };
+    let request =
+        DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None };
     let report = engine.processors.dry_run_module(&me(), &modules::named("f"), request).await.expect("tried");
     assert_eq!(report.tried.faults.len(), 3);
     for (_, fault) in report.tried.faults {

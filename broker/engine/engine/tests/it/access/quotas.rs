@@ -57,8 +57,15 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
         assert_eq!(exceeded.wait, Duration::from_millis(501));
         let world = ModuleWorld::Transform;
         let input = DryRunInput::Records(Vec::new());
-        let dry =
-            DryRun { world, version: None, script: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
+        let dry = DryRun {
+            world,
+            version: None,
+            script: None,
+            config: "{}".to_owned(),
+            input,
+            compare_with: None,
+            partition_count: None,
+        };
         let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
         assert!(matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_)))));
         let run = node

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use levada_api::{DryRunMember, DryRunTopic};
 use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleCallError, ModuleWorld, Verdict};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{engine, named, of, put};
 use levada_harness::{LONG, Node, START, all, create, me, name, p, produce, record, to};
-use levada_model::{InstanceId, MemberId, Offset, PartitionIndex, limits};
-use levada_processors::{DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunTopic};
+use levada_model::{Offset, PartitionIndex, limits};
+use levada_processors::{DryRun, DryRunInput, DryRunOutput};
 use serde_json::json;
 
 pub(super) fn given(records: &[(&str, &str)]) -> DryRunInput {
@@ -128,8 +129,8 @@ async fn partitioners_and_aggregators_have_dry_runs() {
 async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
     let (engine, _) = two_versions().await;
     // Static members come first in the assignor's input. The result has the order of the request.
-    let members = vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), None)];
-    let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Assignor, group_input(members)) };
+    let members = [dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), None)];
+    let asked = DryRun { compare_with: Some(1), ..dry_run(ModuleWorld::Assignor, group_input(&members)) };
     let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
     let shares = vec![vec![(name("a"), p(1))], vec![(name("a"), p(0)), (name("b"), p(0))]];
     assert_eq!(report.tried.output, Ok(DryRunOutput::Assignment(shares)));
@@ -138,42 +139,39 @@ async fn a_dry_run_of_an_assignor_uses_members_and_topics() {
         config: r#"{"only":"i"}"#.to_owned(),
         ..dry_run(
             ModuleWorld::Assignor,
-            group_input(vec![dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), Some(&["a"]))]),
+            group_input(&[dry_run_member("m1", None, Some(&["a"])), dry_run_member("m2", Some("i"), Some(&["a"]))]),
         )
     };
     let report = engine.processors.dry_run_module(&me(), &named("m"), only).await.expect("tried");
     let Err(ModuleCallError::Failed { reason }) = &report.tried.output else { panic!("no member reads b: {report:?}") };
     assert!(reason.contains("topic b"), "{reason}");
-    for members in [
-        vec![],
-        vec![dry_run_member("m1", None, None), dry_run_member("m1", None, None)],
-        vec![dry_run_member("m1", None, Some(&["none"]))],
+    for (members, pointer) in [
+        (vec![], "/members"),
+        (vec![dry_run_member("m1", None, None), dry_run_member("m1", None, None)], "/members/1/member_id"),
+        (vec![dry_run_member("m1", None, Some(&["none"]))], "/members/0/topics/0"),
     ] {
-        let refused = engine
-            .processors
-            .dry_run_module(&me(), &named("m"), dry_run(ModuleWorld::Assignor, group_input(members)))
-            .await;
-        assert!(matches!(refused, Err(ModuleError::DryRun(_))), "{refused:?}");
+        let refused = DryRunInput::group(&members, &[dry_run_topic("a", 2)]);
+        assert_eq!(refused.expect_err("it is invalid").0, pointer);
     }
-    let other = dry_run(ModuleWorld::Transform, group_input(vec![dry_run_member("m1", None, None)]));
+    let other = dry_run(ModuleWorld::Transform, group_input(&[dry_run_member("m1", None, None)]));
     assert!(matches!(engine.processors.dry_run_module(&me(), &named("m"), other).await, Err(ModuleError::DryRun(_))));
 }
 
 fn dry_run_member(id: &str, instance: Option<&str>, topics: Option<&[&str]>) -> DryRunMember {
     DryRunMember {
-        member_id: MemberId::new(id).expect("an id"),
-        instance_id: instance.map(|id| InstanceId::new(id).expect("an id")),
-        topics: topics.map(|topics| topics.iter().copied().map(name).collect()),
+        member_id: id.to_owned(),
+        instance_id: instance.map(str::to_owned),
+        topics: topics.map(|topics| topics.iter().copied().map(str::to_owned).collect()),
         owned: Vec::new(),
     }
 }
 
 fn dry_run_topic(topic: &str, partitions: u32) -> DryRunTopic {
-    DryRunTopic { topic: name(topic), partitions, lags: vec![7] }
+    DryRunTopic { topic: topic.to_owned(), partitions, lags: vec![7] }
 }
 
-fn group_input(members: Vec<DryRunMember>) -> DryRunInput {
-    DryRunInput::Group { members, topics: vec![dry_run_topic("b", 1), dry_run_topic("a", 2)] }
+fn group_input(members: &[DryRunMember]) -> DryRunInput {
+    DryRunInput::group(members, &[dry_run_topic("b", 1), dry_run_topic("a", 2)]).expect("it is valid")
 }
 
 #[tokio::test]

@@ -9,8 +9,8 @@ use levada_harness::modules::{engine, named, open, start_cluster};
 use levada_harness::{Bench, Cluster, create, me, name, record, request, simulate};
 use levada_metadata::ModuleImage;
 use levada_model::Feature;
-use serde_json::json;
 use levada_processors::DryRun;
+use serde_json::json;
 
 use super::dry_runs::{dry_run, given};
 

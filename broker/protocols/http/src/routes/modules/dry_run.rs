@@ -1,7 +1,5 @@
 //! `POST …/dry-run`: runs a version on given or stored records, and stores nothing.
 
-mod group;
-
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -72,16 +70,37 @@ async fn engine_request(who: &Principal, mut request: DryRunModule) -> Result<Dr
         return Err(invalid_field("/config", format!("a config has at most {MODULE_CONFIG_BYTES_MAX} bytes")));
     }
     let input =
-        if request.world == WorldWord::Assignor { group::group(&request)? } else { records(who, &mut request).await? };
+        if request.world == WorldWord::Assignor { group(&request)? } else { records(who, &mut request).await? };
     if request.script.is_some() && request.version.is_some() {
         return Err(invalid_field("/script", "expected either script or version"));
     }
-    Ok(DryRun { world: world(request.world), version: request.version, script: request.script,
+    Ok(DryRun {
+        world: world(request.world),
+        version: request.version,
+        script: request.script,
         config,
         input,
         compare_with: request.compare_with,
         partition_count: request.partition_count,
     })
+}
+
+/// The members and topics of a dry run of an assignor.
+fn group(request: &DryRunModule) -> Result<DryRunInput, Problem> {
+    let of_others = [
+        ("/records", request.records.is_some()),
+        ("/topic", request.topic.is_some()),
+        ("/from", request.from.is_some()),
+        ("/max_records", request.max_records.is_some()),
+        ("/partition_count", request.partition_count.is_some()),
+    ];
+    if let Some((field, _)) = of_others.into_iter().find(|(_, is_present)| *is_present) {
+        return Err(invalid_field(field, "a dry run of an assignor has members and topics instead"));
+    }
+    let (Some(members), Some(topics)) = (&request.members, &request.topics) else {
+        return Err(invalid_field("", "a dry run of an assignor needs members and topics"));
+    };
+    DryRunInput::group(members, topics).map_err(|(pointer, detail)| invalid_field(pointer, detail))
 }
 
 /// The records of a dry run, given or stored.

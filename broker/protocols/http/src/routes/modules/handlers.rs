@@ -4,7 +4,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use levada_api::media::{JAVASCRIPT, WASM, WASM_MAGIC};
-use levada_api::{AlterModule, ErrorCode, Module, ModuleList, PutModule, ModuleTemplate, ModuleTemplateList};
+use levada_api::{AlterModule, ErrorCode, Module, ModuleList, ModuleTemplate, ModuleTemplateList, PutModule};
 use levada_model::ModuleName;
 use levada_model::limits::MODULE_TRIAL_MS_MAX;
 use levada_templates::{Language, World, source_file};

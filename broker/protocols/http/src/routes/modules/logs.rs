@@ -55,9 +55,13 @@ pub(super) async fn logs(
 ) -> Result<Response, ProblemResponse> {
     let is_stream = accepts(&headers, &[JSON, EVENT_STREAM])? == EVENT_STREAM;
     let version = version(&mut params)?;
-let mut reader = Reader { backend, who, name, version, position: None, dropped: 0 };
-if is_stream { params.finish()?; reader.position = last_event(&headers, position_after)?; let throttle = Throttle::new(&reader.backend.engine, &reader.who);
- return Ok(respond(state, throttle, reader).await?); }
+    let mut reader = Reader { backend, who, name, version, position: None, dropped: 0 };
+    if is_stream {
+        params.finish()?;
+        reader.position = last_event(&headers, position_after)?;
+        let throttle = Throttle::new(&reader.backend.engine, &reader.who);
+        return Ok(respond(state, throttle, reader).await?);
+    }
     let (from, limit) = page_params(&mut params)?;
     params.finish()?;
     let throttle = Throttle::admit(&reader.backend.engine, &reader.who, Quota::BytesOut)?;
@@ -144,7 +148,7 @@ impl LogReader for Reader {
     const GREETING: &'static str = ": the log of a module\n\n";
 
     async fn check(&self) -> Result<(), Problem> {
-        self.page( self.version, 0, 0).await.map(drop).map_err(problem)
+        self.page(self.version, 0, 0).await.map(drop).map_err(problem)
     }
 
     async fn read(&mut self, out: &mut String) -> Result<(), Problem> {
@@ -174,10 +178,10 @@ impl Reader {
                 0
             }
         };
-        let mut log = self.page( Some(version), from, MODULE_LOG_LINES_MAX).await?;
+        let mut log = self.page(Some(version), from, MODULE_LOG_LINES_MAX).await?;
         // If the broker has restarted since, its numbers begin at 0 again.
         if log.next < from {
-            log = self.page( Some(version), 0, MODULE_LOG_LINES_MAX).await?;
+            log = self.page(Some(version), 0, MODULE_LOG_LINES_MAX).await?;
             self.dropped = 0;
         }
         write_dropped(out, &mut self.dropped, log.dropped);
@@ -188,7 +192,7 @@ impl Reader {
 
     /// Writes the remaining lines of a version that was active before, if they can still be read.
     async fn read_rest(&mut self, version: u32, next: u64, out: &mut String) {
-        match self.page( Some(version), next, MODULE_LOG_LINES_MAX).await {
+        match self.page(Some(version), next, MODULE_LOG_LINES_MAX).await {
             Ok(log) => {
                 // Not if the broker has restarted since, and its numbers began at 0 again.
                 if log.next >= next {

@@ -95,7 +95,7 @@ async fn check_merge(
 ) -> Result<(), ProcessorError> {
     let moment = engine.moment(None);
     let user = engine.module_user(who, Arc::default());
-let merges = aggregator.call(&user, ModuleWork::Process, move |module, _| supports_merge(module, moment));
+    let merges = aggregator.call(&user, ModuleWork::Process, move |module, _| supports_merge(module, moment));
     let detail = match merges.await {
         Ok(true) => return Ok(()),
         Ok(false) => NEEDS_MERGE.to_owned(),

@@ -34,7 +34,7 @@ pub(super) async fn read_input(
             let records = given.map(|(timestamp, record)| DryRunRecord { place: None, timestamp, record });
             Ok((no_topic, records.collect(), None))
         }
-        DryRunInput::Group { .. } => Ok((no_topic, Vec::new(), None)),
+        DryRunInput::Group(_) => Ok((no_topic, Vec::new(), None)),
         DryRunInput::Topic { topic, from, max_records } => {
             let count = engine.readable_topic(who, &topic).await?.state().active_count;
             let max_records = max_records.min(limits::DRY_RUN_RECORDS_MAX);

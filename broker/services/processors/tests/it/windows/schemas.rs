@@ -336,7 +336,8 @@ async fn dry_runs_of_processors_and_modules_get_json_and_list_the_records_that_d
         let input = DryRunInput::Topic { topic: name("in"), from: StartPosition::Earliest, max_records: 9 };
         let world = ModuleWorld::Transform;
         let config = json!({"drop": r#""n":9"#}).to_string();
-        let request = DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None };
+        let request =
+            DryRun { world, version: None, script: None, config, input, compare_with: None, partition_count: None };
         let tried =
             broker.processors.dry_run_module(&me(), &modules::named("f"), request).await.expect("it runs").tried;
         assert!(matches!(&tried.output, Ok(DryRunOutput::Verdicts(all)) if *all == [Verdict::Pass, Verdict::Drop]));

@@ -457,7 +457,15 @@ fn redrive(dry_run: bool) -> Redrive {
 fn dry_run() -> DryRun {
     let world = ModuleWorld::Transform;
     let input = DryRunInput::Topic { topic: name("t"), from: EARLIEST, max_records: 2 };
-    DryRun { world, version: None, script: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None }
+    DryRun {
+        world,
+        version: None,
+        script: None,
+        config: "{}".to_owned(),
+        input,
+        compare_with: None,
+        partition_count: None,
+    }
 }
 
 /// With a topic for late records, and the usual one for dead letters.
