@@ -358,7 +358,7 @@ impl Query {
 impl PlannedNames {
     fn new(PreparedQuery { image, used_names, topics, plan, .. }: &PreparedQuery) -> Self {
         Self {
-            used: if plan.is_push { used_names.clone() } else { BTreeSet::new() },
+            used: if plan.is_push { used_names.iter().cloned().collect() } else { BTreeSet::new() },
             declarations: image.declarations.clone(),
             functions: image.functions.clone(),
             topics: topics.iter().map(|topic| (topic.clone(), image.rebuilds_of(topic))).collect(),
