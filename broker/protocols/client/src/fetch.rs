@@ -37,15 +37,9 @@ impl FetchQuery {
     }
 
     fn add_to(&self, request: RequestBuilder) -> RequestBuilder {
-        let mut query = Vec::new();
-        query.extend(self.offset.clone().map(|offset| ("offset", offset)));
-        query.extend(self.max_records.map(|count| ("max_records", count.to_string())));
-        query.extend(self.max_bytes.map(|count| ("max_bytes", count.to_string())));
-        query.extend(self.wait_ms.map(|wait| ("wait_ms", wait.to_string())));
-        if self.read_uncommitted {
-            query.push(("isolation", "read_uncommitted".to_owned()));
-        }
-        request.query(&query)
+        let limits = [("max_records", self.max_records), ("max_bytes", self.max_bytes), ("wait_ms", self.wait_ms)];
+        let isolation = self.read_uncommitted.then_some("read_uncommitted");
+        request.query(&[("offset", &self.offset)]).query(&limits).query(&[("isolation", isolation)])
     }
 }
 
@@ -130,14 +124,8 @@ impl Client {
         max_records: Option<u64>,
         wait_ms: u64,
     ) -> Result<FetchedTopic, ClientError> {
-        let mut request = self.topic_request(topic)?.query(&[("from", from)]);
-        if let Some(max_records) = max_records {
-            request = request.query(&[("max_records", max_records)]);
-        }
-        if wait_ms > 0 {
-            request = request.query(&[("wait_ms", wait_ms)]);
-        }
-        self.send_for_json(request).await
+        let limits = [("max_records", max_records), ("wait_ms", (wait_ms > 0).then_some(wait_ms))];
+        self.send_for_json(self.topic_request(topic)?.query(&[("from", from)]).query(&limits)).await
     }
 
     /// Reads one record.

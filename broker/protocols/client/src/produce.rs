@@ -187,16 +187,12 @@ impl Client {
         body: impl Into<Body>,
         options: &RawOptions,
     ) -> Result<Placed, ClientError> {
-        let mut request = self.request(Method::POST, &["v1", "topics", topic, "raw"])?.body(body);
-        if let Some(key) = &options.key {
-            request = request.query(&[("key", key)]);
-        }
-        if let Some(partition) = options.partition {
-            request = request.query(&[("partition", partition)]);
-        }
-        if let Some(timestamp) = options.timestamp {
-            request = request.query(&[("timestamp", timestamp)]);
-        }
+        let mut request = self
+            .request(Method::POST, &["v1", "topics", topic, "raw"])?
+            .query(&[("key", &options.key)])
+            .query(&[("partition", options.partition)])
+            .query(&[("timestamp", options.timestamp)])
+            .body(body);
         if let Some(content_type) = &options.content_type {
             request = request.header(CONTENT_TYPE, content_type);
         }
