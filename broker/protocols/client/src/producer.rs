@@ -101,14 +101,8 @@ impl Producer {
     pub fn new(client: Client, topic: &str, options: ProducerOptions) -> Self {
         // The queue holds one more batch while a request is in flight.
         let (queue, receiver) = mpsc::channel(options.records_max());
-        let sender = BatchSender {
-            client,
-            topic: topic.to_owned(),
-            acks: options.acks,
-            retry_for: options.retry_for,
-            id: Uuid::new_v4(),
-        };
-        let task = tokio::spawn(run(Arc::new(sender), options, receiver));
+        let sender = BatchSender { client, topic: topic.to_owned(), options, id: Uuid::new_v4() };
+        let task = tokio::spawn(run(Arc::new(sender), receiver));
         Self { queue, task }
     }
 
@@ -150,11 +144,8 @@ impl Batch {
     }
 }
 
-async fn run(
-    sender: Arc<BatchSender>,
-    options: ProducerOptions,
-    mut queue: mpsc::Receiver<QueuedRecord>,
-) -> ProducerTotals {
+async fn run(sender: Arc<BatchSender>, mut queue: mpsc::Receiver<QueuedRecord>) -> ProducerTotals {
+    let options = &sender.options;
     let mut totals = ProducerTotals::default();
     let mut in_flight = FuturesOrdered::new();
     let mut batch = Batch::default();
@@ -190,8 +181,7 @@ async fn run(
 struct BatchSender {
     client: Client,
     topic: String,
-    acks: AcksWord,
-    retry_for: Duration,
+    options: ProducerOptions,
     /// Begins the idempotency keys of this producer.
     id: Uuid,
 }
@@ -246,7 +236,7 @@ impl BatchSender {
     async fn send_request(&self, batch: &[QueuedRecord]) -> Result<ProduceAnswer, ClientError> {
         let records: Vec<_> = batch.iter().map(|queued| &queued.record).collect();
         let key = format!("{}-{}", self.id.simple(), Uuid::new_v4().simple());
-        self.client.produce_with_retries(&self.topic, &records, self.acks, &key, self.retry_for).await
+        self.client.produce_with_retries(&self.topic, &records, self.options.acks, &key, self.options.retry_for).await
     }
 }
 
