@@ -94,7 +94,7 @@ impl PartitionHandle {
 
     /// Runs [`Partition::map`], if the replica on this node has the whole range.
     pub fn map(&self, from: Offset, max_bytes: usize, bound: Offset, isolation: Isolation) -> Option<MappedBatches> {
-        let replica = self.view.read().current().cloned()?;
+        let replica = self.readable_replica()?;
         if from < self.log_start() || bound > replica.bound(isolation) {
             return None;
         }
@@ -103,8 +103,7 @@ impl PartitionHandle {
 
     /// Runs [`Partition::read_headers`] up to the bound of the replica on this node. Empty without a replica.
     pub fn read_headers(&self, from: Offset, max_bytes: usize, isolation: Isolation) -> Vec<BatchHeader> {
-        let replica = self.view.read().current().cloned();
-        match replica {
+        match self.readable_replica() {
             Some(replica) if from >= self.log_start() => {
                 replica.read_headers(from, max_bytes, replica.bound(isolation))
             }
@@ -247,7 +246,7 @@ impl PartitionHandle {
     /// Makes the leader reject records without a key for the change `hold`, or ends that. Returns the end of its log.
     #[boxed]
     pub async fn require_keys(&self, hold: Uuid, required: bool) -> Result<Offset, QueryError> {
-        self.ask_offset(LogQuery::RequireKeys(hold, required)).await
+        self.ask(LogQuery::RequireKeys(hold, required)).await?.offset().ok_or_else(|| self.invalid_answer().into())
     }
 
     /// Removes the records below a committed offset. Returns the log start when all in-sync replicas have it, so that
@@ -269,10 +268,6 @@ impl PartitionHandle {
             Ok(answer)
         });
         truncated.await?
-    }
-
-    async fn ask_offset(&self, query: LogQuery) -> Result<Offset, QueryError> {
-        self.ask(query).await?.offset().ok_or_else(|| self.invalid_answer().into())
     }
 
     /// Asks the replica on this node if it can answer, else the leader.

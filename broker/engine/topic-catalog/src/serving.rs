@@ -100,8 +100,7 @@ impl PartitionHandle {
         if let Some(replica) = self.replica_for(query) {
             return Ok(replica);
         }
-        let current = self.view.read().current().cloned();
-        if let (Some(replica), Some((isolation, end))) = (current, query.needs())
+        if let (Some(replica), Some((isolation, end))) = (self.readable_replica(), query.needs())
             && reaches_soon(&replica, end, isolation).await
         {
             return Ok(replica);
