@@ -12,7 +12,6 @@ mod cold_lookups;
 mod handle;
 mod key_locks;
 mod messages;
-mod node_producers;
 mod outbox;
 mod passes;
 mod queries;

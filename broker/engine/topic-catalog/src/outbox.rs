@@ -20,8 +20,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
 use crate::messages::{Admission, Answer, AppendOptions, Query};
-use crate::node_producers::NodeProducer;
-use crate::queued::{Outbox, QueuedAppend};
+use crate::queued::{NodeProducer, Outbox, QueuedAppend};
 use crate::routes::Routes;
 
 /// More appends of one partition do not wait for a next one, because their producers will soon wait for them.

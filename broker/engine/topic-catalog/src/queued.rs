@@ -1,17 +1,22 @@
-//! The appends that a node keeps for a partition until they have results. Not here: how they reach the leader
-//! (`outbox`).
+//! The appends that a node keeps for a partition until they have results, and the producers with which it numbers those
+//! of clients that have none, so that it can repeat them at a new leader.
+//!
+//! A log remembers only the last few batches of a producer. So each producer has one append under way, and a partition
+//! gets as many producers as it has appends at the same time. Not here: how appends reach the leader (`outbox`), and
+//! how a log recognizes repeats (`levada_log`).
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use levada_threads::random_id;
+use levada_log::node_producer_id;
 use levada_engine_errors::ClusterError;
-use levada_model::LeaderEpoch;
+use levada_model::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use levada_partition::{AppendResults, PendingAppend};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::messages::AppendOptions;
-use crate::node_producers::{IdleProducers, NodeProducer};
 
 /// The appends of one partition that have no result yet.
 #[derive(Default)]
@@ -43,4 +48,38 @@ pub(crate) struct QueuedAppend {
     /// The error of an earlier try that may have stored it.
     pub(crate) doubt: Option<ClusterError>,
     pub(crate) reply: oneshot::Sender<AppendResults>,
+}
+
+/// The id of a producer, and the sequence of its next append. The sequence counts appends, not records.
+#[derive(Debug)]
+pub(crate) struct NodeProducer {
+    id: ProducerId,
+    sequence: Sequence,
+}
+
+/// The producers of one partition that have no append under way.
+#[derive(Default)]
+pub(crate) struct IdleProducers(Vec<NodeProducer>);
+
+impl NodeProducer {
+    pub(crate) fn numbers(&self) -> (ProducerId, ProducerEpoch, Sequence) {
+        (self.id, ProducerEpoch(0), self.sequence)
+    }
+}
+
+impl IdleProducers {
+    /// The producer that was used last, or a new one. Its id is random, so that no write waits for the controller.
+    pub(crate) fn take(&mut self) -> NodeProducer {
+        self.0.pop().unwrap_or_else(|| {
+            let (high, low) = random_id().as_u64_pair();
+            NodeProducer { id: node_producer_id(high ^ low), sequence: Sequence(0) }
+        })
+    }
+
+    /// Takes a producer back after its append, whatever the result was. A producer ends with its last sequence.
+    pub(crate) fn put_back(&mut self, NodeProducer { id, sequence }: NodeProducer) {
+        if let Some(next) = sequence.0.checked_add(1) {
+            self.0.push(NodeProducer { id, sequence: Sequence(next) });
+        }
+    }
 }

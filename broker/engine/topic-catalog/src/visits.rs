@@ -7,7 +7,7 @@ use levada_model::{TopicName, limits, ordered};
 
 use crate::{Catalog, Topic};
 
-/// The place of one task among the topics.
+/// The position of one task among the topics.
 #[derive(Default)]
 pub struct Visits {
     /// The topic that was visited last, or `None` if the first one is next.
