@@ -36,13 +36,11 @@ mod redrive;
 pub mod registry;
 mod samples;
 mod schema_dry_run;
-mod settings;
 mod sql;
 mod store;
 pub mod strict;
 mod ticket;
 mod time;
-mod topic_summary;
 mod topics;
 mod traffic;
 mod transactions;
@@ -125,7 +123,6 @@ pub use samples::{
     TopicSample,
 };
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
-pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
     ApplySql, Assumed, AssumedSchema, AssumedTopic, ChangeAction, Fate, HOLDER_WARNING, HolderLine, LiveClock,
     LiveCosts, PlannedChange, Projects, RunningQuery, RunningQueryList, SqlChange, SqlChunk, SqlColumn, SqlColumns,
@@ -138,10 +135,9 @@ pub use store::{
 };
 pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, NamedQuery, TicketWarning};
 pub use time::{read_time, timestamp_note};
-pub use topic_summary::{TopicSummary, TopicTotals};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
-    PartitionState, PartitionerFallbacks, RejectedWrites, Topic, TopicList, TruncateBefore, TruncateTopic,
+    PartitionState, PartitionerFallbacks, RejectedWrites, Topic, TopicList, TopicSetting, TopicSettingList, TopicSummary, TopicTotals, TruncateBefore, TruncateTopic,
     TruncatedPartition, TruncatedTopic, Uncompacted, WaitingFor,
 };
 pub use traffic::{Reader, ReaderKind, ReaderList, TopicVolume};

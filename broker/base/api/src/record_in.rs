@@ -8,10 +8,8 @@ mod execute;
 mod fields;
 mod headers;
 mod scalars;
-mod schemas;
 
 pub use execute::parse_execute;
-pub use schemas::PartSchema;
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -20,7 +18,7 @@ use std::fmt;
 use bytes::Bytes;
 use levada_model::json::{Cursor, JsonError};
 use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{PartitionIndex, Record, Timestamp};
+use levada_model::{PartitionIndex, Record, Timestamp, SchemaId};
 use serde::Deserializer;
 use serde::de::{Error as _, IgnoredAny, Visitor};
 use thiserror::Error;
@@ -265,6 +263,18 @@ fn read_list<T>(
         Ok(())
     })?;
     if is_list { Ok(records) } else { Err(ReadError::wrong_type(cursor, "a list of records")) }
+}
+
+/// The schema fields of a key or a value, such as `value_schema_id` and `value_message`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartSchema {
+    /// The schema's id.
+    pub id: Option<SchemaId>,
+    /// The full name of the Protobuf message.
+    pub message: Option<String>,
+    /// The decoded text, if the record has both forms, as when a read returned it. The key or value itself then holds
+    /// the stored bytes.
+    pub decoded: Option<Bytes>,
 }
 
 #[cfg(test)]

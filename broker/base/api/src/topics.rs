@@ -316,6 +316,61 @@ pub enum PartitionState {
 #[cfg(feature = "openapi")]
 pub(crate) struct TopicSettings;
 
+/// A summary of the topics that match a request.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TopicSummary {
+    /// The totals over all matching topics, regardless of the limit.
+    pub totals: TopicTotals,
+    /// The first topics in the requested order.
+    pub topics: Vec<Topic>,
+}
+
+/// Totals over a set of topics.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct TopicTotals {
+    /// The number of topics.
+    pub topics: u64,
+    /// Number of topics that use tiered storage.
+    pub tiered_topics: u64,
+    /// Number of topics with an unavailable or leaderless partition.
+    pub unavailable_topics: u64,
+    /// Number of active and retiring partitions.
+    pub partitions: u64,
+    /// Number of partitions with an out-of-sync replica.
+    pub partitions_not_in_sync: u64,
+    /// Number of stored offsets, including those of transaction markers and of records that compaction has removed.
+    pub offsets: u64,
+    /// Bytes on local disks, counting one replica of each partition.
+    pub local_bytes: u64,
+    /// Bytes in object storage.
+    pub store_bytes: u64,
+    /// Bytes waiting to be uploaded to object storage.
+    pub pending_bytes: u64,
+}
+
+/// All available topic settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TopicSettingList {
+    /// The settings, ordered by name.
+    pub settings: Vec<TopicSetting>,
+}
+
+/// The description of a topic setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TopicSetting {
+    /// The setting's name.
+    pub name: String,
+    /// A description of what the setting does.
+    pub meaning: String,
+    /// A description of the allowed values.
+    pub rule: String,
+    /// The value that applies if the setting is not set.
+    pub default_value: Value,
+    /// The unit of the value: `ms` or `bytes`; null for other settings.
+    #[schema(required = true)]
+    pub unit: Option<String>,
+}
+
 #[cfg(test)]
 mod tests {
     use crate::strict::from_json;
