@@ -137,8 +137,9 @@ pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTick
 pub use time::{read_time, timestamp_note};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,
-    PartitionState, PartitionerFallbacks, RejectedWrites, Topic, TopicList, TopicSetting, TopicSettingList, TopicSummary, TopicTotals, TruncateBefore, TruncateTopic,
-    TruncatedPartition, TruncatedTopic, Uncompacted, WaitingFor,
+    PartitionState, PartitionerFallbacks, RejectedWrites, Topic, TopicList, TopicSetting, TopicSettingList,
+    TopicSummary, TopicTotals, TruncateBefore, TruncateTopic, TruncatedPartition, TruncatedTopic, Uncompacted,
+    WaitingFor,
 };
 pub use traffic::{Reader, ReaderKind, ReaderList, TopicVolume};
 pub use transactions::{

@@ -18,7 +18,7 @@ use std::fmt;
 use bytes::Bytes;
 use levada_model::json::{Cursor, JsonError};
 use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{PartitionIndex, Record, Timestamp, SchemaId};
+use levada_model::{PartitionIndex, Record, SchemaId, Timestamp};
 use serde::Deserializer;
 use serde::de::{Error as _, IgnoredAny, Visitor};
 use thiserror::Error;

@@ -48,16 +48,12 @@ pub(crate) fn unpack(mut source: Source<'_>, bytes_max: u64) -> Result<Source<'_
         }
         _ => source,
     };
-    reject_other_kinds(&source.head()?)?;
-    Ok(source)
-}
-
-fn reject_other_kinds(head: &[u8]) -> Result<(), InputError> {
+    let head = source.head()?;
     match OTHER_KINDS.iter().find(|(at, mark, ..)| head.get(*at..).is_some_and(|rest| rest.starts_with(mark))) {
         Some((.., kind, remedy)) => {
             Err(InputError::new(ErrorKind::Unsupported, format!("the input is {kind}; {remedy}")))
         }
-        None => Ok(()),
+        None => Ok(source),
     }
 }
 

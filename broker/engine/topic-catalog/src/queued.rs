@@ -8,11 +8,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use levada_threads::random_id;
-use levada_log::node_producer_id;
 use levada_engine_errors::ClusterError;
+use levada_log::node_producer_id;
 use levada_model::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use levada_partition::{AppendResults, PendingAppend};
+use levada_threads::random_id;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
