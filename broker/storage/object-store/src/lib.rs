@@ -33,5 +33,5 @@ pub use options::{AccessKeys, Credentials, StoreOptions};
 #[cfg(feature = "sim")]
 pub use sim::{Call, Faults, Pause, SimStore};
 pub use store::{Store, StoreRoot};
-pub use tier::{ColdBatches, Contents, ManifestFacts, Published, Tier};
+pub use tier::{ColdBatches, Contents, ManifestFacts, Tier};
 pub use url::StoreUrl;

@@ -171,16 +171,6 @@ impl FromStr for Credentials {
     }
 }
 
-impl fmt::Display for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Env => "env",
-            Self::Platform => "platform",
-            Self::Keys(_) => "keys",
-        })
-    }
-}
-
 impl fmt::Debug for AccessKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("AccessKeys")

@@ -25,7 +25,6 @@ use crate::store::Store;
 
 pub use reading::ColdBatches;
 pub use repairing::ManifestFacts;
-pub use writing::Published;
 
 /// The assumed size of a manifest before it is loaded.
 const MANIFEST_BYTES: usize = 128 << 10;

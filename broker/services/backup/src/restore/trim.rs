@@ -59,7 +59,7 @@ impl Trim {
         let Some(all) = tier.put_manifest(version, self.row.manifest.as_deref(), start, vec![last]).await? else {
             return Ok(empty);
         };
-        let manifest = Some(all.manifest.into());
+        let manifest = Some(all.name.into());
         Ok(TierRow { end: all.end, last_epoch: Some(all.last_epoch), bytes: all.bytes, manifest, ..empty })
     }
 

@@ -129,7 +129,7 @@ impl<'a> TopicCopy<'a> {
         let last_epoch = if ends_lost { None } else { self.source.row(copied.index).and_then(|row| row.last_epoch) };
         let end = all.end;
         let bytes = all.bytes;
-        let manifest = Some(all.manifest.into());
+        let manifest = Some(all.name.into());
         copied.row.tier = TierRow { start: Some(start), end, last_epoch, bytes, manifest, ..TierRow::default() };
         Ok(())
     }

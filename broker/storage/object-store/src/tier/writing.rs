@@ -1,7 +1,7 @@
 //! New objects and manifests. None of them counts until a command in the metadata names the manifest.
 
 use levada_log::ReadChunk;
-use levada_model::{LeaderEpoch, Offset};
+use levada_model::Offset;
 use levada_threads::{boxed, run_blocking};
 
 use super::Tier;
@@ -9,21 +9,6 @@ use crate::error::StoreError;
 use crate::manifest::{Entry, Manifest, PAGE_ENTRIES, ending_above};
 use crate::names::{self, BATCHES, MANIFEST};
 use crate::object::{ObjectBuilder, ObjectFacts};
-
-/// A manifest that is in the store, and what a row keeps of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
-    /// The name of the manifest's file.
-    pub manifest: String,
-    /// The first offset of its first object.
-    pub base: Offset,
-    /// The offset after its last object.
-    pub end: Offset,
-    /// The leader epoch of the batch before `end`.
-    pub last_epoch: LeaderEpoch,
-    /// The bytes of the batches in all its objects.
-    pub bytes: u64,
-}
 
 impl Tier {
     /// Writes an object with one PUT. `version` is that of the row when the upload began.
@@ -59,7 +44,7 @@ impl Tier {
     }
 
     /// Writes a manifest with the objects of `previous` and `added`, except those that end at or below `start`. Returns
-    /// none, and writes nothing, if no object is left.
+    /// the entry that describes it. If no object is left, it writes nothing and returns none.
     ///
     /// `added` replaces the objects from its first offset on. If that is at or below `start`, `previous` is not read.
     ///
@@ -72,7 +57,7 @@ impl Tier {
         previous: Option<&str>,
         start: Offset,
         added: Vec<Entry>,
-    ) -> Result<Option<Published>, StoreError> {
+    ) -> Result<Option<Entry>, StoreError> {
         let base = added.first().map(|first| first.base);
         let previous = if base.is_none_or(|base| base > start) { previous } else { None };
         let mut manifest = match previous {
@@ -92,12 +77,12 @@ impl Tier {
             let page = Manifest::new(self.owner, manifest.objects.drain(..PAGE_ENTRIES).collect());
             manifest.pages.push(self.put_file(version, &page).await?);
         }
-        let Entry { name, base, end, last_epoch, bytes, .. } = self.put_file(version, &manifest).await?;
+        let entry = self.put_file(version, &manifest).await?;
         if let Some(name) = previous {
             // Otherwise uploads alone would fill the cache.
             self.store.cache().forget(self.manifest_key(name)?);
         }
-        Ok(Some(Published { manifest: name, base, end, last_epoch, bytes }))
+        Ok(Some(entry))
     }
 
     /// A copy of a manifest, without the objects that begin at or above `replaced_from`.

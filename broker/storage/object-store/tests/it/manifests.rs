@@ -1,7 +1,7 @@
 //! Changes of manifests, with their pages.
 
 use levada_model::{LeaderEpoch, Offset, Timestamp};
-use levada_object_store::{Call, Entry, Faults, Published, SimStore, Tier, names};
+use levada_object_store::{Call, Entry, Faults, SimStore, Tier, names};
 
 use crate::partition::{Partition, key_of, tier_of};
 
@@ -29,7 +29,7 @@ async fn a_manifest_has_what_was_added_and_neither_replaced_nor_dropped() {
         let published = tier.put_manifest(1, previous.as_deref(), Offset(start), added).await;
         let published = published.expect("it works").expect("objects are left");
         check(&tier, &published, &expected, pages).await;
-        previous = Some(published.manifest);
+        previous = Some(published.name);
     }
     let puts = double.calls(Call::Put);
     assert_eq!(tier.put_manifest(1, previous.as_deref(), Offset(15_010), Vec::new()).await, Ok(None));
@@ -87,8 +87,8 @@ fn a_timestamp_in_the_future_does_not_keep_an_object() {
     assert_eq!(newest, [9, 50, 9, 9]);
 }
 
-async fn check(tier: &Tier, published: &Published, expected: &[Entry], pages: usize) {
-    let Published { manifest, base, end, last_epoch, bytes } = published;
+async fn check(tier: &Tier, published: &Entry, expected: &[Entry], pages: usize) {
+    let Entry { name: manifest, base, end, last_epoch, bytes, .. } = published;
     let last = expected.last().expect("not empty");
     assert_eq!((*base, *end, *last_epoch), (expected[0].base, last.end, last.last_epoch));
     assert_eq!(*bytes, expected.iter().map(|object| object.bytes).sum::<u64>());
@@ -100,7 +100,7 @@ async fn check(tier: &Tier, published: &Published, expected: &[Entry], pages: us
 }
 
 async fn put(tier: &Tier, previous: Option<&str>, start: u64, added: Vec<Entry>) -> String {
-    tier.put_manifest(1, previous, Offset(start), added).await.expect("it works").expect("objects are left").manifest
+    tier.put_manifest(1, previous, Offset(start), added).await.expect("it works").expect("objects are left").name
 }
 
 /// The entry of an object with ten offsets, which is not in the store.

@@ -75,7 +75,7 @@ impl Partition {
     /// Writes a manifest of all objects.
     pub(crate) async fn publish(&self) -> String {
         let published = self.tier.put_manifest(7, None, Offset(0), self.objects.clone()).await;
-        published.expect("the store works").expect("there are objects").manifest
+        published.expect("the store works").expect("there are objects").name
     }
 }
 

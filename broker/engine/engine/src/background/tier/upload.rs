@@ -153,7 +153,7 @@ impl Upload {
         let put = with_retries(STEP_TRIES, || self.tier.put_manifest(self.row.version, previous, start, added.clone()));
         Ok(match put.await? {
             Some(all) => {
-                let manifest = Some(all.manifest.into());
+                let manifest = Some(all.name.into());
                 TierChange::Publish { start, end: all.end, last_epoch, bytes: all.bytes, manifest }
             }
             None => TierChange::Publish { start, end: start, last_epoch: None, bytes: 0, manifest: None },
