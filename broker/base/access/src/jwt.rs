@@ -11,7 +11,6 @@ use jsonwebtoken::{Algorithm, DecodingKey};
 use levada_model::Timestamp;
 use levada_model::limits::{JSON_INTEGER_MAX, JWT_CLOCK_LEEWAY_MS, PRINCIPAL_GROUPS_MAX, PRINCIPAL_NAME_CHARS_MAX};
 use serde_json::Value;
-use thiserror::Error;
 
 use crate::{ExternalIdentity, JwtVerifier, LoginError, Subject};
 
@@ -58,11 +57,6 @@ pub struct JwtIssuer {
     keys: Vec<Key>,
     unusable_keys: Vec<String>,
 }
-
-/// Why a text is no usable JWKS document. The message contains no part of a key.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct JwksError(String);
 
 #[derive(Clone, Debug)]
 struct Key {
@@ -115,12 +109,12 @@ impl JwtIssuer {
     /// Reads a JWKS document. Keys for other uses and algorithms are skipped, and so are unusable ones (RFC 7517 §5).
     ///
     /// # Errors
-    /// When it is malformed, or has no key for the allowed algorithms.
-    pub fn new(jwks: &[u8], rules: JwtRules) -> Result<Self, JwksError> {
+    /// When it is malformed, or has no key for the allowed algorithms. The message contains no part of a key.
+    pub fn new(jwks: &[u8], rules: JwtRules) -> Result<Self, String> {
         let form = r#"expected a JWKS document, such as {"keys": [{"kty": "RSA", "n": "…", "e": "AQAB"}]}"#;
         let document: Value =
-            serde_json::from_slice(jwks).map_err(|error| JwksError(format!("it is not JSON ({error}); {form}")))?;
-        let listed = document["keys"].as_array().ok_or_else(|| JwksError(form.to_owned()))?;
+            serde_json::from_slice(jwks).map_err(|error| format!("it is not JSON ({error}); {form}"))?;
+        let listed = document["keys"].as_array().ok_or(form)?;
         let mut keys = Vec::new();
         let mut unusable_keys = Vec::new();
         for (index, key) in listed.iter().enumerate() {
@@ -131,7 +125,7 @@ impl JwtIssuer {
         }
         if keys.is_empty() {
             let none = format!("it has no public key for signatures with {}", names(&rules.algorithms));
-            return Err(JwksError(unusable_keys.into_iter().next().unwrap_or(none)));
+            return Err(unusable_keys.into_iter().next().unwrap_or(none));
         }
         Ok(Self { rules, keys, unusable_keys })
     }

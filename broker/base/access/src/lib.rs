@@ -30,7 +30,7 @@ pub use first_admins::FirstAdmins;
 pub use grant::{Grant, Pattern, Preset};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
 pub use join_secrets::{JoinSecrets, Prover};
-pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};
+pub use jwt::{JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};
 pub use owner::{LastLogin, Owner, OwnerAbsence};
 pub use query_secret::QuerySecret;
 pub use quota::{Balances, Quota, QuotaExceeded, Quotas};

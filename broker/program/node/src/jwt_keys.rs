@@ -112,7 +112,7 @@ impl JwtKeys {
     }
 
     fn replace(&self, text: String) -> Result<(), String> {
-        let issuer = JwtIssuer::new(text.as_bytes(), self.rules.clone()).map_err(|error| error.to_string())?;
+        let issuer = JwtIssuer::new(text.as_bytes(), self.rules.clone())?;
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         if current.as_ref().is_some_and(|(old, _)| *old == text) {
             return Ok(());

@@ -258,7 +258,7 @@ fn a_key_set_that_cannot_be_used_gets_its_place_and_its_rule() {
         (r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "AA", "d": "c2VjcmV0"}]}"#, "it is a private key"),
         (r#"{"keys": [{"kty": "EC", "crv": "P-256", "x": "?", "y": "?"}]}"#, "not Base64"),
     ] {
-        let error = JwtIssuer::new(jwks.as_bytes(), rules()).expect_err(jwks).to_string();
+        let error = JwtIssuer::new(jwks.as_bytes(), rules()).expect_err(jwks);
         assert!(error.contains(words) && !error.contains("c2VjcmV0"), "{error}");
     }
 }
