@@ -93,11 +93,11 @@ pub use levada_replicas::ReplicationStats;
 pub use levada_replication::ClusterTiming;
 pub use levada_running_coordinators::{
     Acknowledge, Acquired, AssignorName, CommitWhat, CommittedOffset, DEFAULT_REJECT_REASON, Forecast, GroupActivity,
-    GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart,
-    GroupPosition, GroupSettingError, GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership,
-    OffsetCommit, OffsetReset, OpenTransactions, OwnWorker, PatternError, PutQueue, Receive, Received, ReceivedPart,
-    RejectRecords, ShareFetch, ShareFetched, ShareGroup, ShareOffset, SharePartition, TransactionOffset,
-    TransactionOffsets, UncommittedLag, new_lock_id, new_member_id, select_by_pattern,
+    GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupOptions, GroupPart, GroupPosition, GroupSettingError,
+    GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OpenTransactions,
+    OwnWorker, PatternError, PutQueue, Receive, Received, ReceivedPart, RejectRecords, ShareFetch, ShareFetched,
+    ShareGroup, ShareOffset, SharePartition, TransactionOffset, TransactionOffsets, new_lock_id, new_member_id,
+    select_by_pattern,
 };
 pub use levada_schema_registry::{
     Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, SchemaRun, TableColumns,
@@ -106,7 +106,7 @@ pub use levada_schema_registry::{
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, ModuleWarning, PutModule, TrialInfo};
 pub use registry::FoundVersion;
 pub use topics::{
-    AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, stored_readers,
+    AlterTopic, CreateTopic, KnownReader, PartitionDescription, TopicDescription, TopicPage, Truncated, stored_readers,
 };
 pub use write::dead_letters::{InletDoor, Passage, Redrive, RequestLetter};
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord, TransactionAccept};
