@@ -284,7 +284,7 @@ impl Coordinator {
     }
 
     pub fn leave(&mut self, now: Now, group: &GroupName, member: &MemberId) -> Step<Result<(), MemberError>> {
-        self.at_member(now, group, member, |group, ctx| group.leave(ctx, member))
+        self.at_member(now, group, member, |group, ctx| group.remove_member(ctx, member))
     }
 
     /// The result of an [`AssignTask`](crate::AssignTask). It is checked here; the built-in assignor replaces an

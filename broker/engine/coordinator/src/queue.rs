@@ -227,7 +227,7 @@ impl Queue {
 
     /// The first unfinished offset of a partition.
     fn oldest(&self, partition: TopicPartition, position: &PositionRecord) -> Offset {
-        let first = self.runs.overlapping(partition, &(Offset(0)..position.next)).next().map(|run| run.place().1);
+        let first = self.runs.overlapping(partition, &(Offset(0)..position.next)).next().map(|run| run.location().1);
         first.unwrap_or(position.next)
     }
 

@@ -48,13 +48,10 @@ impl<K: Ord + Clone> Timers<K> {
 
     /// Removes and returns the first key whose time is not after `now`.
     pub(crate) fn pop(&mut self, now: Tick) -> Option<K> {
-        let (at, key) = self.due.first()?;
-        if *at > now {
+        if self.next()? > now {
             return None;
         }
-        let key = key.clone();
-        let at = *at;
-        self.due.remove(&(at, key.clone()));
+        let (_, key) = self.due.pop_first()?;
         self.at.remove(&key);
         Some(key)
     }

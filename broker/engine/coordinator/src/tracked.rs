@@ -1,8 +1,7 @@
 //! A map that remembers its changed entries, so that a step stores exactly these.
 
-use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet, btree_map};
-use std::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 
 /// A map that notes every change until [`take_changed`](Self::take_changed).
 #[derive(Clone, Debug)]
@@ -14,6 +13,15 @@ pub(crate) struct Tracked<K, V> {
 impl<K, V> Default for Tracked<K, V> {
     fn default() -> Self {
         Self { map: BTreeMap::new(), changed: BTreeSet::new() }
+    }
+}
+
+/// Only reads reach the map directly.
+impl<K, V> Deref for Tracked<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.map
     }
 }
 
@@ -51,40 +59,9 @@ impl<K: Ord + Clone, V> Tracked<K, V> {
         Some(value)
     }
 
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
-    where
-        K: Borrow<Q>,
-    {
-        self.map.get(key)
-    }
-
-    pub(crate) fn contains(&self, key: &K) -> bool {
-        self.map.contains_key(key)
-    }
-
-    pub(crate) fn iter(&self) -> btree_map::Iter<'_, K, V> {
-        self.map.iter()
-    }
-
-    pub(crate) fn keys(&self) -> btree_map::Keys<'_, K, V> {
-        self.map.keys()
-    }
-
-    pub(crate) fn range(&self, keys: RangeInclusive<K>) -> btree_map::Range<'_, K, V> {
-        self.map.range(keys)
-    }
-
     /// The first key at or after `from`.
     pub(crate) fn key_from(&self, from: &K) -> Option<&K> {
         self.map.range(from..).next().map(|(key, _)| key)
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.map.len()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.map.is_empty()
     }
 
     /// The keys of all entries that were inserted, changed or removed since the last call.

@@ -16,7 +16,7 @@ mod rebalance;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use levada_model::{InstanceId, MemberId, Tick, TopicName, limits};
+use levada_model::{InstanceId, MemberId, Tick, TopicName};
 
 use super::{Context, Group, Timer};
 use crate::records::ClassicMemberRecord;
@@ -182,7 +182,7 @@ impl Group {
     /// The topics to which classic members subscribe; `None` if those of a member are not known.
     pub(super) fn classic_topics(&self) -> Option<BTreeSet<TopicName>> {
         let mut topics = BTreeSet::new();
-        for (_, member) in self.classic.members.iter() {
+        for member in self.classic.members.values() {
             topics.extend(self.topics_of(member)?);
         }
         Some(topics)
@@ -230,7 +230,7 @@ impl Group {
         {
             return Err(KafkaMemberError::FencedInstance { instance_id: instance.clone() });
         }
-        if self.classic.members.contains(member) {
+        if self.classic.members.contains_key(member) {
             Ok(())
         } else {
             Err(KafkaMemberError::UnknownMember(member.clone()))
@@ -267,10 +267,7 @@ impl Group {
             self.last_classic_member_left(ctx);
             return;
         }
-        match self.classic.phase {
-            Phase::Stable | Phase::Completing => self.prepare(ctx),
-            Phase::Gathering | Phase::Preparing => self.complete_if_all_joined(ctx),
-        }
+        self.prepare_if_not_yet(ctx);
     }
 
     /// Removes a member and rejects its waiting requests.
@@ -311,10 +308,4 @@ fn respond_sync(ctx: &mut Context<'_>, token: u64, result: Result<Bytes, KafkaMe
 
 fn respond_join(ctx: &mut Context<'_>, token: u64, result: Result<ClassicJoined, KafkaMemberError>) {
     ctx.responses.push(ClassicResponse { token, result: ClassicResult::Join(result) });
-}
-
-/// Checks the limits that the caller must enforce.
-fn assert_bounded(record: &ClassicMemberRecord) {
-    let metadata: usize = record.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
-    assert!(metadata <= limits::CLASSIC_METADATA_BYTES_MAX, "the caller limits metadata");
 }

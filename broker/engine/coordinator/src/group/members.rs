@@ -31,7 +31,7 @@ impl Group {
             return Err(JoinError::InconsistentProtocol);
         }
         let id = member.member_id.clone();
-        assert!(!self.members.contains(&id), "every join has a new member id");
+        assert!(!self.members.contains_key(&id), "every join has a new member id");
         let before = member.instance_id.as_ref().and_then(|instance| self.instances.get(instance)).cloned();
         let old = before.as_ref().and_then(|before| self.members.get(before));
         let others_bytes =
@@ -48,11 +48,6 @@ impl Group {
             self.fix_start(ctx, topics, topic, Some(start));
         }
         Ok(self.view(&id))
-    }
-
-    /// A member leaves.
-    pub(crate) fn leave(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
-        self.remove_member(ctx, member);
     }
 
     /// A member fetches.
@@ -136,7 +131,7 @@ impl Group {
         }
     }
 
-    pub(super) fn remove_member(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
+    pub(crate) fn remove_member(&mut self, ctx: &mut Context<'_>, member: &MemberId) {
         self.activities.remove(member);
         let record = self.remove_record(member).expect("only members of the group are removed");
         ctx.changed.insert(member.clone());

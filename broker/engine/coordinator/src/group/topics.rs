@@ -54,7 +54,7 @@ impl Group {
             }
         }
         deleted.into_iter().for_each(|partition| self.remove_partition(ctx, partition));
-        let watched: Vec<_> = ctx.changed.iter().filter(|member| self.members.contains(member)).cloned().collect();
+        let watched: Vec<_> = ctx.changed.iter().filter(|member| self.members.contains_key(*member)).cloned().collect();
         watched.iter().for_each(|member| self.set_member_timer(member));
         self.known_topics = seen;
         true
@@ -63,7 +63,7 @@ impl Group {
     /// Derives the known topics after a restart from the partitions that members own or wait for. These are all
     /// partitions, unless a rebalance is due.
     pub(super) fn restore_topics(&mut self) {
-        for (_, member) in self.members.iter() {
+        for member in self.members.values() {
             for (partition, entry) in &member.partitions {
                 let info = self.known_topics.entry(entry.topic.clone());
                 let info = info.or_insert_with(|| TopicInfo { id: partition.topic, partitions: Vec::new() });
@@ -201,7 +201,7 @@ impl Group {
     /// The partitions that the group reads without a [committed](Self::committed) offset, in order.
     pub(crate) fn uncommitted(&self, topics: &dyn TopicsView, now: Timestamp) -> Vec<UncommittedPartition> {
         let has_kafka_members =
-            !self.classic.members.is_empty() || self.members.iter().any(|(_, member)| member.consumer.is_some());
+            !self.classic.members.is_empty() || self.members.values().any(|member| member.consumer.is_some());
         let mut uncommitted = Vec::new();
         for topic in self.topics_to_read(topics) {
             let age_ms = self.starts.get(&topic).map(|record| now.0.saturating_sub(record.fixed_at.0).unsigned_abs());
@@ -239,8 +239,8 @@ impl Group {
 
     /// Whether the group has any committed offset.
     pub(super) fn has_committed(&self) -> bool {
-        self.offsets.iter().any(|(_, record)| matches!(record, OffsetRecord::Committed(_)))
-            || self.starts.iter().any(|(_, record)| record.start == Some(Start::Latest) && !record.ends.is_empty())
+        self.offsets.values().any(|record| matches!(record, OffsetRecord::Committed(_)))
+            || self.starts.values().any(|record| record.start == Some(Start::Latest) && !record.ends.is_empty())
     }
 
     /// Removes the starts of some topics, so that the group starts again there.

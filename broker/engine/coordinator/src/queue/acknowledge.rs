@@ -77,7 +77,7 @@ impl Queue {
     }
 
     pub(crate) fn expire_locks(&mut self, lock: LockId) {
-        self.runs.locked_by(lock).into_iter().for_each(|place| self.expire(place));
+        self.runs.locked_by(lock).into_iter().for_each(|location| self.expire(location));
     }
 
     pub(crate) fn dead_records(&self, from: &BTreeMap<TopicPartition, Offset>, most: u64) -> Option<DeadRecords> {
@@ -120,9 +120,9 @@ impl Queue {
             return;
         }
         for (partition, offsets) in stored {
-            for place in self.runs.isolate(*partition, offsets) {
-                if self.runs.get(place).is_dead() {
-                    self.head.counts.dead_letters += self.runs.finish(place);
+            for location in self.runs.isolate(*partition, offsets) {
+                if self.runs.get(location).is_dead() {
+                    self.head.counts.dead_letters += self.runs.finish(location);
                 }
             }
         }
@@ -155,25 +155,20 @@ impl Queue {
     /// Finishes the dead records if the settings have no topic for their letters.
     pub(super) fn discard_dead(&mut self) {
         if self.config().dead_letter_topic.is_none() {
-            for place in self
-                .runs
-                .dead_partitions()
-                .flat_map(|partition| self.runs.dead_in(partition))
-                .map(Run::place)
-                .collect::<Vec<_>>()
-            {
-                self.head.counts.discarded += self.runs.finish(place);
+            let dead = self.runs.dead_partitions().flat_map(|partition| self.runs.dead_in(partition));
+            for location in dead.map(Run::location).collect::<Vec<_>>() {
+                self.head.counts.discarded += self.runs.finish(location);
             }
         }
     }
 
     /// Ends the locks and delays whose time is over.
     pub(super) fn end_due_runs(&mut self, now: Now) {
-        while let Some((_, place)) = self.runs.first_due().filter(|(due, _)| *due <= now.tick) {
-            if self.runs.get(place).lock().is_some() {
-                self.expire(place);
+        while let Some((_, location)) = self.runs.first_due().filter(|(due, _)| *due <= now.tick) {
+            if self.runs.get(location).lock().is_some() {
+                self.expire(location);
             } else {
-                self.runs.change(place, make_ready);
+                self.runs.change(location, make_ready);
             }
         }
     }
@@ -208,27 +203,27 @@ impl Queue {
         offsets: &Range<Offset>,
         acknowledgement: &Acknowledgement,
     ) {
-        for place in self.runs.isolate(partition, offsets) {
-            let deliveries = self.runs.get(place).record.deliveries;
+        for location in self.runs.isolate(partition, offsets) {
+            let deliveries = self.runs.get(location).record.deliveries;
             match *acknowledgement {
-                Acknowledgement::Accept => _ = self.runs.finish(place),
-                Acknowledgement::Reject { ref reason } => self.kill(place, cut(reason, u16::MAX.into())),
+                Acknowledgement::Accept => _ = self.runs.finish(location),
+                Acknowledgement::Reject { ref reason } => self.kill(location, cut(reason, u16::MAX.into())),
                 Acknowledgement::Release { .. } if deliveries >= self.config().deliveries_max => {
                     self.kill(
-                        place,
+                        location,
                         format!("delivery {deliveries} was the last one, and the worker released it").into(),
                     );
                 }
                 Acknowledgement::Release { delay_ms, jitter_percent } => {
                     let delay_ms = delay_ms.unwrap_or_else(|| backoff_ms(self.config(), deliveries, jitter_percent));
-                    self.runs.change(place, |run| delay(now, run, delay_ms));
+                    self.runs.change(location, |run| delay(now, run, delay_ms));
                 }
-                Acknowledgement::ReleaseUncounted { delay_ms } => self.runs.change(place, |run| {
+                Acknowledgement::ReleaseUncounted { delay_ms } => self.runs.change(location, |run| {
                     run.record.deliveries = deliveries.saturating_sub(1);
                     run.record.holder = None;
                     delay(now, run, delay_ms);
                 }),
-                Acknowledgement::Extend { lock_ms } => self.runs.change(place, |run| {
+                Acknowledgement::Extend { lock_ms } => self.runs.change(location, |run| {
                     if let RunState::Locked { duration_ms } = &mut run.record.state {
                         *duration_ms = lock_ms.unwrap_or(*duration_ms);
                         run.due = Some(after(now.tick, *duration_ms));
@@ -238,21 +233,21 @@ impl Queue {
         }
     }
 
-    fn expire(&mut self, place: RecordLocation) {
-        let deliveries = self.runs.get(place).record.deliveries;
+    fn expire(&mut self, location: RecordLocation) {
+        let deliveries = self.runs.get(location).record.deliveries;
         if deliveries >= self.config().deliveries_max {
-            self.kill(place, format!("delivery {deliveries} was the last one, and its lock expired").into());
+            self.kill(location, format!("delivery {deliveries} was the last one, and its lock expired").into());
         } else {
-            self.runs.change(place, make_ready);
+            self.runs.change(location, make_ready);
         }
     }
 
     /// Makes a run dead. Its keys continue when its letters are stored.
-    fn kill(&mut self, place: RecordLocation, reason: Arc<str>) {
+    fn kill(&mut self, location: RecordLocation, reason: Arc<str>) {
         if self.config().dead_letter_topic.is_none() {
-            self.head.counts.discarded += self.runs.finish(place);
+            self.head.counts.discarded += self.runs.finish(location);
         } else {
-            self.runs.change(place, |run| (run.record.state, run.due) = (RunState::Dead { reason }, None));
+            self.runs.change(location, |run| (run.record.state, run.due) = (RunState::Dead { reason }, None));
         }
     }
 }

@@ -129,8 +129,8 @@ impl Queue {
         let gone: Vec<_> = gone.map(|run| run.record.offsets.clone()).collect();
         let mut count = 0;
         for run in gone {
-            for place in self.runs.isolate(*partition, &(run.start.max(offsets.start)..run.end.min(offsets.end))) {
-                count += self.runs.finish(place);
+            for location in self.runs.isolate(*partition, &(run.start.max(offsets.start)..run.end.min(offsets.end))) {
+                count += self.runs.finish(location);
             }
         }
         if offsets.contains(&next) {

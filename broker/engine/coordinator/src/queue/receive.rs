@@ -207,8 +207,8 @@ impl Queue {
     }
 
     fn deliver_range(&mut self, now: Now, partition: TopicPartition, offsets: &Range<Offset>, filling: &mut Filling) {
-        for place in self.runs.isolate(partition, offsets) {
-            self.runs.change(place, |run| filling.deliver(now, run));
+        for location in self.runs.isolate(partition, offsets) {
+            self.runs.change(location, |run| filling.deliver(now, run));
         }
     }
 

@@ -75,7 +75,7 @@ impl Run {
         Self { record, due, accepted_by: None, delayed_releases: 0, slot: None }
     }
 
-    pub(super) fn place(&self) -> RecordLocation {
+    pub(super) fn location(&self) -> RecordLocation {
         (self.record.partition, self.record.offsets.start)
     }
 
@@ -137,7 +137,7 @@ impl Runs {
         partition: TopicPartition,
         offsets: &Range<Offset>,
     ) -> impl Iterator<Item = &Run> + use<'_> {
-        let first = self.containing((partition, offsets.start)).map_or((partition, offsets.start), Run::place);
+        let first = self.containing((partition, offsets.start)).map_or((partition, offsets.start), Run::location);
         let end = if offsets.is_empty() { first } else { (partition, offsets.end) };
         self.runs.range(first..end).map(|(_, run)| run)
     }
@@ -170,7 +170,7 @@ impl Runs {
 
     /// When the first delay ends.
     pub(super) fn first_delay_end(&self) -> Option<Timestamp> {
-        self.by_due.iter().find_map(|(_, place)| match self.get(*place).record.state {
+        self.by_due.iter().find_map(|(_, location)| match self.get(*location).record.state {
             RunState::Delayed { until } => Some(until),
             _ => None,
         })
@@ -191,11 +191,11 @@ impl Runs {
     }
 
     pub(super) fn dead_in(&self, partition: TopicPartition) -> impl Iterator<Item = &Run> {
-        self.dead.range(places_of(partition)).map(|place| &self.runs[place])
+        self.dead.range(locations_of(partition)).map(|location| &self.runs[location])
     }
 
-    pub(super) fn get(&self, place: RecordLocation) -> &Run {
-        &self.runs[&place]
+    pub(super) fn get(&self, location: RecordLocation) -> &Run {
+        &self.runs[&location]
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -203,9 +203,9 @@ impl Runs {
     }
 
     /// The records of an entry of the index.
-    fn ready_from(&self, place: RecordLocation) -> (Range<Offset>, &RunRecord) {
-        let record = &self.containing(place).expect("the index has only open records").record;
-        (place.1..if record.keys.is_empty() { record.offsets.end } else { place.1.advance(1) }, record)
+    fn ready_from(&self, location: RecordLocation) -> (Range<Offset>, &RunRecord) {
+        let record = &self.containing(location).expect("the index has only open records").record;
+        (location.1..if record.keys.is_empty() { record.offsets.end } else { location.1.advance(1) }, record)
     }
 
     fn first_of_key(&self, partition: TopicPartition, key: u64) -> Option<Offset> {
@@ -249,13 +249,14 @@ impl Runs {
     }
 
     fn link_or_append(&mut self, run: Run) {
-        let (partition, first) = run.place();
+        let (partition, first) = run.location();
         let before = first.0.checked_sub(1).and_then(|last| self.containing((partition, Offset(last))));
-        let Some(place) = before.filter(|before| run.slot.is_none() && before.can_append(&run)).map(Run::place) else {
+        let Some(location) = before.filter(|before| run.slot.is_none() && before.can_append(&run)).map(Run::location)
+        else {
             return self.link(run);
         };
         self.count(&run.record, u64::strict_add);
-        let joined = &mut self.runs.get_mut(&place).expect("it was found").record;
+        let joined = &mut self.runs.get_mut(&location).expect("it was found").record;
         let size_bytes =
             [&*joined, &run.record].map(|record| record.count() * u64::from(record.record_bytes)).iter().sum::<u64>();
         joined.offsets.end = run.record.offsets.end;
@@ -269,14 +270,14 @@ impl Runs {
             self.split((partition, offsets.start));
             self.split((partition, offsets.end));
         }
-        self.overlapping(partition, offsets).map(Run::place).collect()
+        self.overlapping(partition, offsets).map(Run::location).collect()
     }
 
     /// Changes anything of a run but its records.
-    pub(super) fn change(&mut self, place: RecordLocation, change: impl FnOnce(&mut Run)) {
-        let mut run = self.unlink(place);
+    pub(super) fn change(&mut self, location: RecordLocation, change: impl FnOnce(&mut Run)) {
+        let mut run = self.unlink(location);
         if run.is_ready() {
-            run.record.keyed().for_each(|(_, offset)| self.ready.remove((place.0, offset), run.failures()));
+            run.record.keyed().for_each(|(_, offset)| self.ready.remove((location.0, offset), run.failures()));
         }
         let was_locked = run.lock().is_some();
         change(&mut run);
@@ -285,12 +286,12 @@ impl Runs {
         }
         let keys = run.record.keys.clone();
         self.link(run);
-        self.mark_ready_keys(place.0, &keys);
+        self.mark_ready_keys(location.0, &keys);
     }
 
     /// Removes a run, so that the next records of its keys can be delivered. Returns the number of its records.
-    pub(super) fn finish(&mut self, place: RecordLocation) -> u64 {
-        let run = self.unlink(place);
+    pub(super) fn finish(&mut self, location: RecordLocation) -> u64 {
+        let run = self.unlink(location);
         let record = &run.record;
         for (key, offset) in record.keyed() {
             self.by_key.remove(&(record.partition, key, offset));
@@ -302,17 +303,19 @@ impl Runs {
 
     /// Removes all records of a partition from an offset on. Returns their number.
     pub(super) fn finish_from(&mut self, partition: TopicPartition, first: Offset) -> u64 {
-        let places = self.isolate(partition, &(first..Offset(u64::MAX)));
-        places.into_iter().map(|place| self.finish(place)).sum()
+        let locations = self.isolate(partition, &(first..Offset(u64::MAX)));
+        locations.into_iter().map(|location| self.finish(location)).sum()
     }
 
     /// Lets a run start at this record, if it is open.
-    fn split(&mut self, place: RecordLocation) {
-        let Some(first) = self.containing(place).map(Run::place).filter(|first| *first != place) else { return };
+    fn split(&mut self, location: RecordLocation) {
+        let Some(first) = self.containing(location).map(Run::location).filter(|first| *first != location) else {
+            return;
+        };
         let mut head = self.unlink(first);
         let mut tail = head.clone();
-        head.record.offsets.end = place.1;
-        tail.record.offsets.start = place.1;
+        head.record.offsets.end = location.1;
+        tail.record.offsets.start = location.1;
         if !head.record.keys.is_empty() {
             let kept = usize::try_from(head.record.count()).expect("runs with keys are short");
             tail.record.keys = head.record.keys.split_off(kept);
@@ -341,48 +344,48 @@ impl Runs {
 
     /// Adds a run to the indexes that have one entry for each run.
     fn link(&mut self, run: Run) {
-        let place = run.place();
+        let location = run.location();
         self.count(&run.record, u64::strict_add);
         if run.slot.is_none() {
-            self.unstored.insert(place);
+            self.unstored.insert(location);
         }
         if run.is_ready() && run.record.keys.is_empty() {
-            self.ready.insert(place, run.failures());
+            self.ready.insert(location, run.failures());
         }
         if run.accepted_by.is_none() {
-            self.by_due.extend(run.due.map(|due| (due, place)));
+            self.by_due.extend(run.due.map(|due| (due, location)));
             if let Some(lock) = run.lock() {
-                self.by_lock.entry(lock).or_default().insert(place);
+                self.by_lock.entry(lock).or_default().insert(location);
             }
         }
         if let RunState::Dead { reason } = &run.record.state {
-            self.dead.insert(place);
+            self.dead.insert(location);
             self.reason_bytes += reason.len();
         }
-        self.runs.insert(place, run);
+        self.runs.insert(location, run);
     }
 
     /// The opposite of [`link`](Self::link). The run loses its slot.
-    fn unlink(&mut self, place: RecordLocation) -> Run {
-        let mut run = self.runs.remove(&place).expect("the caller has found it");
+    fn unlink(&mut self, location: RecordLocation) -> Run {
+        let mut run = self.runs.remove(&location).expect("the caller has found it");
         self.count(&run.record, u64::strict_sub);
         match run.slot.take() {
             Some(slot) => self.free(slot),
-            None => _ = self.unstored.remove(&place),
+            None => _ = self.unstored.remove(&location),
         }
         if run.record.keys.is_empty() {
-            self.ready.remove(place, run.failures());
+            self.ready.remove(location, run.failures());
         }
         if let Some(due) = run.due {
-            self.by_due.remove(&(due, place));
+            self.by_due.remove(&(due, location));
         }
         if let Some(lock) = run.lock()
-            && self.by_lock.get_mut(&lock).is_some_and(|places| places.remove(&place) && places.is_empty())
+            && self.by_lock.get_mut(&lock).is_some_and(|locations| locations.remove(&location) && locations.is_empty())
         {
             self.by_lock.remove(&lock);
         }
         if let RunState::Dead { reason } = &run.record.state {
-            self.dead.remove(&place);
+            self.dead.remove(&location);
             self.reason_bytes -= reason.len();
         }
         run
@@ -410,9 +413,10 @@ impl Runs {
     pub(super) fn load(stored: Vec<(u32, Run)>) -> Self {
         let slot_count = stored.iter().map(|(slot, _)| slot + 1).max().unwrap_or(0);
         let mut runs = Self { free_slots: (0..slot_count).collect_tree(), slot_count, ..Self::default() };
-        let by_place: BTreeMap<_, _> = stored.into_iter().map(|(slot, run)| ((run.place(), slot), run)).collect_tree();
-        for ((place, slot), run) in by_place {
-            if runs.containing(place).is_some() {
+        let by_location: BTreeMap<_, _> =
+            stored.into_iter().map(|(slot, run)| ((run.location(), slot), run)).collect_tree();
+        for ((location, slot), run) in by_location {
+            if runs.containing(location).is_some() {
                 runs.free(slot);
             } else {
                 runs.free_slots.remove(&slot);
@@ -424,11 +428,11 @@ impl Runs {
 
     /// Gives slots to the changed runs, and calls `store` for each slot that has changed.
     pub(super) fn take_changes(&mut self, mut store: impl FnMut(u32, Option<&RunRecord>)) {
-        while let Some(place) = self.unstored.pop_first() {
+        while let Some(location) = self.unstored.pop_first() {
             let slot = self.free_slots.pop_first().unwrap_or(self.slot_count);
             self.slot_count = self.slot_count.max(slot + 1);
             self.outdated_slots.remove(&slot);
-            let run = self.runs.get_mut(&place).expect("the index has only open records");
+            let run = self.runs.get_mut(&location).expect("the index has only open records");
             run.slot = Some(slot);
             store(slot, Some(&run.record));
         }
@@ -451,13 +455,14 @@ impl Runs {
     }
 }
 
-fn places_of(partition: TopicPartition) -> RangeInclusive<RecordLocation> {
+fn locations_of(partition: TopicPartition) -> RangeInclusive<RecordLocation> {
     (partition, Offset(0))..=(partition, Offset(u64::MAX))
 }
 
 /// The partitions of an index, with one search for each.
-fn partitions_of(places: &BTreeSet<RecordLocation>) -> impl Iterator<Item = TopicPartition> {
-    let firsts =
-        std::iter::successors(places.first(), |(partition, _)| places.range((*partition, Offset(u64::MAX))..).next());
+fn partitions_of(locations: &BTreeSet<RecordLocation>) -> impl Iterator<Item = TopicPartition> {
+    let firsts = std::iter::successors(locations.first(), |(partition, _)| {
+        locations.range((*partition, Offset(u64::MAX))..).next()
+    });
     firsts.map(|(partition, _)| *partition)
 }

@@ -133,7 +133,7 @@ impl Queue {
     /// The topics that the queue reads, and those that it will read as soon as they exist.
     fn all_topics(&self) -> BTreeSet<TopicName> {
         let mut all: BTreeSet<_> = self.topics.keys().chain(&self.head.topic).collect_tree();
-        all.extend(self.members.iter().flat_map(|(_, member)| &member.topics));
+        all.extend(self.members.values().flat_map(|member| &member.topics));
         all.into_iter().cloned().collect_tree()
     }
 

@@ -51,10 +51,10 @@ impl Queue {
     pub(crate) fn end_transaction(&mut self, producer: ProducerId, outcome: TransactionOutcome) {
         let ended: Vec<_> = self.accepts.extract_if(.., |_, accept| accept.producer == Some(producer)).collect();
         for (slot, accept) in ended {
-            for place in self.accepted_runs(&accept.record) {
+            for location in self.accepted_runs(&accept.record) {
                 match outcome {
-                    TransactionOutcome::Commit => _ = self.runs.finish(place),
-                    TransactionOutcome::Abort => self.runs.change(place, |run| run.accepted_by = None),
+                    TransactionOutcome::Commit => _ = self.runs.finish(location),
+                    TransactionOutcome::Abort => self.runs.change(location, |run| run.accepted_by = None),
                 }
             }
             if outcome == TransactionOutcome::Commit {
@@ -73,24 +73,24 @@ impl Queue {
 
     /// Gives an accept its effect on the runs.
     pub(super) fn apply_accept(&mut self, accept: &Accept) {
-        for place in self.accepted_runs(&accept.record) {
+        for location in self.accepted_runs(&accept.record) {
             match accept.producer {
-                Some(producer) => self.runs.change(place, |run| run.accepted_by = Some(producer)),
-                None => _ = self.runs.finish(place),
+                Some(producer) => self.runs.change(location, |run| run.accepted_by = Some(producer)),
+                None => _ = self.runs.finish(location),
             }
         }
     }
 
     /// The runs of an accept. After an unclean election, its offsets can belong to other records.
     fn accepted_runs(&mut self, record: &AcceptRecord) -> Vec<RecordLocation> {
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         for AcceptedRun { partition, offsets, deliveries, holder } in &record.0 {
             let within = self.runs.isolate(*partition, offsets);
-            places.extend(within.into_iter().filter(|place| {
-                let record = &self.runs.get(*place).record;
+            locations.extend(within.into_iter().filter(|location| {
+                let record = &self.runs.get(*location).record;
                 (record.deliveries, record.holder) == (*deliveries, Some(*holder))
             }));
         }
-        places
+        locations
     }
 }

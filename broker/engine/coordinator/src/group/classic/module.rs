@@ -246,7 +246,7 @@ impl Group {
             return false;
         }
         let assigned: BTreeSet<_> =
-            self.classic.members.iter().flat_map(|(_, member)| flatten(stored_partitions(member))).collect_tree();
+            self.classic.members.values().flat_map(|member| flatten(stored_partitions(member))).collect_tree();
         self.subscribed_classic_topics(topics).into_iter().any(|(name, topic)| {
             topic.partitions.iter().any(|partition| !assigned.contains(&(name.clone(), partition.partition)))
         })
@@ -274,7 +274,7 @@ impl Group {
     /// How long the syncs wait for the module. Clients give up a sync after their session time-out or after 30 s, and
     /// then start another rebalance. So a module that never returns must fail well before.
     fn module_time_ms(&self) -> u64 {
-        let sessions = self.classic.members.iter().map(|(_, member)| member.session_timeout_ms);
+        let sessions = self.classic.members.values().map(|member| member.session_timeout_ms);
         sessions.fold(limits::ASSIGN_MS_MAX, u64::min) / 2
     }
 

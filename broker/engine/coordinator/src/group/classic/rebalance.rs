@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_model::{CollectTree, InstanceId, MemberId, limits};
 
 use super::module::Assignments;
-use super::{Phase, assert_bounded, respond_join, respond_sync};
+use super::{Phase, respond_join, respond_sync};
 use crate::group::members::cut_client;
 use crate::group::{Context, Group, Timer};
 use crate::records::{ClassicMemberRecord, ClassicState};
@@ -160,7 +160,8 @@ impl Group {
             protocols: join.protocols.clone(),
             assignment,
         };
-        assert_bounded(&record);
+        let metadata: usize = record.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
+        assert!(metadata <= limits::CLASSIC_METADATA_BYTES_MAX, "the caller limits metadata");
         if let Some(instance) = &record.instance_id {
             self.classic.instances.insert(instance.clone(), id.clone());
         }
@@ -280,7 +281,7 @@ impl Group {
     }
 
     fn start_phase_timer(&mut self, ctx: &Context<'_>) {
-        let longest = self.classic.members.iter().map(|(_, member)| member.rebalance_timeout_ms).max();
+        let longest = self.classic.members.values().map(|member| member.rebalance_timeout_ms).max();
         let at = after(ctx.now.tick, longest.expect("the group has members"));
         self.timers.set(&Timer::ClassicPhase, Some(at));
     }
@@ -314,7 +315,7 @@ impl Group {
 
     /// The protocol that most members prefer, of those that all members share. Of several the first by name.
     fn choose_protocol(&self) -> String {
-        let members: Vec<_> = self.classic.members.iter().map(|(_, member)| member).collect();
+        let members: Vec<_> = self.classic.members.values().collect();
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in &members {
             let mut shared = member.protocols.iter().map(|protocol| protocol.name.as_str());

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use levada_extension::TopicPartition;
 use levada_model::Offset;
 
-use super::{RecordLocation, partitions_of, places_of};
+use super::{RecordLocation, locations_of, partitions_of};
 use crate::QueueScope;
 
 /// The caller names each entry with the [failures](super::Run::failures) of its run.
@@ -17,14 +17,14 @@ pub(super) struct ReadyIndex {
 }
 
 impl ReadyIndex {
-    pub(super) fn insert(&mut self, place: RecordLocation, failures: u16) {
-        self.by_offset.insert(place);
-        self.by_failures.insert((place.0, failures, place.1));
+    pub(super) fn insert(&mut self, location: RecordLocation, failures: u16) {
+        self.by_offset.insert(location);
+        self.by_failures.insert((location.0, failures, location.1));
     }
 
-    pub(super) fn remove(&mut self, place: RecordLocation, failures: u16) {
-        if self.by_offset.remove(&place) {
-            self.by_failures.remove(&(place.0, failures, place.1));
+    pub(super) fn remove(&mut self, location: RecordLocation, failures: u16) {
+        if self.by_offset.remove(&location) {
+            self.by_failures.remove(&(location.0, failures, location.1));
         }
     }
 
@@ -36,7 +36,7 @@ impl ReadyIndex {
     pub(super) fn of(&self, partition: TopicPartition, scope: &QueueScope) -> Box<dyn Iterator<Item = Offset> + '_> {
         let (fewest, most) = match scope {
             QueueScope::Topic | QueueScope::Partitions(_) => {
-                return Box::new(self.by_offset.range(places_of(partition)).map(|(_, offset)| *offset));
+                return Box::new(self.by_offset.range(locations_of(partition)).map(|(_, offset)| *offset));
             }
             QueueScope::Untried | QueueScope::Probe => (0, 0),
             QueueScope::Retries => (1, u16::MAX),
