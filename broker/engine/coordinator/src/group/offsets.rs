@@ -306,7 +306,7 @@ impl Group {
         if self.name.is_internal() {
             return;
         }
-        let written = self.offsets.values().map(|record| record.written_at());
+        let written = self.offsets.values().map(OffsetRecord::written_at);
         let since =
             written.chain(self.pending.written_at()).chain(self.head.empty_since).max().unwrap_or(ctx.now.time.latest);
         let at = after_stored(ctx.now, since, ctx.options.offsets_retention_ms);
