@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::fetch::byte_count;
 use super::names::{chosen_member_id, group_name, partition_at, per_topic};
-use crate::call::{Call, partition_index, wait_time};
+use crate::call::{Call, wait_time};
 use crate::codec::Records;
 use crate::error_code::ErrorCode;
 use crate::failure::{Failure, code_and_message, invalid};

@@ -7,7 +7,7 @@ use levada_model::TopicName;
 
 use super::groups::{by_topic, operations, share_state_name};
 use super::names::{chosen_member_id, distinct, group_name, host, per_topic, subscribed_topics};
-use crate::call::{Call, topic_name};
+use crate::call::Call;
 use crate::failure::{Failure, invalid};
 use crate::messages::{share_group_describe as describe, share_group_heartbeat as heartbeat};
 

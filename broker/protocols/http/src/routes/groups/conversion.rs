@@ -6,9 +6,9 @@ use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use crate::problems::groups::refused_commits;
 
-pub(super) fn places(places: Vec<(TopicName, PartitionIndex, Offset)>) -> Vec<GroupPlace> {
-    let places = places.into_iter();
-    places
+pub(super) fn places(offsets: Vec<(TopicName, PartitionIndex, Offset)>) -> Vec<GroupPlace> {
+    let offsets = offsets.into_iter();
+    offsets
         .map(|(topic, partition, offset)| GroupPlace { topic: topic.into(), partition: partition.0, offset: offset.0 })
         .collect()
 }

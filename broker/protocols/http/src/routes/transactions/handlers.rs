@@ -114,9 +114,9 @@ fn open_transaction(engine: &Engine, who: &Principal, view: TransactionView) -> 
         .participants
         .partitions
         .iter()
-        .filter_map(|place| {
-            let topic = engine.topic_name(who, place.topic)?.into();
-            Some(GroupPartition { topic, partition: place.partition.0 })
+        .filter_map(|at| {
+            let topic = engine.topic_name(who, at.topic)?.into();
+            Some(GroupPartition { topic, partition: at.partition.0 })
         })
         .collect();
     ordered::sort(&mut partitions);
