@@ -164,7 +164,7 @@ impl Group {
 
     /// Whether `member` belongs to the group.
     pub(crate) fn check_member(&self, member: &MemberId) -> Result<(), MemberError> {
-        if self.members.contains_key(member) {
+        if self.members.contains(member) {
             return Ok(());
         }
         Err(match self.replaced.get(member) {

@@ -59,6 +59,10 @@ impl<K: Ord + Clone, V> Tracked<K, V> {
         Some(value)
     }
 
+    pub(crate) fn contains(&self, key: &K) -> bool {
+        self.map.contains_key(key)
+    }
+
     /// The first key at or after `from`.
     pub(crate) fn key_from(&self, from: &K) -> Option<&K> {
         self.map.range(from..).next().map(|(key, _)| key)

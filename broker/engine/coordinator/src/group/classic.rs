@@ -230,7 +230,7 @@ impl Group {
         {
             return Err(KafkaMemberError::FencedInstance { instance_id: instance.clone() });
         }
-        if self.classic.members.contains_key(member) {
+        if self.classic.members.contains(member) {
             Ok(())
         } else {
             Err(KafkaMemberError::UnknownMember(member.clone()))

@@ -48,7 +48,7 @@ impl Group {
         }
         let id = &heartbeat.member_id.clone();
         let subscription = subscription(self.members.get(id), &heartbeat, matched.as_ref())?;
-        if heartbeat.action == ConsumerAction::Join && !self.members.contains_key(id) {
+        if heartbeat.action == ConsumerAction::Join && !self.members.contains(id) {
             self.add_consumer(ctx, topics, &heartbeat, subscription.0.clone())?;
         }
         let (member, consumer) = self.consumer(id)?;

@@ -100,7 +100,7 @@ impl Group {
         member: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(), KafkaMemberError> {
-        if !self.members.contains_key(member) {
+        if !self.members.contains(member) {
             return self.classic_leave(ctx, member, instance);
         }
         self.remove_member(ctx, member);

@@ -31,7 +31,7 @@ impl Group {
             return Err(JoinError::InconsistentProtocol);
         }
         let id = member.member_id.clone();
-        assert!(!self.members.contains_key(&id), "every join has a new member id");
+        assert!(!self.members.contains(&id), "every join has a new member id");
         let before = member.instance_id.as_ref().and_then(|instance| self.instances.get(instance)).cloned();
         let old = before.as_ref().and_then(|before| self.members.get(before));
         let others_bytes =

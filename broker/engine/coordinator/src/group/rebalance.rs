@@ -107,8 +107,8 @@ impl Group {
         *ctx.next_token += 1;
         self.rebalance.last = Some(ctx.now.tick);
         self.timers.set(&Timer::Assignor, Some(after(ctx.now.tick, limits::ASSIGN_MS_MAX)));
-        let voter = self.members.values().find(|member| member.assignor == assignor);
-        let principal = voter.or_else(|| self.members.values().next()).and_then(|member| member.principal.clone());
+        let voter = self.members.iter().find(|(_, member)| member.assignor == assignor);
+        let principal = voter.or_else(|| self.members.iter().next()).and_then(|(_, member)| member.principal.clone());
         let task = AssignTask {
             group: self.name.clone(),
             token,
@@ -217,7 +217,7 @@ impl Group {
 
     /// The present id of a member of the input: its own, or that of the member that replaced it.
     fn owner<'a>(&'a self, member: &'a AssignorMember) -> Option<&'a MemberId> {
-        if self.members.contains_key(&member.member_id) {
+        if self.members.contains(&member.member_id) {
             return Some(&member.member_id);
         }
         self.instances.get(member.instance_id.as_ref()?)

@@ -54,7 +54,7 @@ impl Group {
             }
         }
         deleted.into_iter().for_each(|partition| self.remove_partition(ctx, partition));
-        let watched: Vec<_> = ctx.changed.iter().filter(|member| self.members.contains_key(*member)).cloned().collect();
+        let watched: Vec<_> = ctx.changed.iter().filter(|member| self.members.contains(member)).cloned().collect();
         watched.iter().for_each(|member| self.set_member_timer(member));
         self.known_topics = seen;
         true

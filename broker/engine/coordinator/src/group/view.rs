@@ -70,7 +70,7 @@ impl Group {
     }
 
     pub(crate) fn view_of(&self, member: &MemberId) -> Option<MemberView> {
-        self.members.contains_key(member).then(|| self.view(member))
+        self.members.contains(member).then(|| self.view(member))
     }
 
     /// The partitions that a member owns.
