@@ -242,8 +242,8 @@ impl Engine {
             && self.allows(who, Operation::Read, Resource::Module(&module.name))
             && topics.iter().all(|topic| self.allows(who, Operation::Read, Resource::Topic(topic)))
         {
-            let place = if self.sees_use(who, &by) { by.to_string() } else { "a processor".to_owned() };
-            trial.reason = Some(format!("a call of {place} failed: {message}"));
+            let user = if self.sees_use(who, &by) { by.to_string() } else { "a processor".to_owned() };
+            trial.reason = Some(format!("a call of {user} failed: {message}"));
         }
         module
     }

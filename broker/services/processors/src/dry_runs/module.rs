@@ -315,7 +315,7 @@ impl ModuleRun {
 
     /// Lets a call fail for a record that cannot be decoded, so that it is listed like one on which the module fails.
     fn check_decoded(&self, records: &[DryRunRecord]) -> Result<(), ModuleCallError> {
-        match records.iter().find_map(|record| self.undecoded.get(&record.place?)) {
+        match records.iter().find_map(|record| self.undecoded.get(&record.position?)) {
             Some(fault) => Err(ModuleCallError::Failed { reason: format!("not called: {fault}") }),
             None => Ok(()),
         }

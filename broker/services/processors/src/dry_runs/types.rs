@@ -69,7 +69,7 @@ pub struct DryRunReport {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DryRunRecord {
     /// The record's partition and offset, if it is stored.
-    pub place: Option<(PartitionIndex, Offset)>,
+    pub position: Option<(PartitionIndex, Offset)>,
     pub timestamp: Timestamp,
     pub record: Record,
 }

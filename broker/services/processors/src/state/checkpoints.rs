@@ -96,8 +96,8 @@ impl Store {
 
     /// Whether a start from the file would read much of the change log, or could not use the file.
     fn is_file_behind(&self, state: &OperatorState) -> bool {
-        let (Some(saved), Some(place)) = (&state.saved, &state.place) else { return false };
-        if state.is_migrating || saved.offset == Some(place.offset) {
+        let (Some(saved), Some(point)) = (&state.saved, &state.point) else { return false };
+        if state.is_migrating || saved.offset == Some(point.offset) {
             return false;
         }
         let first_kept = state.swept.unwrap_or_else(|| self.log().log_start());
@@ -115,9 +115,9 @@ impl Store {
             }
         };
         // The transaction of a migration can still abort.
-        let place = if state.is_migrating { None } else { state.place.as_ref() };
-        state.operator.checkpoint(&serde_json::to_vec(&place).expect("plain data has a JSON form"))?;
-        saved.offset = place.map(|place| place.offset);
+        let point = if state.is_migrating { None } else { state.point.as_ref() };
+        state.operator.checkpoint(&serde_json::to_vec(&point).expect("plain data has a JSON form"))?;
+        saved.offset = point.map(|point| point.offset);
         saved.written_at = Instant::now();
         state.unsaved_log_bytes = 0;
         self.progress.lock().state_entries = state.operator.part_count() as u64;

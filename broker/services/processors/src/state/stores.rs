@@ -91,8 +91,8 @@ pub(crate) struct OperatorState {
     pub(crate) waits_for_time: bool,
     /// The note of the last commit, for the present input.
     pub(crate) note: Note,
-    /// The place of the last commit; none before the first one.
-    pub(crate) place: Option<CommitPoint>,
+    /// The point of the last commit; none before the first one.
+    pub(crate) point: Option<CommitPoint>,
     pub(crate) saved: Option<SavedState>,
     /// The size of the commits that no file has.
     pub(crate) unsaved_log_bytes: u64,
@@ -111,7 +111,7 @@ pub(crate) struct OperatorState {
 /// The file of a task, and its last checkpoint.
 pub(crate) struct SavedState {
     pub(super) file: Arc<PagedFile>,
-    /// The offset of its place. None before the first checkpoint, and after one inside a migration.
+    /// The offset of its point. None before the first checkpoint, and after one inside a migration.
     pub(super) offset: Option<Offset>,
     pub(super) written_at: Instant,
 }
@@ -322,10 +322,10 @@ impl Store {
         let Some(file) = self.shared.node.files.open(self.log_key(), self.memory.file_cache_bytes())? else {
             return Ok(());
         };
-        let place = serde_json::from_slice::<CommitPoint>(&state.operator.start_from(file.clone())?);
-        let place = place.map_err(|_| FileError::Failed("a migration was interrupted".to_owned()))?;
-        state.saved = Some(SavedState { file, offset: Some(place.offset), written_at: Instant::now() });
-        state.place = Some(place);
+        let point = serde_json::from_slice::<CommitPoint>(&state.operator.start_from(file.clone())?);
+        let point = point.map_err(|_| FileError::Failed("a migration was interrupted".to_owned()))?;
+        state.saved = Some(SavedState { file, offset: Some(point.offset), written_at: Instant::now() });
+        state.point = Some(point);
         Ok(())
     }
 
@@ -386,7 +386,7 @@ impl OperatorState {
             is_current: false,
             waits_for_time: false,
             note,
-            place: None,
+            point: None,
             saved: None,
             unsaved_log_bytes: 0,
             restored_bytes: 0,
@@ -397,7 +397,7 @@ impl OperatorState {
         }
     }
 
-    /// Whether a rollback returns it to its place.
+    /// Whether a rollback returns it to its point.
     pub(crate) fn can_continue(&self) -> bool {
         !self.is_migrating && self.operator.file_failure().is_none()
     }

@@ -70,7 +70,7 @@ async fn a_dry_run_on_stored_records_returns_their_positions_and_stores_nothing(
     let tried = async |from, max_records| {
         let asked = DryRun { version: Some(1), ..dry_run(ModuleWorld::Transform, input(from, max_records)) };
         let report = engine.processors.dry_run_module(&me(), &named("m"), asked).await.expect("tried");
-        report.records.iter().map(|record| record.place.expect("it is stored")).collect::<Vec<_>>()
+        report.records.iter().map(|record| record.position.expect("it is stored")).collect::<Vec<_>>()
     };
     assert_eq!(tried(StartPosition::Tail(2), 100).await, positions(&[(0, 3), (0, 4), (1, 3), (1, 4)]));
     assert_eq!(
@@ -105,7 +105,7 @@ async fn a_module_gets_the_positions_of_stored_records() {
         .expect("tried");
     let Ok(DryRunOutput::Verdicts(verdicts)) = &report.tried.output else { panic!("{report:?}") };
     let shown = format!("{verdicts:?}");
-    let offsets: Vec<_> = report.records.iter().map(|record| record.place.expect("it is stored").1).collect();
+    let offsets: Vec<_> = report.records.iter().map(|record| record.position.expect("it is stored").1).collect();
     assert_eq!(offsets, [1, 2, 3].map(Offset));
     assert!(["t/0/1", "t/0/2", "t/0/3"].iter().all(|place| shown.contains(place)), "{shown}");
     assert!(!shown.contains("t/0/0"), "{shown}");

@@ -264,11 +264,11 @@ fn write_verdicts<'a>(
 }
 
 fn position(given: &DryRunRecord) -> (Option<u32>, Option<u64>) {
-    given.place.map(|(partition, offset)| (partition.0, offset.0)).unzip()
+    given.position.map(|(partition, offset)| (partition.0, offset.0)).unzip()
 }
 
 fn stored_record(given: &DryRunRecord) -> Option<DryRunStoredRecord> {
-    let (partition, offset) = given.place?;
+    let (partition, offset) = given.position?;
     let mut stored = DryRunStoredRecord { partition: partition.0, offset: offset.0, key: None, key_base64: None };
     if let Some(key) = &given.record.key {
         match str::from_utf8(key) {
@@ -280,7 +280,7 @@ fn stored_record(given: &DryRunRecord) -> Option<DryRunStoredRecord> {
 }
 
 fn output(input: u64, given: &DryRunRecord, timestamp: Timestamp, record: &Record) -> DryRunOutput {
-    let (partition, offset) = given.place.unwrap_or((PartitionIndex(0), Offset(input)));
+    let (partition, offset) = given.position.unwrap_or((PartitionIndex(0), Offset(input)));
     let record =
         RecordOut { topic: None, partition, offset, timestamp, timestamp_type: TimestampType::CreateTime, record };
     let mut json = Vec::new();

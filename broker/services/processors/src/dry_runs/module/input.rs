@@ -15,7 +15,7 @@ use crate::dry_runs::types::{DryRunInput, DryRunRecord};
 /// The topic of records that are not stored.
 const NO_TOPIC: &str = "dry-run";
 
-/// The records that cannot be decoded, by their places. No module gets them.
+/// The records that cannot be decoded, by their positions. No module gets them.
 pub(super) type Undecoded = BTreeMap<(PartitionIndex, Offset), SchemaFault>;
 
 /// The records of a dry run, their topic, and its number of partitions if it exists.
@@ -31,7 +31,7 @@ pub(super) async fn read_input(
         }
         DryRunInput::Records(given) => {
             let given = given.into_iter();
-            let records = given.map(|(timestamp, record)| DryRunRecord { place: None, timestamp, record });
+            let records = given.map(|(timestamp, record)| DryRunRecord { position: None, timestamp, record });
             Ok((no_topic, records.collect(), None))
         }
         DryRunInput::Group(_) => Ok((no_topic, Vec::new(), None)),
@@ -80,8 +80,8 @@ async fn read_stored(
             for record in fetched.take_records().filter_map(Result::ok) {
                 left = left.saturating_sub(1);
                 bytes_left = bytes_left.saturating_sub(record.record.size_bytes());
-                let place = Some((partition, record.offset));
-                records.push(DryRunRecord { place, timestamp: record.timestamp, record: record.record });
+                let position = Some((partition, record.offset));
+                records.push(DryRunRecord { position, timestamp: record.timestamp, record: record.record });
             }
         }
     }
@@ -96,7 +96,7 @@ pub(super) async fn decode(
     mut records: Vec<DryRunRecord>,
 ) -> Result<(Vec<DryRunRecord>, Undecoded), FetchError> {
     let mut undecoded = Undecoded::new();
-    let is_stored = records.first().is_some_and(|record| record.place.is_some());
+    let is_stored = records.first().is_some_and(|record| record.position.is_some());
     if !is_stored {
         return Ok((records, undecoded));
     }
@@ -107,14 +107,14 @@ pub(super) async fn decode(
         return Ok((records, undecoded));
     };
     let decode_all = move || {
-        records.retain_mut(|DryRunRecord { place, record, .. }| {
+        records.retain_mut(|DryRunRecord { position, record, .. }| {
             if decoder.work_bytes() > limits::DRY_RUN_BYTES_MAX {
                 return false;
             }
             match decoder.decode_record(record) {
                 Ok(Some(decoded)) => *record = decoded,
                 Ok(None) => {}
-                Err(fault) => undecoded.extend(place.map(|place| (place, fault))),
+                Err(fault) => undecoded.extend(position.map(|position| (position, fault))),
             }
             true
         });
@@ -126,8 +126,8 @@ pub(super) async fn decode(
 /// Records in the form for a module: sections with dense offsets.
 pub(super) fn sections_of(topic: &TopicName, records: &[DryRunRecord]) -> Vec<CallSection> {
     let sections = records.chunk_by(is_next).map(|records| {
-        let (partition, base_offset) = records[0].place.unwrap_or((PartitionIndex(0), Offset(0)));
-        let is_stored = records[0].place.is_some();
+        let (partition, base_offset) = records[0].position.unwrap_or((PartitionIndex(0), Offset(0)));
+        let is_stored = records[0].position.is_some();
         let given: Vec<_> = records.iter().map(|record| (record.timestamp, record.record.clone())).collect();
         CallSection { base_offset, is_stored, ..CallSection::unstored(topic.clone(), partition, &given) }
     });
@@ -136,7 +136,7 @@ pub(super) fn sections_of(topic: &TopicName, records: &[DryRunRecord]) -> Vec<Ca
 
 /// Whether `b` follows `a` in the same section.
 fn is_next(a: &DryRunRecord, b: &DryRunRecord) -> bool {
-    match (a.place, b.place) {
+    match (a.position, b.position) {
         (None, None) => true,
         (Some((p, a)), Some((q, b))) => p == q && a.advance(1) == b,
         _ => false,

@@ -67,7 +67,7 @@ impl Store {
         let log = self.log();
         let state = run_blocking(move || {
             let block = written.changes.blocks.last().expect("each commit has a note");
-            state.place = Some(CommitPoint::of_block(&log, offset, written.log_epoch, block, note.clone()));
+            state.point = Some(CommitPoint::of_block(&log, offset, written.log_epoch, block, note.clone()));
             written.apply(&mut state);
             state.note = note;
             state.is_migrating = false;

@@ -1,5 +1,5 @@
 //! Brings the state of a task to the end of its change log. It continues the state in memory or the state file, if its
-//! place fits the log. After any doubt it drops both, and reads the whole log. Not here: the wait for further commits
+//! point fits the log. After any doubt it drops both, and reads the whole log. Not here: the wait for further commits
 //! (`standby`).
 
 use std::fmt::Display;
@@ -49,7 +49,7 @@ impl Store {
         if reader.next > end {
             return Err(self.log_has_changed());
         }
-        let is_empty = self.lock_any().await.is_some_and(|state| state.place.is_none());
+        let is_empty = self.lock_any().await.is_some_and(|state| state.point.is_none());
         let first = match is_empty {
             true => Some(Operator::new(operator_plan.options, can_merge(engine, operator_plan).await?)),
             false => None,
@@ -82,9 +82,9 @@ impl Store {
             epoch: log.leader_epoch(),
             is_continued: false,
         };
-        let Some(place) = self.change(Self::return_to_place).await? else { return Ok(reader) };
-        match self.why_unfit(engine, &place).await? {
-            None => (reader.next, reader.is_continued) = (place.offset.advance(1), true),
+        let Some(point) = self.change(Self::return_to_point).await? else { return Ok(reader) };
+        match self.why_unfit(engine, &point).await? {
+            None => (reader.next, reader.is_continued) = (point.offset.advance(1), true),
             Some(reason) => {
                 let emptied = self.change(move |this, slot| {
                     this.clear(slot);
@@ -139,8 +139,8 @@ impl Store {
         Ok(end)
     }
 
-    /// Leaves only a committed state: the one in memory, or else that of the file. Returns its place. Blocks.
-    fn return_to_place(&self, slot: &mut Option<OperatorState>) -> Result<Option<CommitPoint>, Halt> {
+    /// Leaves only a committed state: the one in memory, or else that of the file. Returns its point. Blocks.
+    fn return_to_point(&self, slot: &mut Option<OperatorState>) -> Result<Option<CommitPoint>, Halt> {
         if slot.as_ref().is_some_and(|state| !state.can_continue()) {
             self.clear(slot);
         }
@@ -151,21 +151,21 @@ impl Store {
         state.is_current = false;
         state.operator.rollback();
         self.count_memory(state);
-        Ok(state.place.clone())
+        Ok(state.point.clone())
     }
 
-    /// Why the state at a place is not what a restore of the log would give there.
-    async fn why_unfit(&self, engine: &EngineHandle, place: &CommitPoint) -> Result<Option<&'static str>, Halt> {
+    /// Why the state at a point is not what a restore of the log would give there.
+    async fn why_unfit(&self, engine: &EngineHandle, point: &CommitPoint) -> Result<Option<&'static str>, Halt> {
         let log = self.log();
-        let reason = if place.change_log != log.topic_id() {
+        let reason = if point.change_log != log.topic_id() {
             "it belongs to another changelog"
-        } else if log.is_unclean_since(place.leader_epoch) {
+        } else if log.is_unclean_since(point.leader_epoch) {
             "the changelog had an unclean election"
-        } else if place.offset < log.log_start() {
+        } else if point.offset < log.log_start() {
             "a sweep has deleted the commits after it"
-        } else if place.offset >= log.high_watermark() || !self.has_block(engine, place).await? {
+        } else if point.offset >= log.high_watermark() || !self.has_block(engine, point).await? {
             "the changelog does not have its last commit"
-        } else if self.is_beyond_input(&place.note)? {
+        } else if self.is_beyond_input(&point.note)? {
             "it has records that have since been repartitioned"
         } else {
             return Ok(None);
@@ -173,16 +173,16 @@ impl Store {
         Ok(Some(reason))
     }
 
-    async fn has_block(&self, engine: &EngineHandle, place: &CommitPoint) -> Result<bool, Halt> {
-        let fetched = self.read_blocks(engine, place.offset, 1).await?;
+    async fn has_block(&self, engine: &EngineHandle, point: &CommitPoint) -> Result<bool, Halt> {
+        let fetched = self.read_blocks(engine, point.offset, 1).await?;
         // The marker of its transaction has not arrived yet.
-        if fetched.next_offset == place.offset {
+        if fetched.next_offset == point.offset {
             return Err(self.log_has_changed());
         }
-        let first = fetched.records().next().and_then(Result::ok).filter(|first| first.offset == place.offset);
+        let first = fetched.records().next().and_then(Result::ok).filter(|first| first.offset == point.offset);
         Ok(first
             .and_then(|first| first.record.value)
-            .is_some_and(|block| CommitPoint::checksum_of(&block) == place.checksum))
+            .is_some_and(|block| CommitPoint::checksum_of(&block) == point.checksum))
     }
 
     async fn read_blocks(&self, engine: &EngineHandle, from: Offset, count: usize) -> Result<Fetched, Halt> {
@@ -229,7 +229,7 @@ impl Store {
                 RestoreError::File(error) => self.wait_for_disk(&error),
                 error => self.damaged(error),
             })?;
-            state.place = Some(CommitPoint::of_block(&self.log(), record.offset, reader.epoch, &block, note));
+            state.point = Some(CommitPoint::of_block(&self.log(), record.offset, reader.epoch, &block, note));
             // The commit of another task ends a sweep of this one.
             (state.sweep_start, state.swept) = (None, None);
             self.tidy_locked(engine, state, Load::Busy)?;
@@ -240,7 +240,7 @@ impl Store {
     /// Gives a state that has all commits to the task and to queries.
     fn make_current(&self, state: &mut OperatorState) {
         let input_version = self.shared.layout.input_version();
-        state.note = state.place.as_ref().map_or_else(|| self.first_note(), |place| place.note.clone());
+        state.note = state.point.as_ref().map_or_else(|| self.first_note(), |point| point.note.clone());
         if state.note.input_version < input_version {
             let Note { counts, modules, .. } = state.note.clone();
             let aggregator = modules.into_iter().rfind(|used| used.step.is_none());
