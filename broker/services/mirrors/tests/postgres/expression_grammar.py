@@ -171,6 +171,7 @@ timestamp: to_timestamp({number})
 text: to_char({moment}, {format})
 timestamp: date_trunc({unit}, {moment})
 timestamp: date_trunc({unit}, {moment}, {zone})
+timestamp: date_add({moment}, <{interval}¦INTERVAL {length}>)
 number: extract({part} FROM {moment})
 number: date_part('{part}', {moment})
 number: extract({part} FROM <{time}¦{interval}>)
@@ -180,6 +181,7 @@ interval: "interval"({time})
 integer: array_length({A}, 1)
 integer: cardinality({A})
 array: array_remove({A}, {E})
+array: array_sort({A}<¦¦¦, {boolean}>)
 json: <to_json¦to_jsonb>({any})
 json: <json_build_object¦jsonb_build_object>('k', {any}, <'a'¦{text}>, {any})
 json: <json_build_array¦jsonb_build_array>({any}, {any})
@@ -202,6 +204,7 @@ number: avg({number}){filter}
 T: <sum¦avg>({T})
 T: min({T}){filter}
 T: max({T}){filter}
+T: any_value({T} ORDER BY t.id){filter}
 boolean: bool_or({boolean})
 boolean: bool_and({boolean})
 number: <stddev¦stddev_samp¦stddev_pop>({number})
@@ -248,6 +251,9 @@ rows: SELECT {T} AS v FROM {rows} t <UNION¦UNION ALL¦EXCEPT¦INTERSECT> SELECT
 rows: SELECT s.id FROM (SELECT t.id, {T} AS v, {T} AS w FROM {rows} t) s WHERE s.v {comparison} s.w
 rows: WITH s AS (SELECT t.id, {number} AS v FROM {rows} t) SELECT s.id, s.v / 2 AS v FROM s
 """
+
+# The functions that PostgreSQL 15 lacks, and the version that adds each. An older server rejects them, so they do not count.
+FIRST_VERSIONS = {"any_value": 16, "date_add": 16, "array_sort": 18}
 
 # Functions that return rows, or that take one.
 ROW_FUNCTIONS = """

@@ -15,7 +15,7 @@ import pytest
 import test_types
 from brokers import Broker, Mirror, Problem
 from conftest import SOAK
-from expression_grammar import AGGREGATE_FORMS, CLAUSE_FORMS, SCALAR_FORMS, WINDOW_FORMS, WORDS, Generator, Node
+from expression_grammar import AGGREGATE_FORMS, CLAUSE_FORMS, FIRST_VERSIONS, SCALAR_FORMS, WINDOW_FORMS, WORDS, Generator, Node
 from expression_judge import Answer, Judge, Outcome, Verdict, find_difference
 from expression_types import TYPES, create_tables
 
@@ -73,8 +73,10 @@ def test_the_grammar_has_each_type_and_all_that_both_systems_share(mirror: Mirro
 
     # No form is there only in name.
     generator = Generator("forms")
+    version = judge.connection.info.server_version // 10_000
     for generator.form in FORMS:
-        assert any(judge.run_on_valid_rows(generator.draw().query(), "usual") for _ in range(500)), generator.form
+        if version >= FIRST_VERSIONS.get(generator.form.template.split("(")[0], 0):
+            assert any(judge.run_on_valid_rows(generator.draw().query(), "usual") for _ in range(500)), generator.form
 
 
 @pytest.mark.parametrize(

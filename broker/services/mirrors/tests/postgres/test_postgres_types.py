@@ -119,6 +119,11 @@ SELECT json_build_array(stddev(id)) FROM samples -- warns: ROUND for a mean
 SELECT json_build_array(f, id) #>> '{0}' FROM samples -- warns: another text in JSON
 SELECT json_build_object('k', f) ->> 'k' FROM samples -- warns: another text in JSON
 SELECT json_build_object('k', id) ->> 'k' FROM samples
+SELECT jsonb_build_array(n) #>> '{0}' FROM samples -- warns: another text in JSON
+SELECT built -> 'k' ->> 0 FROM (SELECT jsonb_build_object('k', ARRAY[f]) AS built FROM samples) s -- warns: another text in JSON
+SELECT jsonb_build_array(coalesce(price, 1)) ->> 0 FROM posts -- warns: another text in JSON
+SELECT id, jsonb_build_array(price) ->> 0 AS a, coalesce(meta, '{}') ->> 'level' AS b, to_json(rating) AS c FROM posts
+SELECT (array_remove(ARRAY[score], price))[1] / 3 FROM posts -- warns: loses digits
 SELECT n * n FROM samples -- warns: rounded to 10 digits
 SELECT (f / 7)::numeric FROM samples -- warns: loses digits
 SELECT id::numeric / (id + 1453) FROM samples -- warns: too small for its type

@@ -41,8 +41,8 @@ impl Check<'_> {
             }
             // The operator `->>`.
             Type::String if written.is_none() && from.is(JSON) => {
-                if self.builds_json_from_double(value) {
-                    self.warn_of_result(expr, Some("a DOUBLE has another text in JSON, such as 1.0 for 1"));
+                if !from.has_same_digits() {
+                    self.warn_of_result(expr, Some("a number can have another text in JSON, such as 1.0 for 1"));
                 }
                 self.watch(expr, FIELD_TEXT);
                 return Some(PostgresType::new(TEXT));

@@ -121,19 +121,6 @@ impl Check<'_> {
         }
     }
 
-    /// Returns whether a call in the expression puts a floating-point number into JSON.
-    pub(super) fn builds_json_from_double(&self, expr: &Expr) -> bool {
-        let calls = expr.parts().into_iter().filter(|part| {
-            let ExprKind::Call { name, .. } = &part.kind else { return false };
-            self.names.built_in(name).is_some_and(|function| {
-                matches!(function.name, "TO_JSON" | "JSON_AGG" | "JSON_BUILD_ARRAY" | "JSON_BUILD_OBJECT")
-            })
-        });
-        calls.flat_map(Expr::children).any(|argument| {
-            self.names.result_type(argument).is_ok_and(|sql_type| sql_type.contains(|part| *part == Type::Double))
-        })
-    }
-
     /// A column whose whole value is JSON's `null` counts as NULL, so its reader must warn.
     pub(super) fn note_whole_json(&self, operands: &[Value<'_>]) {
         if operands.iter().any(|operand| operand.is(with_arrays(DOCUMENT))) {

@@ -11,7 +11,7 @@ use super::corrections::{COMPOSITE, LOCAL_CLASSES, has_class, is_equality};
 use super::operands::Literal;
 use super::roles::{
     ANY, BOOLEAN, CANONICAL, DATE, DOCUMENT, DOUBLE, EXACT, JSON, LOCAL, MOMENT, OTHER, PADDED, PRINTED, PostgresType,
-    REAL, ROW, Roles, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
+    REAL, ROW, Roles, SAME_DIGITS, SERIALIZED, TEXT, TYPES, ZONE, ZONED, narrowest, role_if, with_arrays,
 };
 use super::rules::{self, Applies, Gives};
 use super::{DatabaseMeaning, Meaning, of, text_of};
@@ -122,12 +122,16 @@ impl<'a> Check<'a> {
         let is_rounded = is_rounded || rounded_type.is_some() || is_comparison(expr);
         let types: Vec<_> = expr.children_mut().into_iter().map(|child| self.visit(child, is_rounded)).collect();
         let operand = types.first().cloned().flatten();
+        let has_same_digits = types.iter().flatten().all(PostgresType::has_same_digits);
         let mut known = match notes.cast_type(expr) {
             Some(origin) => self.of_meaning(expr, Some(Meaning::Database(origin))),
             None => self.operation(expr, types, is_rounded),
         };
         if let Some(sql_type) = rounded_type {
             known = self.finish_rounding(expr, known, operand.as_ref(), &sql_type);
+        }
+        if !has_same_digits && let Some(known) = &mut known {
+            known.roles &= !with_arrays(SAME_DIGITS);
         }
         self.watch_whole_double(expr, known.as_ref());
         if matches!(expr.provenance, Provenance::Plain | Provenance::Cast(_)) {
@@ -440,6 +444,7 @@ impl<'a> Check<'a> {
             Gives::First => types.first()?.clone(),
             Gives::Last => types.last()?.clone(),
             Gives::Array => PostgresType { roles: common.roles, ..types.first()?.clone() }.into_array(),
+            Gives::Widened => types.first()?.clone().into_element().merged(types.last()?).into_array(),
             Gives::Element => types.first()?.clone().into_element(),
         })
     }

@@ -69,6 +69,8 @@ pub(super) const UNESCAPED: Roles = 1 << 33;
 pub(super) const EXACT: Roles = 1 << 34;
 /// An `integer`, but no negative literal. In Levada's own queries, such a literal counts from the end.
 pub(super) const POSITION: Roles = 1 << 35;
+/// JSON or a row whose numbers have the same text as in PostgreSQL, so that `->>` can read them.
+pub(super) const SAME_DIGITS: Roles = 1 << 36;
 
 pub(super) const ANY: Roles = Roles::MAX;
 pub(super) const ARRAYS: Roles = ANY << ELEMENT_SHIFT;
@@ -78,7 +80,7 @@ pub(super) const ZONED: Roles = MOMENT | SERIALIZED;
 
 const ELEMENT_SHIFT: u32 = 64;
 /// A value with one of the roles on the left also has those on the right. A row can extend an earlier one.
-const IMPLIED: [(Roles, Roles); 15] = [
+const IMPLIED: [(Roles, Roles); 16] = [
     (TEXT, ZONE),
     (TEXT | ENUM | UUID, CHARS),
     (NATURAL, INT),
@@ -91,6 +93,7 @@ const IMPLIED: [(Roles, Roles); 15] = [
     (SPAN, LENGTH),
     (LENGTH, INTERVAL),
     (DOCUMENT, JSON),
+    (JSON | ROW, SAME_DIGITS),
     (CHARS | BIGINT | DATE | INTERVAL_TEXT | OTHER, PRINTED),
     (CHARS | PADDED | CANONICAL | BOOLEAN | EXACT | REAL | BYTES | JSON, SERIALIZED),
     (DATE | TIME | INTERVAL_TEXT, SERIALIZED),
@@ -164,7 +167,7 @@ impl PostgresType {
         let roles = [
             with_implied(TEXT | PADDED | ENUM) & !ZONE,
             role_if(truth_of(text).is_some() && !text.trim().starts_with(['o', 'O', '0', '1']), BOOLEAN),
-            role_if(text.trim() != "null", DOCUMENT | JSON),
+            role_if(text.trim() != "null", with_implied(DOCUMENT)),
             role_if(!text.is_empty(), FILLED),
             role_if(text.contains('/') || text.eq_ignore_ascii_case("UTC"), ZONE),
             role_if(is_common_pattern(text), PATTERN | role_if(is_greedy_pattern(text), GREEDY)),
@@ -216,6 +219,11 @@ impl PostgresType {
     /// Whether it has one of these roles, and is not only NULL.
     pub(super) fn is(&self, roles: Roles) -> bool {
         self.roles & roles != 0 && self.roles != ANY
+    }
+
+    /// Returns whether the value, or each element of an array, keeps PostgreSQL's text inside JSON.
+    pub(super) fn has_same_digits(&self) -> bool {
+        !self.is(with_arrays(DOUBLE | REAL | JSON | ROW)) || self.is(with_arrays(PRINTED | SAME_DIGITS))
     }
 
     /// Returns whether this is a string literal or NULL. Only these can be both a `text` and an enum.

@@ -129,6 +129,7 @@ const RULES: &[Rule] = &[
     right("+", &[INTERVALS, LOCAL], LOCAL),
     right("+ -", &[MOMENT, INTERVALS], ZONED),
     right("+", &[INTERVALS, MOMENT], ZONED),
+    right("DATE_ADD", &[MOMENT, INTERVAL], ZONED),
     right("+ -", &[TIME, INTERVALS], TIME),
     right("+ -", &[LENGTH], LENGTH),
     right("+ -", &[INTERVALS], INTERVAL),
@@ -171,7 +172,8 @@ const RULES: &[Rule] = &[
     passes("[]", &[ARRAYS, NATURAL], Gives::Element),
     Rule { template: Some("x[CASE WHEN y > 0 THEN y END]"), ..passes("[]", &[ARRAYS, POSITION], Gives::Element) },
     passes("EXPLODE", &[ARRAYS], Gives::Element),
-    passes("ARRAY_REMOVE", &[ARRAYS, ANY], Gives::First),
+    passes("ARRAY_REMOVE", &[ARRAYS, ANY], Gives::Widened),
+    passes("ARRAY_SORT", &[ARRAYS], Gives::First),
     // Aggregates and window functions.
     right("COUNT ROW_NUMBER RANK DENSE_RANK", &[], BIGINT),
     right("PERCENT_RANK CUME_DIST", &[], DOUBLE | EXACT),
@@ -267,6 +269,8 @@ pub(super) enum Gives {
     Last,
     /// An array with the roles that all operands have.
     Array,
+    /// An array of the common type of the first operand's elements and the last operand.
+    Widened,
     /// An element of the first operand.
     Element,
 }
