@@ -46,13 +46,17 @@ impl Parser<'_> {
         let siblings = std::mem::take(&mut self.depth);
         let start = self.peek().span;
         let mut expr = self.operand()?;
+        let mut is_operand = true;
         while let Some(precedence) = self.next_precedence().filter(|next| *next >= loosest) {
             expr = if self.take_newer("::") {
                 self.cast_to_type(expr.into(), start)?
             } else {
+                let takes_comparison = !is_operand && self.binds_tighter_in_postgres(&expr);
                 let kind = self.operation(expr, precedence)?;
-                self.node(kind, start)?
+                let differs = takes_comparison || self.concatenates_json_part(&kind);
+                self.node(kind, start)?.with(if differs { Provenance::OtherPrecedence } else { Provenance::Plain })
             };
+            is_operand = false;
         }
         self.nesting -= 1;
         self.depth = self.depth.max(siblings);
@@ -91,6 +95,20 @@ impl Parser<'_> {
                 .any(|word| token.is(word))
                 .then_some(Precedence::Comparison),
         }
+    }
+
+    /// Returns whether PostgreSQL would apply the next operator only to the right side of this comparison.
+    fn binds_tighter_in_postgres(&self, comparison: &Expr) -> bool {
+        let ExprKind::Binary { operator, .. } = comparison.kind else { return false };
+        let is_predicate = ["NOT", "BETWEEN", "IN", "LIKE", "ILIKE"].iter().any(|word| self.is_at(word));
+        let is_test = matches!(operator, Operator::IsDistinctFrom | Operator::IsNotDistinctFrom);
+        operator.precedence() == Precedence::Comparison && (is_predicate || (is_test && self.next_operator().is_some()))
+    }
+
+    /// Returns whether the last operation is `a || b -> 'c'`, which PostgreSQL reads as `(a || b) -> 'c'`.
+    fn concatenates_json_part(&self, operation: &ExprKind) -> bool {
+        let arrow = if self.behind(2).is("-") { self.behind(3) } else { self.behind(2) };
+        matches!(operation, ExprKind::Binary { operator: Operator::Concat, .. }) && (arrow.is("->") || arrow.is("->>"))
     }
 
     /// Whether a value begins `count` tokens ahead. Otherwise the word before it is an alias.

@@ -173,6 +173,11 @@ impl<'a> Parser<'a> {
         self.tokens[(self.next + count).min(self.tokens.len() - 1)]
     }
 
+    /// Returns the token `count` positions before the next one.
+    pub(super) fn behind(&self, count: usize) -> Token<'a> {
+        self.tokens[self.next.saturating_sub(count)]
+    }
+
     pub(super) fn is_at_end(&self) -> bool {
         self.peek().kind == TokenKind::End
     }
@@ -185,7 +190,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the span from `start` to the last token that was consumed.
     pub(super) fn since(&self, start: Span) -> Span {
-        start.to(self.tokens[self.next.saturating_sub(1)].span)
+        start.to(self.behind(1).span)
     }
 
     /// Whether these keywords and symbols come next. Spaces separate them.

@@ -33,6 +33,8 @@ pub(crate) enum Provenance {
     ExtractedPart,
     /// A number in brackets. After `->`, the parser has converted a position from 0.
     Subscript,
+    /// An operation without parentheses that PostgreSQL groups in another way, such as `a = b IN (c)`.
+    OtherPrecedence,
     /// A part of a query over mirrored tables. The planner's notes have its PostgreSQL type under this index.
     Checked(u32),
     /// A part of a value that a statement stores as JSON: in a declared column, or else in a field.
@@ -76,6 +78,7 @@ impl Provenance {
             | Self::Cast(_)
             | Self::ExtractedPart
             | Self::Subscript
+            | Self::OtherPrecedence
             | Self::Checked(_)
             | Self::Quotient(_) => Self::Plain,
         }

@@ -99,6 +99,11 @@ SELECT uid FROM samples UNION ALL SELECT 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' 
 SELECT power(19.0, -id * 2) FROM samples -- warns: too small
 SELECT id FROM samples WHERE cbrt(id / 8.0) = 0.5 -- warns: a short root
 SELECT doc || doc -> 'a' FROM samples -- warns: binds tighter
+SELECT doc || (doc || doc) -> -1 FROM samples -- warns: binds tighter
+SELECT id, '0' || (doc ->> 'b') AS a, doc || (doc -> 1) AS b FROM samples WHERE id = 2
+SELECT id FROM posts WHERE (score > 1) <> (id > 3) IN (SELECT id > 0 FROM authors) -- warns: write parentheses
+SELECT id > 3 IS DISTINCT FROM (score > 1) = (id > 6) FROM posts -- warns: write parentheses
+SELECT id, ((score > 1) <> (id > 3)) IN (true) AS a, (score > 1) = (title LIKE '%1%') AS b, score = 1 IS NULL AS c FROM posts
 SELECT coalesce(date_part('doy', day), price)::text FROM posts -- warns: not known
 SELECT id FROM samples WHERE big = sign(id) + 9007199254740991 -- warns: PostgreSQL rounds it
 SELECT 'C4CA4238A0B923820DCC509A6F75849B' IN ('c4ca4238-a0b9-2382-0dcc-509a6f75849b', uid) FROM samples -- warns: two literals

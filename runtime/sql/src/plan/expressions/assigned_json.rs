@@ -59,7 +59,10 @@ pub(in crate::plan) fn mark(value: &mut Expr, to: &Type, target: JsonTarget) {
 }
 
 fn mark_node(value: &mut Expr, target: JsonTarget) {
-    if matches!(value.provenance, Provenance::Plain | Provenance::Cast(WrittenType::ComparedJson)) {
+    if matches!(
+        value.provenance,
+        Provenance::Plain | Provenance::OtherPrecedence | Provenance::Cast(WrittenType::ComparedJson)
+    ) {
         value.provenance = Provenance::AssignedJson { is_column: target == JsonTarget::Column };
     }
 }

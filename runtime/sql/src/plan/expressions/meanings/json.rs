@@ -55,21 +55,6 @@ impl Check<'_> {
         Some(PostgresType::new(JSON))
     }
 
-    /// PostgreSQL reads `a || b -> 'c'` as `(a || b) -> 'c'`.
-    pub(super) fn check_json_precedence(&self, expr: &Expr) {
-        let ExprKind::Binary { operator: Operator::Concat, left, right } = &expr.kind else { return };
-        let part = if let ExprKind::Cast { value, .. } = &right.kind { value } else { right };
-        // The span of an operand does not include its parentheses.
-        let has_parentheses = right.span.end < expr.span.end;
-        if !has_parentheses
-            && matches!(part.kind, ExprKind::Field { .. } | ExprKind::Index { .. })
-            && self.may_be_json(part)
-            && self.may_be_json(left)
-        {
-            self.warn_of_result(expr, Some("-> binds tighter than || here, so write JSONB_CONCAT or CONCAT"));
-        }
-    }
-
     /// Lets the query warn of JSON's `null` in the operands, if the expression can tell that from NULL.
     pub(super) fn watch_json_nulls(&self, expr: &mut Expr, types: &mut [Known]) {
         let function = match &expr.kind {
@@ -208,17 +193,6 @@ impl Check<'_> {
                 self.fill(STRICT_ELEMENT, &[value, array, index])
             }
             _ => None,
-        }
-    }
-
-    /// Returns whether an expression that has not been walked yet may be JSON.
-    fn may_be_json(&self, value: &Expr) -> bool {
-        match &value.kind {
-            ExprKind::String(text) => json::check(text.as_bytes()).is_ok(),
-            ExprKind::Binary { operator: Operator::Concat, left, right } => {
-                self.may_be_json(right) && self.may_be_json(left)
-            }
-            _ => self.names.result_type(value).is_ok_and(|sql_type| sql_type == Type::Json),
         }
     }
 
