@@ -141,6 +141,8 @@ SELECT id, to_json(created) AS a, jsonb_build_object('k', date_trunc('day', edit
 SELECT json_agg(created ORDER BY created) AS a, json_build_array(max(edited)) AS b FROM posts
 SELECT jsonb_build_object('k', date_trunc('minute', date '0001-01-01', 'America/New_York')) FROM posts -- warns: years 1 to 9999
 SELECT to_json(ARRAY[date_trunc('day', date '0001-01-01', 'Asia/Tokyo')]) FROM posts -- warns: years 1 to 9999
+SELECT to_json(day - 800000) FROM posts -- warns: years 1 to 9999
+SELECT id, to_json(day) AS a, json_build_array(ARRAY[day]) AS b FROM posts
 SELECT to_json(timestamp '9999-12-31 23:00' AT TIME ZONE 'America/New_York') FROM posts -- warns: 9999
 SELECT id, NULL::uuid[] || uid AS a, uid || NULL::uuid[] AS b, ARRAY[uid] || NULL::uuid AS c, uid = ANY(NULL::uuid[]) AS d FROM samples
 SELECT id, NULL::text[] || note AS a, id || NULL::int[] AS b, tags || NULL::text AS c, coalesce(NULL::uuid, uid) AS d FROM samples

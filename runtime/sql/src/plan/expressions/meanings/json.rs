@@ -4,7 +4,7 @@
 use levada_model::json;
 
 use super::operations::{CHOICES, Check, Known, Value, values, values_at};
-use super::roles::{DOCUMENT, JSON, LOCAL, MOMENT, PostgresType, TEXT, with_arrays};
+use super::roles::{DOCUMENT, JSON, MOMENT, PostgresType, TEXT, with_arrays};
 use super::{rules, text_of};
 use crate::plan::expressions::trees;
 use crate::syntax::{Expr, ExprKind, Operator, Provenance};
@@ -94,11 +94,11 @@ impl Check<'_> {
         }
     }
 
-    /// Watches the moments that a call turns into JSON. A time zone or `DATE_TRUNC` can move them out of range.
+    /// Watches the dates and moments that a call turns into JSON. PostgreSQL has its own form for distant years.
     pub(super) fn watch_json_times(&self, call: &mut Expr, types: &[Known]) {
         for (operand, known) in call.children_mut().into_iter().zip(types) {
             let Some(known) = known else { continue };
-            if known.is(with_arrays(MOMENT)) && !known.is(with_arrays(LOCAL | TEXT)) {
+            if known.is(with_arrays(MOMENT)) && !known.is(with_arrays(TEXT)) {
                 let own = operand.clone();
                 let times = if known.is_array() { own } else { Expr::new(ExprKind::Array(vec![own]), operand.span) };
                 self.watch_with(operand, DISTANT_TIME, &[times]);
