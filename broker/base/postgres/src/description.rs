@@ -96,7 +96,7 @@ pub enum ColumnKind {
     Timestamp,
     /// The value itself, without spaces.
     Json,
-    /// A JSON array. PostgreSQL's lower bounds are left out.
+    /// A JSON array, or PostgreSQL's text if the positions do not start at 1.
     Array {
         /// An array of several dimensions has arrays as its elements.
         element: Box<ColumnKind>,

@@ -48,13 +48,12 @@ impl ValueWriter {
                 Ok(value) if !is_deeper(value, JSON_DEPTH_MAX - 1 - self.depth) => json::write_compact(value, out),
                 _ => json::write_string(text, out),
             },
+            // A JSON array would lose bounds such as those of `[0:1]={7,8}`, and give other elements for a position.
+            ColumnKind::Array { .. } if text.starts_with('[') || has_arrays_for_strings(kind, text) => {
+                json::write_string(text, out);
+            }
             ColumnKind::Array { element, delimiter } => {
-                // Bounds, as in [0:1]={7,8}.
-                let mut rest = if text.starts_with('[') { text.split_once('=')?.1 } else { text };
-                if has_arrays_for_strings(kind, rest) {
-                    json::write_string(text, out);
-                    return Some(());
-                }
+                let mut rest = text;
                 self.write_array(element, char::from(*delimiter), &mut rest, out)?;
                 if !rest.is_empty() {
                     return None;

@@ -31,7 +31,7 @@ VALUES: list[tuple[str, str, object, str]] = [
     ("time", "12:00:00.123456", "12:00:00.123456", "TIME"),
     ("timestamp", "2026-01-31 12:00:00.123456", "2026-01-31T12:00:00.123456Z", "TIMESTAMP"),
     ("timestamptz", "1890-01-31 12:00:00+01", "1890-01-31T11:00:00Z", "TIMESTAMP"),
-    ("integer[]", "[0:2]={1,NULL,3}", [1, None, 3], "ARRAY<INT>"),
+    ("integer[]", "{1,NULL,3}", [1, None, 3], "ARRAY<INT>"),
     ("text[]", r'{"a,b","\"","NULL",""}', ["a,b", '"', "NULL", ""], "ARRAY<STRING>"),
     ("timestamptz[]", '{"2026-01-31 12:00:00Z"}', ["2026-01-31T12:00:00Z"], "ARRAY<TIMESTAMP>"),
     ("bytea[]", "{}", [], "ARRAY<BYTES>"),
@@ -97,8 +97,9 @@ def test_a_copy_and_the_stream_give_the_same_values_whatever_the_databases_setti
 
 
 def test_a_value_that_sql_cannot_hold_gives_null_and_a_warning(mirror: Mirror) -> None:
-    mirror.start("""CREATE TABLE odd (id int PRIMARY KEY, at timestamptz, early timestamp, amount numeric, large numeric, matrix int[]);
-        INSERT INTO odd VALUES (1, 'infinity', '0044-03-15 BC', 'NaN', 1e40, '{{1},{2}}')""")
+    mirror.start("""CREATE TABLE odd (id int PRIMARY KEY, at timestamptz, early timestamp, amount numeric, large numeric, matrix int[],
+            shifted int[]);
+        INSERT INTO odd VALUES (1, 'infinity', '0044-03-15 BC', 'NaN', 1e40, '{{1},{2}}', '[0:1]={7,8}')""")
     [record] = mirror.broker.records("odd")
     assert record["value"] == {
         "id": 1,
@@ -107,6 +108,7 @@ def test_a_value_that_sql_cannot_hold_gives_null_and_a_warning(mirror: Mirror) -
         "amount": "NaN",
         "large": 10**40,
         "matrix": [[1], [2]],
+        "shifted": "[0:1]={7,8}",
     }
     for column in record["value"].keys() - {"id"}:
         result = mirror.broker.sql(f'SELECT id, "{column}" FROM odd')
