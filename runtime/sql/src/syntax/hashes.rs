@@ -23,9 +23,9 @@ pub(crate) const REMOVE_FIELD: &str =
 /// Also if a definition has such an operator, or if a comment with `#` hides the `WHERE` of a change.
 pub fn parse_request(text: &str) -> Result<Vec<Statement>, SqlError> {
     let mut parser = Parser::with_rule(HashRule::Operator, text)?;
-    parser.all_tokens().split(|token| token.is(";")).try_for_each(reject_hidden_condition)?;
+    parser.tokens.split(|token| token.is(";")).try_for_each(reject_hidden_condition)?;
     let statements = parser.statements()?;
-    let tokens = parser.all_tokens().split(|token| token.is(";")).filter(|tokens| !tokens.is_empty());
+    let tokens = parser.tokens.split(|token| token.is(";")).filter(|tokens| !tokens.is_empty());
     for (statement, tokens) in statements.iter().zip(tokens) {
         if statement.outline().is_ok() {
             reject_operators(tokens)?;

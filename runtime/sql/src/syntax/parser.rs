@@ -15,11 +15,13 @@ use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 /// The maximum number of warnings about the text of one statement.
 const WARNINGS_MAX: usize = 8;
 
+#[derive(Default)]
 pub(super) struct Parser<'a> {
     text: &'a str,
     /// The place of the text's first byte.
     start: u32,
-    tokens: Vec<Token<'a>>,
+    /// The tokens of the whole text.
+    pub(super) tokens: Vec<Token<'a>>,
     /// The indexes of the tokens of this statement.
     statement: Range<usize>,
     /// The warnings about the current statement.
@@ -63,36 +65,12 @@ impl<'a> Parser<'a> {
         Ok(Self { is_request: rule == HashRule::Operator, ..Self::of_tokens(text, tokens_by(rule, text))? })
     }
 
-    /// Creates a parser for a part of a processor definition. Its packed lists have a limit of their own.
-    fn of_part(text: &'a str) -> Result<Self, SqlError> {
-        let tokens = tokens_by(HashRule::Comment, text);
-        check_length(text.len() - packed_bytes(&tokens))?;
-        Self::of_tokens(text, tokens)
-    }
-
     fn of_tokens(text: &'a str, tokens: Vec<Token<'a>>) -> Result<Self, SqlError> {
         // The first word of such a text would get a misleading error.
         if let Some(zero) = tokens.iter().find(|token| token.text == "\0") {
             return Err(SqlError::syntax(zero.span, "the text has a zero byte, as UTF-16 has: save it as UTF-8"));
         }
-        Ok(Self {
-            text,
-            start: 0,
-            statement: 0..tokens.len(),
-            tokens,
-            warnings: Vec::new(),
-            next: 0,
-            parameters: 0,
-            patterns: 0,
-            nesting: 0,
-            parentheses: 0,
-            depth: 0,
-            queries: 0,
-            named: Vec::new(),
-            needs: Needs::default(),
-            rejected_join: None,
-            is_request: false,
-        })
+        Ok(Self { text, statement: 0..tokens.len(), tokens, ..Self::default() })
     }
 
     /// Creates a parser whose spans begin at `start`.
@@ -104,9 +82,11 @@ impl<'a> Parser<'a> {
         Ok(parser)
     }
 
-    /// Parses a text that has nothing else.
+    /// Parses a part of a processor definition that has nothing else. Its packed lists have a limit of their own.
     pub(super) fn whole<T>(text: &'a str, rule: Rule<'a, T>, needs: &mut Needs) -> Result<T, SqlError> {
-        let mut parser = Self::of_part(text)?;
+        let tokens = tokens_by(HashRule::Comment, text);
+        check_length(text.len() - packed_bytes(&tokens))?;
+        let mut parser = Self::of_tokens(text, tokens)?;
         let parsed = rule(&mut parser)?;
         needs.merge(parser.needs);
         if parser.is_at_end() { Ok(parsed) } else { Err(parser.unexpected("the end")) }
@@ -142,11 +122,6 @@ impl<'a> Parser<'a> {
             ));
         }
         std::mem::take(&mut self.warnings)
-    }
-
-    /// Returns the tokens of the whole text.
-    pub(super) fn all_tokens(&self) -> &[Token<'a>] {
-        &self.tokens
     }
 
     pub(super) fn tokens_of_statement(&self) -> &[Token<'a>] {

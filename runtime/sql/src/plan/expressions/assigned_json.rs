@@ -162,11 +162,7 @@ pub(in crate::plan) fn write_out(expr: &mut Expr, names: &Names<'_>, warn: &mut 
 }
 
 fn has_json(sql_type: &Type) -> bool {
-    match sql_type {
-        Type::Array(element) | Type::Map(element) => has_json(element),
-        Type::Struct(fields) => fields.iter().any(|(_, field)| has_json(field)),
-        other => *other == Type::Json,
-    }
+    sql_type.contains(|part| *part == Type::Json)
 }
 
 /// Whether the arguments of `CONCAT` look like JSON values, unlike those of `CONCAT(data->first, ' ', data->last)`.
