@@ -26,7 +26,7 @@ INSERT INTO settings VALUES (1, 'null', '(,)', 0), (2, NULL, NULL, 5000000001), 
 INSERT INTO samples VALUES
     (1, '{"a": "{\\"a\\": 1}", "b": null}', md5('1')::uuid, 0.1, 0.000001, 9007199254740993, 'a 12', '{x,y}', 'A 12'),
     (2, '["a", 1, null]', NULL, 0.2, 1.0000001, 1, chr(160), '{}', 'b'), (3, '"7"', NULL, -0.3, 2, 2, NULL, NULL, NULL);
-ALTER TABLE samples ADD words tsvector DEFAULT 'a', ADD zero float8 DEFAULT '-0';
+ALTER TABLE samples ADD words tsvector DEFAULT 'a', ADD zero float8 DEFAULT '-0', ADD early date DEFAULT '0044-03-15 BC';
 INSERT INTO countries VALUES ('ab');
 INSERT INTO cities VALUES (1, 'ab')
 """
@@ -141,7 +141,7 @@ SELECT id, to_json(created) AS a, jsonb_build_object('k', date_trunc('day', edit
 SELECT json_agg(created ORDER BY created) AS a, json_build_array(max(edited)) AS b FROM posts
 SELECT jsonb_build_object('k', date_trunc('minute', date '0001-01-01', 'America/New_York')) FROM posts -- warns: years 1 to 9999
 SELECT to_json(ARRAY[date_trunc('day', date '0001-01-01', 'Asia/Tokyo')]) FROM posts -- warns: years 1 to 9999
-SELECT to_json(day - 800000) FROM posts -- warns: years 1 to 9999
+SELECT to_json(early) FROM samples -- warns: years 1 to 9999
 SELECT id, to_json(day) AS a, json_build_array(ARRAY[day]) AS b FROM posts
 SELECT to_json(timestamp '9999-12-31 23:00' AT TIME ZONE 'America/New_York') FROM posts -- warns: 9999
 SELECT id, NULL::uuid[] || uid AS a, uid || NULL::uuid[] AS b, ARRAY[uid] || NULL::uuid AS c, uid = ANY(NULL::uuid[]) AS d FROM samples
