@@ -21,7 +21,8 @@ pub struct Topic {
     id: TopicId,
     state: Opaque<ArcSwap<TopicState>>,
     pub(crate) next_report: NextReport,
-    partitioner: Murmur2,
+    /// The built-in partitioner, which keeps a state for each topic.
+    pub partitioner: Murmur2,
     /// How often the built-in partitioner stood in for the topic's module.
     pub fallbacks: Fallbacks,
     /// The records that Kafka's producers have sent to this node while the topic had a partitioner module.
@@ -114,11 +115,6 @@ impl Topic {
     /// Returns the topic's id, which no other topic ever has.
     pub fn id(&self) -> TopicId {
         self.id
-    }
-
-    /// The built-in partitioner, which keeps a state for each topic.
-    pub fn partitioner(&self) -> &Murmur2 {
-        &self.partitioner
     }
 
     /// Records that were read since the start, before any filter.

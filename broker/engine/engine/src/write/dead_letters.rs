@@ -120,16 +120,10 @@ impl DeadLetters {
         let letters = source::read_letters(&self.context, who, group, &reject, &sources).await?;
         let mut targets = BTreeMap::new();
         for (topic, name) in sources.into_keys().zip(names) {
-            let owner = self
-                .context
-                .access
-                .image()
-                .owner(who)
-                .map_err(|absence| refusal(&topic, &format!("{who} {absence}")))?;
-            let target = self
-                .target(&owner, std::slice::from_ref(&topic), &name)
-                .await
-                .map_err(|error| target_error(&topic, error))?;
+            let owner = self.context.access.image().owner(who);
+            let owner = owner.map_err(|absence| refusal(&topic, &format!("{who} {absence}")))?;
+            let target = self.target(&owner, std::slice::from_ref(&topic), &name).await;
+            let target = target.map_err(|error| target_error(&topic, error))?;
             targets.insert(topic, target);
         }
         meter.charge(Quota::BytesIn, letters.iter().map(|letter| letter.record.size_bytes()).sum());
@@ -155,7 +149,7 @@ impl DeadLetters {
         let target = self.target(owner, &sources, name).await?;
         let admitted: Result<Vec<Record>, String> = self.admit(&target, letters).await?.into_iter().collect();
         let letters = admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
-        let topic = target.topic();
+        let topic = &target.topic;
         let state = topic.state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;
@@ -234,7 +228,7 @@ impl DeadLetters {
         let count = letters.len();
         let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
         // All targets of one call have the same owner.
-        let who = topics[&letters[0].source.0].owner().principal();
+        let who = topics[&letters[0].source.0].owner.principal();
         let topics = topics.clone();
         let now = self.context.directory.now();
         let appends = run_for(who, CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
@@ -263,13 +257,10 @@ impl DeadLetters {
                 }
             }
         }
-        match error {
-            Some(error) => Err(error),
-            None => {
-                let stored = stored.into_iter().map(|location| location.expect("each letter is in one append"));
-                Ok(stored.collect())
-            }
+        if let Some(error) = error {
+            return Err(error);
         }
+        Ok(stored.into_iter().map(|location| location.expect("each letter is in one append")).collect())
     }
 }
 
@@ -286,24 +277,22 @@ struct LettersAppend {
 }
 
 fn letters_topic(source: &TopicName) -> Result<TopicName, GroupError> {
-    let name = if source.is_internal() {
-        Err("it is the broker's own topic".to_owned())
-    } else {
-        dead_letter::topic_of(source).map_err(|error| error.to_string())
-    };
-    name.map_err(|reason| GroupError::DeadLetters { topic: source.clone(), reason })
+    if source.is_internal() {
+        return Err(refusal(source, &"it is the broker's own topic"));
+    }
+    dead_letter::topic_of(source).map_err(|error| refusal(source, &error))
 }
 
 /// Checks whether the topics accept the letters, before any is stored.
 fn check(topics: &BTreeMap<TopicName, Target>, letters: &[Letter]) -> Result<(), GroupError> {
     for (source, target) in topics {
-        let topic = target.topic();
+        let topic = &target.topic;
         let state = topic.state_full();
         check_replicas(&state, Acks::All).map_err(|error| match error {
             ProduceError::NotEnoughReplicas { in_sync, needed } => {
                 GroupError::NotEnoughReplicas { topic: topic.name().clone(), in_sync, needed }
             }
-            error => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+            error => refusal(source, &error),
         })?;
         let mut letters = letters.iter().filter(|letter| letter.source.0 == *source);
         if state.config.cleanup.compact && letters.any(|letter| letter.record.key.is_none()) {
@@ -338,10 +327,10 @@ fn portions(letters: Vec<Letter>) -> Vec<Vec<Letter>> {
 fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timestamp) -> Vec<LettersAppend> {
     let mut appends: BTreeMap<(&TopicName, PartitionIndex), LettersAppend> = BTreeMap::new();
     let states: BTreeMap<_, _> =
-        topics.iter().map(|(source, target)| (source, target.topic().state_full())).collect_tree();
+        topics.iter().map(|(source, target)| (source, target.topic.state_full())).collect_tree();
     for (i, letter) in letters.iter().enumerate() {
         let source = &letter.source.0;
-        let topic = topics[source].topic();
+        let topic = &topics[source].topic;
         let state = &states[source];
         let partition = choose_partition(topic, state, &letter.record, &letter.key);
         let append = appends.entry((source, partition.index())).or_insert_with(|| LettersAppend {
@@ -370,7 +359,7 @@ fn choose_partition<'a>(
     replacement: &[u8],
 ) -> &'a Arc<PartitionHandle> {
     let key = letter.key.as_deref().unwrap_or(replacement);
-    let index = topic.partitioner().partition(&[Some(key)], state.active_count)[0];
+    let index = topic.partitioner.partition(&[Some(key)], state.active_count)[0];
     state.partition(index).expect("the partitioner chooses an active partition")
 }
 

@@ -121,8 +121,8 @@ impl DeadLetters {
             .target(&owner, std::slice::from_ref(topic.name()), &dead.topic)
             .await
             .map_err(|error| explain(dead, error))?;
-        self.context.disks.check_topic(&target.topic().state())?;
-        if target.topic().state().has_modules() {
+        self.context.disks.check_topic(&target.topic.state())?;
+        if target.topic.state().has_modules() {
             self.context.access.meter(owner.principal()).check(Quota::ModuleMs)?;
         }
         let ranges: Vec<_> = runs.iter().map(|run| run.offsets.clone()).collect();

@@ -22,7 +22,7 @@ impl DeadLetters {
         let owner = self.context.access.image().owner(who);
         let owner = owner.map_err(|absence| refusal(&name, format!("{who} {absence}")))?;
         let target = self.target(&owner, std::slice::from_ref(source), &name).await?;
-        let state = target.topic().state_full();
+        let state = target.topic.state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;
         if state.config.cleanup.compact && letters.iter().any(|refused| refused.record.key.is_none()) {
@@ -36,7 +36,7 @@ impl DeadLetters {
         let records = letters.into_iter().map(|refused| letter(refused, source)).collect();
         let once = if matches!(once, Idempotence::Key { .. }) { once } else { Idempotence::No };
         let request = ProduceRequest { records, once, ..ProduceRequest::default() };
-        let produced = self.writer.produce_unchecked(who, target.topic(), request).await?;
+        let produced = self.writer.produce_unchecked(who, &target.topic, request).await?;
         if !produced.duplicate {
             self.context.counters.dead_letters.add(produced.records.iter().flatten().count() as u64);
         }

@@ -17,21 +17,11 @@ use crate::topics::CreateTopic;
 /// A topic to which an owner may write the letters of one source.
 #[derive(Clone)]
 pub(super) struct Target {
-    topic: Arc<Topic>,
-    owner: Owner,
+    pub(super) topic: Arc<Topic>,
+    pub(super) owner: Owner,
     accepts_all: bool,
     /// The maximum number of bytes of the record in a letter, if the topic does not accept all.
     bytes_max: usize,
-}
-
-impl Target {
-    pub(super) fn topic(&self) -> &Arc<Topic> {
-        &self.topic
-    }
-
-    pub(super) fn owner(&self) -> &Owner {
-        &self.owner
-    }
 }
 
 impl DeadLetters {

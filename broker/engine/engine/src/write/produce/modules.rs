@@ -62,7 +62,7 @@ pub(super) fn complete_choices(
     chosen: Vec<Option<PartitionIndex>>,
 ) -> Vec<PartitionIndex> {
     let needs_built_in = chosen.is_empty() || chosen.contains(&None);
-    let built_in = if needs_built_in { choose_built_in(topic.partitioner(), state, request) } else { Vec::new() };
+    let built_in = if needs_built_in { choose_built_in(&topic.partitioner, state, request) } else { Vec::new() };
     if chosen.is_empty() && built_in.len() == request.records.len() {
         return built_in;
     }
