@@ -31,7 +31,8 @@ impl Engine {
     #[boxed]
     pub async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
         let parts = &self.parts;
-        let peers = &parts.context.peers;
+        let context = &parts.context;
+        let peers = &context.peers;
         match name {
             _ if name.starts_with("quorum-") => Box::pin(parts.membership.serve(name, message)).await,
             // A node is live while it opens its logs.
@@ -40,34 +41,34 @@ impl Engine {
             ReadLinks::NAME => peers.serve(message, |ReadLinks| async { parts.links.report() }).await,
             ReadClock::NAME => peers.serve(message, |ReadClock| async { parts.clocks.report() }).await,
             ReportDisk::NAME => {
-                let disks = &parts.context.disks;
+                let disks = &context.disks;
                 peers.serve(message, |ReportDisk { node, disk }| async move { disks.note_other(node, disk) }).await
             }
             IsLoginOff::NAME => {
-                peers.serve(message, |IsLoginOff| async { parts.context.access.mode == LoginMode::Off }).await
+                peers.serve(message, |IsLoginOff| async { context.access.mode == LoginMode::Off }).await
             }
-            _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
+            _ if !context.is_ready() => Err(PeerRejection::NotReady),
             PartitionCalls::NAME => {
-                peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await
+                peers.serve_with_parts(message, |request| context.catalog.serve_partitions(request)).await
             }
             TakeLoginCode::NAME => {
-                let access = &parts.context.access;
+                let access = &context.access;
                 peers.serve(message, |TakeLoginCode(code)| async move { access.remove_login_code(code.expose()) }).await
             }
             CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
             CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
             HasCompacted::NAME => {
-                peers.serve(message, |call: HasCompacted| async move { call.answer(&parts.context) }).await
+                peers.serve(message, |call: HasCompacted| async move { call.answer(context) }).await
             }
-            WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
+            WatchMarks::NAME => peers.serve(message, |call| context.catalog.serve_watch(call)).await,
             KeyLockCall::NAME => {
-                peers.serve(message, |call| parts.context.catalog.routes().key_locks.serve(call)).await
+                peers.serve(message, |call| context.catalog.routes().key_locks.serve(call)).await
             }
-            CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
+            CatchUp::NAME => peers.serve(message, |CatchUp| context.catch_up()).await,
             FetchCall::NAME => {
                 peers
                     .serve_with_parts(message, |request| {
-                        parts.replicas.serve_fetch(request.call, parts.context.catch_up())
+                        parts.replicas.serve_fetch(request.call, context.catch_up())
                     })
                     .await
             }
@@ -87,22 +88,22 @@ impl Engine {
             ReadOutline::NAME => {
                 peers
                     .serve(message, |call: ReadOutline| {
-                        let partition = parts.context.partition_at(call.partition);
+                        let partition = context.partition_at(call.partition);
                         call.serve(partition)
                     })
                     .await
             }
             LeaderEpochs::NAME => {
-                peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await
+                peers.serve(message, |call: LeaderEpochs| async move { call.answer(context) }).await
             }
             ReadProgramLevel::NAME => {
-                peers.serve(message, |ReadProgramLevel| async { parts.context.cluster.feature_level }).await
+                peers.serve(message, |ReadProgramLevel| async { context.cluster.feature_level }).await
             }
             ReplicaSizes::NAME => {
-                peers.serve(message, |call: ReplicaSizes| async move { call.answer(&parts.context) }).await
+                peers.serve(message, |call: ReplicaSizes| async move { call.answer(context) }).await
             }
             PlacedByKafka::NAME => {
-                peers.serve(message, |call: PlacedByKafka| async move { call.answer(&parts.context) }).await
+                peers.serve(message, |call: PlacedByKafka| async move { call.answer(context) }).await
             }
             UploadTo::NAME => peers.serve(message, |call| async move { parts.uploader.request(&call) }).await,
             ReadFailedUploads::NAME => {
