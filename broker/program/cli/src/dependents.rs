@@ -179,8 +179,8 @@ async fn declarations(client: &Client, topic: &str) -> Result<Vec<String>, Clien
     Ok(sentences)
 }
 
-/// Runs a `SHOW` statement.
-async fn rows<T: DeserializeOwned>(client: &Client, statement: &str) -> Result<Vec<T>, ClientError> {
+/// Runs a `SHOW` or `DESCRIBE` statement.
+pub(crate) async fn rows<T: DeserializeOwned>(client: &Client, statement: &str) -> Result<Vec<T>, ClientError> {
     let request = SqlRequest { sql: statement.to_owned(), ..SqlRequest::default() };
     let mut response = client.sql(&request).await?;
     let mut rows = Vec::new();

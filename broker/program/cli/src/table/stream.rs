@@ -1,7 +1,6 @@
 //! The columns of a table from a stream that is declared in SQL. They are read with `SHOW` and `DESCRIBE`.
 
 use anyhow::{Context as _, bail, ensure};
-use levada_api::{SqlLine, SqlRequest};
 use levada_client::Client;
 use levada_model::{ColumnType, TableColumn, TableSchema};
 use levada_sql::Type;
@@ -9,6 +8,7 @@ use levada_sql::syntax::parse_type;
 use serde_json::Value;
 
 use crate::output::note;
+use crate::dependents::rows;
 
 /// A double keeps this many decimal digits.
 const DOUBLE_DIGITS: u8 = 15;
@@ -22,7 +22,7 @@ pub(super) async fn schema(
 ) -> anyhow::Result<TableSchema> {
     let name = find(client, topic, stream).await?;
     let mut columns = Vec::new();
-    for row in rows(client, format!("DESCRIBE `{name}`")).await? {
+    for row in rows::<Value>(client, &format!("DESCRIBE `{name}`")).await? {
         let column = text(&row, "name");
         if row["key"] == true {
             note(format!("{column} gets no column: it is in the key, which is the column record_key"));
@@ -48,8 +48,8 @@ pub(super) async fn schema(
 /// The name of a declaration as it is stored, if it reads this topic as JSON or with a schema. As in SQL, its case may
 /// differ.
 async fn find(client: &Client, topic: &str, stream: &str) -> anyhow::Result<String> {
-    let mut declared = rows(client, "SHOW STREAMS".to_owned()).await?;
-    declared.extend(rows(client, "SHOW TABLES".to_owned()).await?);
+    let mut declared: Vec<Value> = rows(client, "SHOW STREAMS").await?;
+    declared.extend(rows::<Value>(client, "SHOW TABLES").await?);
     let found = declared.iter().find(|row| row["name"] == stream);
     let Some(found) = found.or_else(|| declared.iter().find(|row| text(row, "name").eq_ignore_ascii_case(stream)))
     else {
@@ -79,17 +79,6 @@ fn column_type(sql_type: &Type) -> ColumnType {
         Type::Date => ColumnType::Date,
         _ => ColumnType::Json,
     }
-}
-
-async fn rows(client: &Client, sql: String) -> anyhow::Result<Vec<Value>> {
-    let mut response = client.sql(&SqlRequest { sql, ..SqlRequest::default() }).await?;
-    let mut rows = Vec::new();
-    while let Some(line) = response.next().await? {
-        if let SqlLine::Row { row, .. } = line {
-            rows.push(serde_json::from_str(row.get())?);
-        }
-    }
-    Ok(rows)
 }
 
 fn text<'a>(row: &'a Value, column: &str) -> &'a str {
