@@ -1,10 +1,8 @@
 //! The quotas of bytes for records and logs, and how a stream waits for a quota.
 //!
 //! Work begins only while its balance is positive, and its bytes are subtracted as they pass. A request that finds no
-//! balance gets
-//! 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of HTTP requests and
-//!      connections, which
-//! count before a route runs, and that of module time, which the engine counts.
+//! balance gets 429. A stream calls [`pause`] and tries again, with all its checks. Not here: the quotas of HTTP
+//! requests and connections, which count before a route runs, and that of module time, which the engine counts.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
