@@ -57,19 +57,13 @@ impl Engine {
             }
             CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
             CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
-            HasCompacted::NAME => {
-                peers.serve(message, |call: HasCompacted| async move { call.answer(context) }).await
-            }
+            HasCompacted::NAME => peers.serve(message, |call: HasCompacted| async move { call.answer(context) }).await,
             WatchMarks::NAME => peers.serve(message, |call| context.catalog.serve_watch(call)).await,
-            KeyLockCall::NAME => {
-                peers.serve(message, |call| context.catalog.routes().key_locks.serve(call)).await
-            }
+            KeyLockCall::NAME => peers.serve(message, |call| context.catalog.routes().key_locks.serve(call)).await,
             CatchUp::NAME => peers.serve(message, |CatchUp| context.catch_up()).await,
             FetchCall::NAME => {
                 peers
-                    .serve_with_parts(message, |request| {
-                        parts.replicas.serve_fetch(request.call, context.catch_up())
-                    })
+                    .serve_with_parts(message, |request| parts.replicas.serve_fetch(request.call, context.catch_up()))
                     .await
             }
             ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve_peer(call)).await,
@@ -93,15 +87,11 @@ impl Engine {
                     })
                     .await
             }
-            LeaderEpochs::NAME => {
-                peers.serve(message, |call: LeaderEpochs| async move { call.answer(context) }).await
-            }
+            LeaderEpochs::NAME => peers.serve(message, |call: LeaderEpochs| async move { call.answer(context) }).await,
             ReadProgramLevel::NAME => {
                 peers.serve(message, |ReadProgramLevel| async { context.cluster.feature_level }).await
             }
-            ReplicaSizes::NAME => {
-                peers.serve(message, |call: ReplicaSizes| async move { call.answer(context) }).await
-            }
+            ReplicaSizes::NAME => peers.serve(message, |call: ReplicaSizes| async move { call.answer(context) }).await,
             PlacedByKafka::NAME => {
                 peers.serve(message, |call: PlacedByKafka| async move { call.answer(context) }).await
             }

@@ -7,8 +7,8 @@ use levada_sql::Type;
 use levada_sql::syntax::parse_type;
 use serde_json::Value;
 
-use crate::output::note;
 use crate::dependents::rows;
+use crate::output::note;
 
 /// A double keeps this many decimal digits.
 const DOUBLE_DIGITS: u8 = 15;
