@@ -21,7 +21,6 @@ pub use groups::{
     UnknownAssignor, highest_reset_epoch, new_member_id, pending_error, refuse_internal, split_reset_epoch,
     with_reset_epoch,
 };
-pub use levada_api::{GroupLag as GroupOffset, GroupMember, OffsetReset, UncommittedLag};
 pub use pattern::{PatternError, select_by_pattern};
 pub use queue_types::OwnWorker;
 pub use queues::{
