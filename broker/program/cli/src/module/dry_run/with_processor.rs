@@ -24,7 +24,7 @@ use crate::processor::{rules_topics_of, topics_of};
 /// The records of each source topic, in the order of the input.
 type Sources = BTreeMap<String, Vec<LineRecord>>;
 
-/// A place of a document that names a module.
+/// A part of a document that names a module.
 struct ModuleUse<'a> {
     world: WorldWord,
     module: &'a mut String,
@@ -52,8 +52,13 @@ pub(super) async fn test(command: &Test, path: &Path, printer: &mut Printer) -> 
     let rules = rule_records(command, &document)?;
     let report = in_temporary_broker(async |client| {
         create_topics(client, &document).await.with_context(|| path.display().to_string())?;
-        store(client, &sources).await?;
-        store_rules(client, rules).await?;
+        for (topic, inputs) in &sources {
+            let records = inputs.iter().map(|input| input.record.clone()).collect();
+            store(client, topic, records, |index| format!("the record of line {}", inputs[index].line)).await?;
+        }
+        for (topic, records) in rules {
+            store(client, topic, records, |_| format!("a rule in {topic}")).await?;
+        }
         if let Some(other) = compared {
             let version =
                 other.upload(client, &name, true).await.context("cannot use the file of --compare")?.0.version;
@@ -228,17 +233,16 @@ async fn create_topics(client: &Client, document: &ProcessorDocument) -> Result<
     Ok(())
 }
 
-async fn store(client: &Client, sources: &Sources) -> anyhow::Result<()> {
-    for (topic, records) in sources {
-        let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
-        let mut deliveries = Vec::with_capacity(records.len());
-        for input in records {
-            deliveries.push((input.line, producer.send(input.record.clone()).await));
-        }
-        producer.close().await;
-        for (line, delivery) in deliveries {
-            delivery.result().await.with_context(|| format!("cannot store the record of line {line}"))?;
-        }
+/// Stores records in a topic. `describe` names the record with an index, for an error.
+async fn store(client: &Client, topic: &str, records: Vec<NewRecord>, describe: impl Fn(usize) -> String) -> anyhow::Result<()> {
+    let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
+    let mut deliveries = Vec::with_capacity(records.len());
+    for record in records {
+        deliveries.push(producer.send(record).await);
+    }
+    producer.close().await;
+    for (index, delivery) in deliveries.into_iter().enumerate() {
+        delivery.result().await.with_context(|| format!("cannot store {}", describe(index)))?;
     }
     Ok(())
 }
@@ -259,21 +263,6 @@ fn rule_records<'a>(command: &'a Test, document: &ProcessorDocument) -> Result<V
         all.push((topic.as_str(), records.collect()));
     }
     Ok(all)
-}
-
-async fn store_rules(client: &Client, rules: Vec<(&str, Vec<NewRecord>)>) -> anyhow::Result<()> {
-    for (topic, records) in rules {
-        let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
-        let mut deliveries = Vec::with_capacity(records.len());
-        for record in records {
-            deliveries.push(producer.send(record).await);
-        }
-        producer.close().await;
-        for delivery in deliveries {
-            delivery.result().await.with_context(|| format!("cannot store a rule in {topic}"))?;
-        }
-    }
-    Ok(())
 }
 
 /// Prints a report, and returns the exit code.
