@@ -33,10 +33,11 @@ pub use queue::types::{
 };
 pub use saved::{SavedGroup, SavedQueue};
 pub use transactions::{
-    BodyDigest, ElectionsView, Executing, HandleError, KafkaTransaction, Participants, ProcessorsView, Producer,
-    Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCoordinator, TransactionCounts, TransactionError,
-    TransactionHandle, TransactionOptions, TransactionState, TransactionStep, TransactionUse, TransactionView,
-    TransactionalIdView, UncleanElections, WriteMarkers,
+    AddError, BeginError, BodyDigest, ElectionsView, EndError, ExecuteError, Executing, HandleError, InitError,
+    KafkaTransaction, Participants, ProcessorsView, Producer, Progress, ResolveError, TRANSACTION_TIMEOUT_MS_CEILING,
+    TransactionCoordinator, TransactionCounts, TransactionError, TransactionHandle, TransactionOptions,
+    TransactionState, TransactionStep, TransactionUse, TransactionView, TransactionalIdView, UncleanElections,
+    WriteMarkers,
 };
 pub use types::kafka::{
     ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, ClassicResponse, ClassicResult, ClassicView,

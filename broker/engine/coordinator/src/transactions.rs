@@ -11,7 +11,7 @@ mod record;
 mod types;
 
 pub use coordinator::TransactionCoordinator;
-pub use error::TransactionError;
+pub use error::{AddError, BeginError, EndError, ExecuteError, InitError, ResolveError, TransactionError};
 pub use handle::{HandleError, TransactionHandle};
 pub use types::{
     BodyDigest, ElectionsView, Executing, KafkaTransaction, Participants, ProcessorsView, Producer, Progress,

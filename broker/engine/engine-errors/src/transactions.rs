@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_coordinator::{Producer, TransactionError as Rejection, TransactionOutcome};
+use levada_coordinator::{self as coordinator, AddError, TransactionOutcome};
 use levada_log::StorageError;
 use levada_model::{ClusterError, Denied, ProducerEpoch, ProducerId, TopicName};
 use levada_partition::FenceError;
@@ -127,22 +127,22 @@ impl TransactionError {
     }
 }
 
-impl From<Rejection> for TransactionError {
-    fn from(rejection: Rejection) -> Self {
-        match rejection {
-            Rejection::InvalidTimeout { min, max } => Self::InvalidTimeout { min, max },
-            Rejection::ReservedId => Self::ReservedId,
-            Rejection::TooManyIds { limit } => Self::TooManyIds { limit },
-            Rejection::NeedsProducerId => unreachable!("the coordinator repeats the request with a new producer id"),
-            Rejection::UnknownProducer(Producer { id, epoch }) => Self::UnknownProducer(id, epoch),
-            Rejection::ProducerFenced => Self::ProducerFenced,
-            Rejection::ConcurrentTransactions => Self::ConcurrentTransactions,
-            Rejection::UnknownTransaction => Self::NotFound,
-            Rejection::TransactionEnded { outcome } => Self::Ended { outcome },
-            Rejection::TooManyPartitions { limit } => Self::TooManyPartitions { limit },
-            Rejection::TooManyGroups { limit } => Self::TooManyGroups { limit },
-            Rejection::AnswerTooLarge { limit } => Self::AnswerTooLarge { limit },
-            Rejection::KeyReused => Self::KeyReused,
+impl From<coordinator::TransactionError> for TransactionError {
+    fn from(error: coordinator::TransactionError) -> Self {
+        match error {
+            coordinator::TransactionError::UnknownTransaction => Self::NotFound,
+            coordinator::TransactionError::ProducerFenced => Self::ProducerFenced,
+            coordinator::TransactionError::TransactionEnded { outcome } => Self::Ended { outcome },
+        }
+    }
+}
+
+impl From<AddError> for TransactionError {
+    fn from(error: AddError) -> Self {
+        match error {
+            AddError::Transaction(error) => error.into(),
+            AddError::TooManyPartitions { limit } => Self::TooManyPartitions { limit },
+            AddError::TooManyGroups { limit } => Self::TooManyGroups { limit },
         }
     }
 }

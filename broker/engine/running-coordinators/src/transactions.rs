@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_coordinator::{Producer, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView};
+use levada_coordinator::{
+    Producer, Progress, TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionView,
+};
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, PartitionIndex, ProducerId, TransactionalId, ordered};
@@ -23,6 +25,7 @@ use parking_lot::Mutex;
 
 use crate::groups::{Groups, PendingOffsets};
 use crate::shards::{CoordinatorHandle, Route, ShardSet, TopicCreator};
+use requests::init_reply;
 
 pub use coordinator::KeptResult;
 pub use kind::TransactionKind;
@@ -76,7 +79,8 @@ impl Transactions {
 
     /// Checks the request of a user's producer to start, before anything is stored for it.
     pub fn check_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<(), TransactionError> {
-        Ok(TransactionCoordinator::check_init(id, timeout_ms, self.timeout_ms_max)?)
+        let checked = TransactionCoordinator::check_init(id, timeout_ms, self.timeout_ms_max);
+        init_reply(checked.map(Progress::Done), drop).map(drop)
     }
 
     /// The coordinators of all transactions.

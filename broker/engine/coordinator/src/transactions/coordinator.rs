@@ -18,9 +18,9 @@ use super::entry::{Context, Entry};
 use super::record::{StoredResponse, TransactionRecord, decode_key};
 use crate::timers::{TICK_BYTES, Timers};
 use crate::{
-    BodyDigest, CoordinatorRecord, ElectionsView, Executing, Now, Participants, ProcessorsView, Producer, Progress,
-    TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts, TransactionError, TransactionOptions, TransactionOutcome,
-    TransactionStep, TransactionView,
+    AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, EndError, ExecuteError, Executing, InitError,
+    Now, Participants, ProcessorsView, Producer, Progress, TRANSACTION_TIMEOUT_MS_CEILING, TransactionCounts,
+    TransactionError, TransactionOptions, TransactionOutcome, TransactionStep, TransactionView,
 };
 
 /// One coordinator's share of the memory for stored responses.
@@ -140,33 +140,33 @@ impl TransactionCoordinator {
     /// Checks the request of a user's producer to start. `max` is the longest time-out that the operator allows.
     ///
     /// # Errors
-    /// [`TransactionError::InvalidTimeout`] and [`TransactionError::ReservedId`].
-    pub fn check_init(id: &TransactionalId, timeout_ms: u64, max: u64) -> Result<(), TransactionError> {
+    /// [`InitError::InvalidTimeout`] and [`InitError::ReservedId`].
+    pub fn check_init(id: &TransactionalId, timeout_ms: u64, max: u64) -> Result<(), InitError> {
         let min = *limits::TRANSACTION_TIMEOUT_MS.start();
         if timeout_ms < min || timeout_ms > max {
-            return Err(TransactionError::InvalidTimeout { min, max });
+            return Err(InitError::InvalidTimeout { min, max });
         }
-        if id.is_internal() { Err(TransactionError::ReservedId) } else { Ok(()) }
+        if id.is_internal() { Err(InitError::ReservedId) } else { Ok(()) }
     }
 
     /// A producer starts. This fences all earlier producers with its transactional id, and first aborts their open
     /// transaction.
     ///
     /// `spare` is an unused producer id. It is needed only if a call without it returned
-    /// [`TransactionError::NeedsProducerId`]. Requests of users must pass [`check_init`](Self::check_init) first; the
-    /// ids of processors are reserved.
+    /// [`InitError::NeedsProducerId`]. Requests of users must pass [`check_init`](Self::check_init) first; the ids of
+    /// processors are reserved.
     pub fn init(
         &mut self,
         now: Now,
         id: &TransactionalId,
         timeout_ms: u64,
         spare: Option<ProducerId>,
-    ) -> TransactionStep<Result<Progress<Producer>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Producer>, InitError>> {
         let max =
             if id.is_of_mirror() { limits::MIRROR_TRANSACTION_TIMEOUT_MS } else { TRANSACTION_TIMEOUT_MS_CEILING };
         // The producers of processors and mirrors start here, too, and their ids are reserved.
         if let Err(error) = Self::check_init(id, timeout_ms, max)
-            && (error != TransactionError::ReservedId || id.is_of_requests())
+            && (error != InitError::ReservedId || id.is_of_requests())
         {
             return TransactionStep::empty(Err(error));
         }
@@ -175,9 +175,9 @@ impl TransactionCoordinator {
         }
         let limit = limits::TRANSACTIONAL_IDS_MAX;
         if self.entries.len() >= limit {
-            return TransactionStep::empty(Err(TransactionError::TooManyIds { limit }));
+            return TransactionStep::empty(Err(InitError::TooManyIds { limit }));
         }
-        let Some(producer_id) = spare else { return TransactionStep::empty(Err(TransactionError::NeedsProducerId)) };
+        let Some(producer_id) = spare else { return TransactionStep::empty(Err(InitError::NeedsProducerId)) };
         self.create(id, producer_id, timeout_ms);
         self.at(now, id, |entry, ctx| Ok(Progress::Done(entry.start(ctx))))
     }
@@ -194,12 +194,12 @@ impl TransactionCoordinator {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
         spare: Option<ProducerId>,
-    ) -> TransactionStep<Result<TransactionHandle, TransactionError>> {
-        let producer = Producer { id: producer_id, epoch: producer_epoch };
+    ) -> TransactionStep<Result<TransactionHandle, BeginError>> {
         // Transactions of one request begin with `execute` only.
         let Some(id) = self.producers.get(&producer_id).filter(|id| !id.is_of_requests()).cloned() else {
-            return TransactionStep::empty(Err(TransactionError::UnknownProducer(producer)));
+            return TransactionStep::empty(Err(BeginError::UnknownProducer));
         };
+        let producer = Producer { id: producer_id, epoch: producer_epoch };
         self.at(now, &id, |entry, ctx| entry.begin(ctx, producer, spare))
     }
 
@@ -210,7 +210,7 @@ impl TransactionCoordinator {
         now: Now,
         transaction: TransactionHandle,
         partitions: &[TopicPartition],
-    ) -> TransactionStep<Result<(), TransactionError>> {
+    ) -> TransactionStep<Result<(), AddError>> {
         self.at_transaction(now, transaction, |entry, ctx, producer| entry.add_partitions(ctx, producer, partitions))
     }
 
@@ -220,7 +220,7 @@ impl TransactionCoordinator {
         now: Now,
         transaction: TransactionHandle,
         group: &GroupName,
-    ) -> TransactionStep<Result<(), TransactionError>> {
+    ) -> TransactionStep<Result<(), AddError>> {
         self.at_transaction(now, transaction, |entry, ctx, producer| entry.add_offsets(ctx, producer, group))
     }
 
@@ -231,7 +231,7 @@ impl TransactionCoordinator {
         now: Now,
         transaction: TransactionHandle,
         outcome: TransactionOutcome,
-    ) -> TransactionStep<Result<Progress<Producer>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Producer>, EndError>> {
         self.at_transaction(now, transaction, |entry, ctx, producer| entry.end(ctx, producer, outcome, None))
     }
 
@@ -246,16 +246,14 @@ impl TransactionCoordinator {
         timeout_ms: u64,
         body: Option<BodyDigest>,
         spare: Option<ProducerId>,
-    ) -> TransactionStep<Result<Progress<Executing>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Executing>, ExecuteError>> {
         assert!(id.is_of_requests(), "{id} is not an id for transactions of one request");
         if !self.entries.contains_key(id) {
             let limit = limits::TRANSACTIONAL_IDS_MAX;
             if self.entries.len() >= limit {
-                return TransactionStep::empty(Err(TransactionError::TooManyIds { limit }));
+                return TransactionStep::empty(Err(ExecuteError::TooManyIds { limit }));
             }
-            let Some(producer_id) = spare else {
-                return TransactionStep::empty(Err(TransactionError::NeedsProducerId));
-            };
+            let Some(producer_id) = spare else { return TransactionStep::empty(Err(ExecuteError::NeedsProducerId)) };
             self.create(id, producer_id, timeout_ms);
         }
         self.at(now, id, |entry, ctx| entry.execute(ctx, timeout_ms, body, spare))
@@ -265,13 +263,13 @@ impl TransactionCoordinator {
     /// not done. Waits for a request that is in progress.
     ///
     /// # Errors
-    /// [`TransactionError::KeyReused`].
+    /// [`ExecuteError::KeyReused`].
     pub fn executed(
         &mut self,
         now: Now,
         id: &TransactionalId,
         body: BodyDigest,
-    ) -> TransactionStep<Result<Progress<Option<Bytes>>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Option<Bytes>>, ExecuteError>> {
         if !self.entries.contains_key(id) {
             return TransactionStep::empty(Ok(Progress::Done(None)));
         }
@@ -285,7 +283,7 @@ impl TransactionCoordinator {
         transaction: TransactionHandle,
         body: BodyDigest,
         response: Bytes,
-    ) -> TransactionStep<Result<Progress<Producer>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Producer>, EndError>> {
         let response = StoredResponse { body, bytes: response };
         self.at_transaction(now, transaction, |entry, ctx, producer| {
             entry.end(ctx, producer, TransactionOutcome::Commit, Some(response))
@@ -299,8 +297,7 @@ impl TransactionCoordinator {
         transaction: TransactionHandle,
         written: &Participants,
     ) -> TransactionStep<()> {
-        let Some((id, producer)) = self.owner(transaction) else { return TransactionStep::empty(()) };
-        self.at(now, &id, |entry, ctx| entry.markers_written(ctx, producer, written))
+        self.at_markers(now, transaction, |entry, ctx, producer| entry.markers_written(ctx, producer, written))
     }
 
     /// Records that these markers could not be written. They are sent again after a while.
@@ -310,8 +307,7 @@ impl TransactionCoordinator {
         transaction: TransactionHandle,
         failed: &Participants,
     ) -> TransactionStep<()> {
-        let Some((id, producer)) = self.owner(transaction) else { return TransactionStep::empty(()) };
-        self.at(now, &id, |entry, ctx| entry.markers_failed(ctx, producer, failed))
+        self.at_markers(now, transaction, |entry, ctx, producer| entry.markers_failed(ctx, producer, failed))
     }
 
     /// The transactional id of this producer, if the producer's previous transaction is still ending. A client may know
@@ -365,15 +361,27 @@ impl TransactionCoordinator {
     }
 
     /// Applies an event to a transaction, if its producer is known.
-    fn at_transaction<T>(
+    fn at_transaction<T, E: From<TransactionError>>(
         &mut self,
         now: Now,
         transaction: TransactionHandle,
-        event: impl FnOnce(&mut Entry, &mut Context<'_>, Producer) -> Result<T, TransactionError>,
-    ) -> TransactionStep<Result<T, TransactionError>> {
+        event: impl FnOnce(&mut Entry, &mut Context<'_>, Producer) -> Result<T, E>,
+    ) -> TransactionStep<Result<T, E>> {
         match self.owner(transaction) {
             Some((id, producer)) => self.at(now, &id, |entry, ctx| event(entry, ctx, producer)),
-            None => TransactionStep::empty(Err(TransactionError::UnknownTransaction)),
+            None => TransactionStep::empty(Err(TransactionError::UnknownTransaction.into())),
+        }
+    }
+
+    fn at_markers(
+        &mut self,
+        now: Now,
+        transaction: TransactionHandle,
+        event: impl FnOnce(&mut Entry, &mut Context<'_>, Producer),
+    ) -> TransactionStep<()> {
+        match self.owner(transaction) {
+            Some((id, producer)) => self.at(now, &id, |entry, ctx| event(entry, ctx, producer)),
+            None => TransactionStep::empty(()),
         }
     }
 
@@ -396,15 +404,20 @@ impl TransactionCoordinator {
         let entry = self.entries.get_mut(id).expect("the caller has checked");
         let before = entry.producer_ids();
         let was_open = entry.is_open();
+        let counts = TransactionCounts::default();
+        let options = &self.options;
+        let allows_reservations = self.allows_reservations;
+        let elections = self.elections.as_deref();
+        let processors = self.processors.as_deref();
         let mut ctx = Context {
             now,
-            options: &self.options,
-            allows_reservations: self.allows_reservations,
-            elections: self.elections.as_deref(),
-            processors: self.processors.as_deref(),
+            options,
+            allows_reservations,
+            elections,
+            processors,
             markers: Vec::new(),
             completed: false,
-            counts: TransactionCounts::default(),
+            counts,
         };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {
@@ -424,7 +437,7 @@ impl TransactionCoordinator {
         }
         self.store_change(now, id, &mut step.records);
         while let Some(oldest) = self.responses.excess(STORED_BYTES_MAX) {
-            self.entries.get_mut(&oldest).expect("stored responses belong to ids").is_deleted = true;
+            self.entries.get_mut(&oldest).expect("stored responses belong to ids").delete();
             self.store_change(now, &oldest, &mut step.records);
         }
         step
@@ -434,10 +447,10 @@ impl TransactionCoordinator {
     fn store_change(&mut self, now: Now, id: &TransactionalId, records: &mut Vec<CoordinatorRecord>) {
         let entry = self.entries.get_mut(id).expect("the caller has checked");
         records.extend(entry.take_record(now.time.latest));
-        let due = if entry.is_deleted { None } else { entry.due };
+        let due = if entry.is_deleted() { None } else { entry.next_due() };
         self.due.set(id, due);
         self.responses.set(id, entry.stored_bytes());
-        if entry.is_deleted {
+        if entry.is_deleted() {
             for producer_id in entry.producer_ids() {
                 self.producers.remove(&producer_id);
             }

@@ -21,9 +21,9 @@ use super::TransactionHandle;
 use super::record::{Contents, Phase, TransactionRecord, encode_key};
 use crate::timers::{after, after_stored};
 use crate::{
-    BodyDigest, CoordinatorRecord, ElectionsView, Executing, Now, Participants, ProcessorsView, Producer, Progress,
-    TransactionCounts, TransactionError, TransactionOptions, TransactionOutcome, TransactionState, TransactionView,
-    UncleanElections, WriteMarkers,
+    AddError, BeginError, BodyDigest, CoordinatorRecord, ElectionsView, ExecuteError, Executing, InitError, Now,
+    Participants, ProcessorsView, Producer, Progress, TransactionCounts, TransactionOptions, TransactionOutcome,
+    TransactionState, TransactionView, UncleanElections, WriteMarkers,
 };
 use ending::Fencing;
 use epochs::EpochStatus;
@@ -36,14 +36,13 @@ pub(super) struct Entry {
     stored: bool,
     /// Whether the record differs from the one in the log.
     changed: bool,
-    /// Whether the id is deleted, with its stored response.
-    pub(super) is_deleted: bool,
+    is_deleted: bool,
     /// The open transaction, even if it is empty.
     open_transaction: Option<Box<OpenTransaction>>,
     /// The participants without a marker, while a transaction is ending.
     missing_markers: Option<Box<MissingMarkers>>,
     /// When the open transaction times out, markers are sent again, or the id is deleted.
-    pub(super) due: Option<Tick>,
+    due: Option<Tick>,
     /// Whether its present epoch may belong to an empty transaction of one request that began before the coordinator
     /// was loaded.
     may_have_begun: bool,
@@ -166,10 +165,10 @@ impl Entry {
         ctx: &mut Context<'_>,
         timeout_ms: u64,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, InitError> {
         match &self.record.phase {
             Phase::Idle if !self.has_unknown_participants() => {
-                self.fence(spare).ok_or(TransactionError::NeedsProducerId)?;
+                self.fence(spare).ok_or(InitError::NeedsProducerId)?;
                 self.record.timeout_ms = timeout_ms;
                 Ok(Progress::Done(self.start(ctx)))
             }
@@ -196,17 +195,17 @@ impl Entry {
         ctx: &mut Context<'_>,
         producer: Producer,
         spare: Option<ProducerId>,
-    ) -> Result<TransactionHandle, TransactionError> {
+    ) -> Result<TransactionHandle, BeginError> {
         match self.epoch_status(producer) {
             EpochStatus::Current => {}
             EpochStatus::Ended(outcome, next) if self.may_skip_epoch(outcome, next) => {}
-            EpochStatus::Ending(_) => return Err(TransactionError::ConcurrentTransactions),
-            EpochStatus::Ended(..) | EpochStatus::Fenced => return Err(TransactionError::ProducerFenced),
-            EpochStatus::Unknown => return Err(TransactionError::UnknownProducer(producer)),
+            EpochStatus::Ending(_) => return Err(BeginError::ConcurrentTransactions),
+            EpochStatus::Ended(..) | EpochStatus::Fenced => return Err(BeginError::ProducerFenced),
+            EpochStatus::Unknown => return Err(BeginError::UnknownProducer),
         }
-        self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?;
+        self.reserve_successor(spare).ok_or(BeginError::NeedsProducerId)?;
         self.begin_transaction(ctx, self.record.timeout_ms, None);
-        Ok(self.handle(ctx.options))
+        Ok(self.handle(ctx))
     }
 
     /// Begins a transaction of one request, unless an earlier one was done.
@@ -216,19 +215,19 @@ impl Entry {
         timeout_ms: u64,
         body: Option<BodyDigest>,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Executing>, TransactionError> {
+    ) -> Result<Progress<Executing>, ExecuteError> {
         match self.executed(ctx, body)? {
             Progress::Wait(id) => return Ok(Progress::Wait(id)),
             Progress::Done(Some(response)) => return Ok(Progress::Done(Executing::Replayed(response))),
             Progress::Done(None) => {}
         }
         if self.is_epoch_unused() || self.may_have_begun {
-            self.fence(spare).ok_or(TransactionError::NeedsProducerId)?;
+            self.fence(spare).ok_or(ExecuteError::NeedsProducerId)?;
         }
-        self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?;
+        self.reserve_successor(spare).ok_or(ExecuteError::NeedsProducerId)?;
         self.may_have_begun = false;
         self.begin_transaction(ctx, timeout_ms, body);
-        Ok(Progress::Done(Executing::Begun(self.handle(ctx.options))))
+        Ok(Progress::Done(Executing::Begun(self.handle(ctx))))
     }
 
     /// The stored response to a transaction of one request; none if it was not done. Waits for a request that is in
@@ -237,7 +236,7 @@ impl Entry {
         &mut self,
         ctx: &mut Context<'_>,
         body: Option<BodyDigest>,
-    ) -> Result<Progress<Option<Bytes>>, TransactionError> {
+    ) -> Result<Progress<Option<Bytes>>, ExecuteError> {
         let of = match (&self.record.response, &self.open_transaction) {
             (Some(response), _) => Some(Some(response.body)),
             (None, Some(begun)) if begun.began_here && !self.may_have_begun => Some(begun.body),
@@ -247,7 +246,7 @@ impl Entry {
             (None, None) => None,
         };
         if of.is_some_and(|of| of != body) {
-            return Err(TransactionError::KeyReused);
+            return Err(ExecuteError::KeyReused);
         }
         match (&self.record.phase, &self.record.response) {
             (Phase::Idle, Some(response)) => Ok(Progress::Done(Some(response.bytes.clone()))),
@@ -267,14 +266,14 @@ impl Entry {
         ctx: &mut Context<'_>,
         producer: Producer,
         partitions: &[TopicPartition],
-    ) -> Result<(), TransactionError> {
+    ) -> Result<(), AddError> {
         self.check_open(producer)?;
         let old = self.contents().map(|contents| &contents.participants.partitions);
         let mut new: BTreeSet<_> = partitions.iter().copied().collect();
         new.retain(|partition| !old.is_some_and(|old| old.contains(partition)));
         let limit = limits::TRANSACTION_PARTITIONS_MAX;
         if old.map_or(0, BTreeSet::len) + new.len() > limit {
-            return Err(TransactionError::TooManyPartitions { limit });
+            return Err(AddError::TooManyPartitions { limit });
         }
         if !new.is_empty() {
             self.add_participants(ctx, &Participants { partitions: new, groups: BTreeSet::new() });
@@ -288,7 +287,7 @@ impl Entry {
         ctx: &mut Context<'_>,
         producer: Producer,
         group: &GroupName,
-    ) -> Result<(), TransactionError> {
+    ) -> Result<(), AddError> {
         self.check_open(producer)?;
         let old = self.contents().map(|contents| &contents.participants.groups);
         if old.is_some_and(|old| old.contains(group)) {
@@ -296,10 +295,24 @@ impl Entry {
         }
         let limit = limits::TRANSACTION_GROUPS_MAX;
         if old.map_or(0, BTreeSet::len) == limit {
-            return Err(TransactionError::TooManyGroups { limit });
+            return Err(AddError::TooManyGroups { limit });
         }
         self.add_participants(ctx, &Participants { partitions: BTreeSet::new(), groups: [group.clone()].into() });
         Ok(())
+    }
+
+    /// Deletes the id with its stored response.
+    pub(super) fn delete(&mut self) {
+        self.is_deleted = true;
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.is_deleted
+    }
+
+    /// When the id has pending work.
+    pub(super) fn next_due(&self) -> Option<Tick> {
+        self.due
     }
 
     /// The producer ids that belong to this id.
@@ -334,7 +347,7 @@ impl Entry {
         };
         Some(TransactionView {
             transactional_id: self.id.clone(),
-            transaction: self.handle(options),
+            transaction: self.handle_of(options),
             state: ending.map_or(TransactionState::Ongoing, TransactionState::Prepared),
             started_at: started_at.or(self.open_transaction.as_ref().map(|begun| begun.started_at))?,
             timeout_ms: self.open_transaction.as_ref().map_or(self.record.timeout_ms, |begun| begun.timeout_ms),
@@ -433,7 +446,11 @@ impl Entry {
         }
     }
 
-    fn handle(&self, options: &TransactionOptions) -> TransactionHandle {
+    fn handle(&self, ctx: &Context<'_>) -> TransactionHandle {
+        self.handle_of(ctx.options)
+    }
+
+    fn handle_of(&self, options: &TransactionOptions) -> TransactionHandle {
         let Producer { id, epoch } = self.record.producer;
         TransactionHandle { coordinator: options.partition, producer_id: id, producer_epoch: epoch }
     }

@@ -4,15 +4,14 @@
 //! A call that names a transaction can be repeated at any time, because a handle never names a later transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::identity;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_coordinator::{
-    BodyDigest, Executing, KafkaTransaction, Now, Producer, Progress, TransactionCoordinator,
-    TransactionError as Rejection, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep,
-    TransactionUse, TransactionView, TransactionalIdView,
+    AddError, BodyDigest, Executing, InitError, KafkaTransaction, Now, Producer, Progress, ResolveError,
+    TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
+    TransactionView, TransactionalIdView,
 };
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
@@ -21,7 +20,7 @@ use levada_model::{Feature, GroupName, ProducerId, TransactionalId, limits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use super::requests::{Durability, Reply, end_reply, execute_reply, progress_reply, unless_waiting};
+use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
 use super::{TransactionKind, TransactionsCoordinator, producer_of};
 use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 
@@ -33,7 +32,7 @@ pub type KeptResult = (BodyDigest, Base64Bytes);
 
 /// A start that arrives late would fence the producer of the client's retry.
 type StartReply = OrderedReply<Producer, Producer>;
-type InitStep = TransactionStep<Result<Progress<Producer>, Rejection>>;
+type InitStep = TransactionStep<Result<Progress<Producer>, InitError>>;
 
 coordinator_calls! {
     TransactionKind: TransactionCall -> TransactionReply;
@@ -84,7 +83,7 @@ impl TransactionsCoordinator {
     async fn begin(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
         self.request(Durability::NotNeeded, |machine, now, spare| {
             unless_waiting(machine, producer, |machine| {
-                machine.begin(now, producer.id, producer.epoch, spare).map(|result| result.map(Reply::Done))
+                machine.begin(now, producer.id, producer.epoch, spare).map(|result| begin_reply(producer, result))
             })
         })
         .await
@@ -117,7 +116,7 @@ impl TransactionsCoordinator {
                     Some((body, result)) => machine.commit_execution(now, transaction, *body, result.0.clone()),
                     None => machine.end(now, transaction, outcome),
                 };
-                step.map(|result| Ok(end_reply(transaction, result?)))
+                step.map(|result| end_reply(transaction, result))
             })
         })
         .await
@@ -143,14 +142,14 @@ impl TransactionsCoordinator {
     ) -> Result<Executing, TransactionError> {
         let request = self.request(Durability::NotNeeded, |machine, now, spare| {
             let step = machine.execute(now, &id, limits::EXECUTE_TIMEOUT_MS, body, spare);
-            step.map(|result| Ok(execute_reply(body.is_some(), result?)))
+            step.map(|result| execute_reply(body.is_some(), result))
         });
         self.take_over(&id, request).await
     }
 
     async fn executed(&self, id: TransactionalId, body: BodyDigest) -> Result<Option<Base64Bytes>, TransactionError> {
         let request = self.request(Durability::NotNeeded, |machine, now, _| {
-            machine.executed(now, &id, body).map(|result| Ok(execute_reply(true, result?)))
+            machine.executed(now, &id, body).map(|result| execute_reply(true, result))
         });
         Ok(self.take_over(&id, request).await?.map(Base64Bytes))
     }
@@ -162,8 +161,13 @@ impl TransactionsCoordinator {
         purpose: TransactionUse,
     ) -> Result<TransactionHandle, TransactionError> {
         self.request(Durability::NotNeeded, |machine, now, spare| {
-            let step = machine.resolve(now, &transaction, pair, purpose.clone(), spare);
-            step.map(|result| Ok(progress_reply(result?, identity)))
+            machine.resolve(now, &transaction, pair, purpose.clone(), spare).map(|resolved| match resolved {
+                Ok(Progress::Done(handle)) => Ok(Reply::Done(handle)),
+                Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+                Err(ResolveError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+                Err(ResolveError::UnknownProducer) => Err(TransactionError::UnknownProducer(pair.id, pair.epoch)),
+                Err(ResolveError::Transaction(error)) => Err(error.into()),
+            })
         })
         .await
     }
@@ -188,7 +192,7 @@ impl TransactionsCoordinator {
         self.request(Durability::Required, |machine, now, spare| {
             match self.reject_outdated(last, machine.last_start(id)) {
                 Some(rejected) => TransactionStep::empty(Ok(Reply::Done(rejected))),
-                None => init(machine, now, spare).map(|result| Ok(progress_reply(result?, OrderedReply::Done))),
+                None => init(machine, now, spare).map(|result| init_reply(result, OrderedReply::Done)),
             }
         })
         .await
@@ -198,7 +202,7 @@ impl TransactionsCoordinator {
         &self,
         transaction: TransactionHandle,
         durability: Durability,
-        add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), Rejection>>,
+        add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
     ) -> Result<(), TransactionError> {
         let allows_reservations = self.context().metadata.image().nodes.has(Feature::ReservedParticipants);
         self.request(durability, |machine, now, _| {
@@ -206,7 +210,7 @@ impl TransactionsCoordinator {
                 machine.allow_reservations();
             }
             unless_waiting(machine, producer_of(transaction), |machine| {
-                add(machine, now).map(|result| result.map(Reply::Done))
+                add(machine, now).map(|result| result.map(Reply::Done).map_err(TransactionError::from))
             })
         })
         .await

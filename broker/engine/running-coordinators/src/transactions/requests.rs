@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use levada_coordinator::{
-    Now, Producer, Progress, TransactionCoordinator, TransactionError as Rejection, TransactionHandle, TransactionStep,
+    BeginError, EndError, ExecuteError, InitError, Now, Producer, Progress, TransactionCoordinator, TransactionHandle,
+    TransactionStep,
 };
 use levada_engine_errors::TransactionError;
 use levada_membership::MetadataError;
@@ -28,6 +29,8 @@ pub(super) enum Reply<T> {
     Wait(TransactionalId),
     /// Repeat the request when it is complete: its outcome is decided, or another request does the same.
     InProgress(TransactionalId),
+    /// Repeat the request with a new producer id.
+    NeedsProducerId,
 }
 
 /// Whether the state of the machine must be durable before the caller gets a result. It always must be if the step
@@ -42,7 +45,17 @@ pub(super) enum Durability {
 }
 
 /// The result of a step of the machine for a request.
-pub(super) type StepReply<T> = TransactionStep<Result<Reply<T>, Rejection>>;
+pub(super) type StepReply<T> = TransactionStep<Result<Reply<T>, TransactionError>>;
+
+/// A request to a coordinator.
+struct CoordinatorRequest<'a> {
+    coordinator: &'a TransactionsCoordinator,
+    durability: Durability,
+    woken: Arc<Notify>,
+    watch: Option<Watch<TransactionalId>>,
+    /// Whether a change of it may be durable.
+    is_possible: bool,
+}
 
 impl TransactionsCoordinator {
     /// Repeats a request until it has a result. Gives it a new producer id if it needs one.
@@ -51,38 +64,12 @@ impl TransactionsCoordinator {
         durability: Durability,
         step: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> StepReply<T>,
     ) -> Result<T, TransactionError> {
-        let mut is_possible = false;
-        let result = self.run_steps(durability, step, &mut is_possible).await;
-        result.map_err(|error| if is_possible { error.unanswered() } else { error })
-    }
-
-    /// Sets `is_possible` as soon as a change of the request may be durable.
-    async fn run_steps<T>(
-        &self,
-        durability: Durability,
-        step: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> StepReply<T>,
-        is_possible: &mut bool,
-    ) -> Result<T, TransactionError> {
-        let woken = Arc::new(Notify::new());
-        let mut watch: Option<Watch<TransactionalId>> = None;
+        let mut request = CoordinatorRequest::new(self, durability);
         let mut producer_id = None;
         loop {
-            let stepped = self.step_without_waiting(|machine, now, _| step(machine, now, producer_id)).await?;
-            let is_early = match durability {
-                Durability::NotNeeded => true,
-                Durability::AfterWait => watch.is_some(),
-                Durability::Required => false,
-            };
-            if !is_early || stepped.has_entry || !matches!(stepped.result, Ok(Reply::Done(_))) {
-                stepped.receipt.durable().await?;
-                *is_possible |= stepped.has_entry || matches!(stepped.result, Ok(Reply::InProgress(_)));
-            }
-            match stepped.result {
-                Ok(Reply::Done(result) | Reply::DoneWhenDurable(result)) => return Ok(result),
-                Ok(Reply::Wait(_) | Reply::InProgress(_)) if watch.is_some() => woken.notified().await,
-                Ok(Reply::Wait(id) | Reply::InProgress(id)) => watch = Some(self.watches().register(&id, &woken)),
-                Err(Rejection::NeedsProducerId) => producer_id = Some(self.new_producer_id().await?),
-                Err(rejection) => return Err(rejection.into()),
+            match request.run(|machine, now| step(machine, now, producer_id)).await? {
+                Some(result) => return Ok(result),
+                None => producer_id = Some(self.new_producer_id().await.map_err(|error| request.final_error(error))?),
             }
         }
     }
@@ -93,6 +80,51 @@ impl TransactionsCoordinator {
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
             error => TransactionError::Fenced(FenceError::new(error)),
         })
+    }
+}
+
+impl<'a> CoordinatorRequest<'a> {
+    fn new(coordinator: &'a TransactionsCoordinator, durability: Durability) -> Self {
+        Self { coordinator, durability, woken: Arc::default(), watch: None, is_possible: false }
+    }
+
+    /// Repeats the request until it has a result, or (none) needs a producer id.
+    async fn run<T>(
+        &mut self,
+        step: impl Fn(&mut TransactionCoordinator, Now) -> StepReply<T>,
+    ) -> Result<Option<T>, TransactionError> {
+        self.run_steps(step).await.map_err(|error| self.final_error(error))
+    }
+
+    /// The error to return after all steps of the request.
+    fn final_error(&self, error: TransactionError) -> TransactionError {
+        if self.is_possible { error.unanswered() } else { error }
+    }
+
+    async fn run_steps<T>(
+        &mut self,
+        step: impl Fn(&mut TransactionCoordinator, Now) -> StepReply<T>,
+    ) -> Result<Option<T>, TransactionError> {
+        loop {
+            let stepped = self.coordinator.step_without_waiting(|machine, now, _| step(machine, now)).await?;
+            let is_early = match self.durability {
+                Durability::NotNeeded => true,
+                Durability::AfterWait => self.watch.is_some(),
+                Durability::Required => false,
+            };
+            if !is_early || stepped.has_entry || !matches!(stepped.result, Ok(Reply::Done(_))) {
+                stepped.receipt.durable().await?;
+                self.is_possible |= stepped.has_entry || matches!(stepped.result, Ok(Reply::InProgress(_)));
+            }
+            match stepped.result? {
+                Reply::Done(result) | Reply::DoneWhenDurable(result) => return Ok(Some(result)),
+                Reply::NeedsProducerId => return Ok(None),
+                Reply::Wait(_) | Reply::InProgress(_) if self.watch.is_some() => self.woken.notified().await,
+                Reply::Wait(id) | Reply::InProgress(id) => {
+                    self.watch = Some(self.coordinator.watches().register(&id, &self.woken));
+                }
+            }
+        }
     }
 }
 
@@ -109,29 +141,59 @@ pub(super) fn unless_waiting<T>(
     }
 }
 
-/// The reply to a request that may have to wait for an earlier transaction. `done` converts its result.
-pub(super) fn progress_reply<P, T>(progress: Progress<P>, done: fn(P) -> T) -> Reply<T> {
-    match progress {
-        Progress::Done(result) => Reply::Done(done(result)),
-        Progress::Wait(id) => Reply::Wait(id),
+/// The reply to the start of a producer.
+pub(super) fn init_reply<P, T>(
+    result: Result<Progress<P>, InitError>,
+    done: fn(P) -> T,
+) -> Result<Reply<T>, TransactionError> {
+    match result {
+        Ok(Progress::Done(producer)) => Ok(Reply::Done(done(producer))),
+        Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+        Err(InitError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+        Err(InitError::InvalidTimeout { min, max }) => Err(TransactionError::InvalidTimeout { min, max }),
+        Err(InitError::ProducerFenced) => Err(TransactionError::ProducerFenced),
+        Err(InitError::ReservedId) => Err(TransactionError::ReservedId),
+        Err(InitError::TooManyIds { limit }) => Err(TransactionError::TooManyIds { limit }),
+    }
+}
+
+/// The reply to the begin of a transaction.
+pub(super) fn begin_reply<T>(producer: Producer, result: Result<T, BeginError>) -> Result<Reply<T>, TransactionError> {
+    match result {
+        Ok(begun) => Ok(Reply::Done(begun)),
+        Err(BeginError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+        Err(BeginError::UnknownProducer) => Err(TransactionError::UnknownProducer(producer.id, producer.epoch)),
+        Err(BeginError::ProducerFenced) => Err(TransactionError::ProducerFenced),
+        Err(BeginError::ConcurrentTransactions) => Err(TransactionError::ConcurrentTransactions),
     }
 }
 
 /// The reply to the end of a transaction. The next epoch of the same producer id follows from the outcome and its
 /// markers. A new producer id, after the last epoch, is only in the record of the step.
-pub(super) fn end_reply(transaction: TransactionHandle, progress: Progress<Producer>) -> Reply<Producer> {
-    match progress {
-        Progress::Done(next) if next.id == transaction.producer_id => Reply::Done(next),
-        Progress::Done(next) => Reply::DoneWhenDurable(next),
-        Progress::Wait(id) => Reply::InProgress(id),
+pub(super) fn end_reply(
+    transaction: TransactionHandle,
+    result: Result<Progress<Producer>, EndError>,
+) -> Result<Reply<Producer>, TransactionError> {
+    match result {
+        Ok(Progress::Done(next)) if next.id == transaction.producer_id => Ok(Reply::Done(next)),
+        Ok(Progress::Done(next)) => Ok(Reply::DoneWhenDurable(next)),
+        Ok(Progress::Wait(id)) => Ok(Reply::InProgress(id)),
+        Err(EndError::Transaction(error)) => Err(error.into()),
+        Err(EndError::AnswerTooLarge { limit }) => Err(TransactionError::AnswerTooLarge { limit }),
     }
 }
 
 /// The reply of a coordinator to a transaction of one request. With a key, another request may do the same.
-pub(super) fn execute_reply<T>(has_key: bool, progress: Progress<T>) -> Reply<T> {
-    match progress {
-        Progress::Done(executing) => Reply::Done(executing),
-        Progress::Wait(id) if has_key => Reply::InProgress(id),
-        Progress::Wait(id) => Reply::Wait(id),
+pub(super) fn execute_reply<T>(
+    has_key: bool,
+    result: Result<Progress<T>, ExecuteError>,
+) -> Result<Reply<T>, TransactionError> {
+    match result {
+        Ok(Progress::Done(executing)) => Ok(Reply::Done(executing)),
+        Ok(Progress::Wait(id)) if has_key => Ok(Reply::InProgress(id)),
+        Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+        Err(ExecuteError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+        Err(ExecuteError::KeyReused) => Err(TransactionError::KeyReused),
+        Err(ExecuteError::TooManyIds { limit }) => Err(TransactionError::TooManyIds { limit }),
     }
 }

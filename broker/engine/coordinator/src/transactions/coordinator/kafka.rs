@@ -5,8 +5,8 @@ use levada_model::{ProducerId, TransactionalId};
 use super::TransactionCoordinator;
 use crate::transactions::record::ClientPairs;
 use crate::{
-    KafkaTransaction, Now, Producer, Progress, TransactionError, TransactionHandle, TransactionStep, TransactionUse,
-    TransactionalIdView,
+    InitError, KafkaTransaction, Now, Producer, Progress, ResolveError, TransactionHandle, TransactionStep,
+    TransactionUse, TransactionalIdView,
 };
 
 impl TransactionCoordinator {
@@ -19,7 +19,7 @@ impl TransactionCoordinator {
         timeout_ms: u64,
         old: Option<Producer>,
         spare: Option<ProducerId>,
-    ) -> TransactionStep<Result<Progress<Producer>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<Producer>, InitError>> {
         let known = self.entries.get(id).zip(old);
         if let Some(result) = known.and_then(|(entry, old)| entry.check_replaced(old).transpose()) {
             return TransactionStep::empty(result.map(Progress::Done));
@@ -45,10 +45,10 @@ impl TransactionCoordinator {
         pair: Producer,
         purpose: TransactionUse,
         spare: Option<ProducerId>,
-    ) -> TransactionStep<Result<Progress<TransactionHandle>, TransactionError>> {
+    ) -> TransactionStep<Result<Progress<TransactionHandle>, ResolveError>> {
         let KafkaTransaction { id, is_older } = transaction;
         if id.is_internal() || !self.entries.contains_key(id) {
-            return TransactionStep::empty(Err(TransactionError::UnknownProducer(pair)));
+            return TransactionStep::empty(Err(ResolveError::UnknownProducer));
         }
         let coordinator = self.options.partition;
         self.at(now, id, |entry, ctx| {

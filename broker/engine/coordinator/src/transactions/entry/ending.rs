@@ -6,7 +6,7 @@ use super::super::record::{Contents, Ended, LAST_EPOCH, Phase, StoredResponse};
 use super::epochs::EpochStatus;
 use super::{Context, Entry, MissingMarkers};
 use crate::timers::after;
-use crate::{Participants, Producer, Progress, TransactionError, TransactionOutcome, WriteMarkers};
+use crate::{EndError, Participants, Producer, Progress, TransactionError, TransactionOutcome, WriteMarkers};
 
 /// Whether the end of a transaction also fences its producer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,18 +23,18 @@ impl Entry {
         producer: Producer,
         outcome: TransactionOutcome,
         response: Option<StoredResponse>,
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, EndError> {
         match self.epoch_status(producer) {
             EpochStatus::Ending(ending) if ending == outcome => return Ok(self.wait()),
             EpochStatus::Ended(ended, next) if ended == outcome => return Ok(Progress::Done(next)),
             _ => self.check_open(producer)?,
         }
         if outcome == TransactionOutcome::Commit && self.abort_after_election(ctx) {
-            return Err(TransactionError::TransactionEnded { outcome: TransactionOutcome::Abort });
+            return Err(TransactionError::TransactionEnded { outcome: TransactionOutcome::Abort }.into());
         }
         let limit = limits::EXECUTE_ANSWER_BYTES_MAX;
         if response.as_ref().is_some_and(|response| response.bytes.len() > limit) {
-            return Err(TransactionError::AnswerTooLarge { limit });
+            return Err(EndError::AnswerTooLarge { limit });
         }
         self.record.response = response.map(Box::new);
         self.decide(ctx, outcome, Fencing::KeepProducer);
@@ -128,7 +128,7 @@ impl Entry {
         let Phase::Ending { outcome, .. } = self.record.phase else { panic!("only ending transactions have markers") };
         let producer_epoch = ProducerEpoch(self.record.producer.epoch.0 + 1);
         ctx.markers.push(WriteMarkers {
-            transaction: self.handle(ctx.options),
+            transaction: self.handle(ctx),
             producer_epoch,
             coordinator_epoch: ctx.options.coordinator_epoch,
             outcome,

@@ -11,12 +11,13 @@ use super::ending::Fencing;
 use super::epochs::EpochStatus;
 use super::{Context, Entry};
 use crate::{
-    Producer, Progress, TransactionError, TransactionOptions, TransactionOutcome, TransactionUse, TransactionalIdView,
+    InitError, Producer, Progress, ResolveError, TransactionError, TransactionOptions, TransactionOutcome,
+    TransactionUse, TransactionalIdView,
 };
 
 impl Entry {
     /// Checks the pair of a producer that wants a new epoch. Returns the client pair if the request is a retry.
-    pub(in super::super) fn check_replaced(&self, old: Producer) -> Result<Option<Producer>, TransactionError> {
+    pub(in super::super) fn check_replaced(&self, old: Producer) -> Result<Option<Producer>, InitError> {
         let ClientPairs { client, replaced } = self.record.pairs();
         if replaced == Some(old) {
             return Ok(client);
@@ -27,7 +28,7 @@ impl Entry {
             EpochStatus::Ended(_, next) => next == self.record.producer && !self.is_open(),
             EpochStatus::Fenced | EpochStatus::Unknown => false,
         };
-        if is_newest || client == Some(old) { Ok(None) } else { Err(TransactionError::ProducerFenced) }
+        if is_newest || client == Some(old) { Ok(None) } else { Err(InitError::ProducerFenced) }
     }
 
     /// Stores the pairs of a Kafka client that starts.
@@ -43,17 +44,17 @@ impl Entry {
         &mut self,
         pair: Producer,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, ResolveError> {
         if !self.producer_ids().contains(&pair.id) {
-            return Err(TransactionError::UnknownProducer(pair));
+            return Err(ResolveError::UnknownProducer);
         }
         if self.is_ending_before(pair) {
             return Ok(self.wait());
         }
         match self.epoch_status(pair) {
-            EpochStatus::Current => self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?,
+            EpochStatus::Current => self.reserve_successor(spare).ok_or(ResolveError::NeedsProducerId)?,
             EpochStatus::Ending(_) | EpochStatus::Ended(..) => {}
-            EpochStatus::Fenced | EpochStatus::Unknown => return Err(TransactionError::ProducerFenced),
+            EpochStatus::Fenced | EpochStatus::Unknown => return Err(TransactionError::ProducerFenced.into()),
         }
         Ok(Progress::Done(pair))
     }
@@ -65,19 +66,19 @@ impl Entry {
         pair: Producer,
         purpose: TransactionUse,
         spare: Option<ProducerId>,
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, ResolveError> {
         if self.record.pairs().client != Some(pair) {
-            return Err(TransactionError::ProducerFenced);
+            return Err(TransactionError::ProducerFenced.into());
         }
         match (purpose, &self.record.phase) {
             (TransactionUse::End(outcome), _) => return Ok(Progress::Done(self.end_older(ctx, outcome)?)),
             (TransactionUse::Extend, Phase::Ending { .. }) => return Ok(self.wait()),
-            (TransactionUse::Extend, _) => self.reserve_successor(spare).ok_or(TransactionError::NeedsProducerId)?,
+            (TransactionUse::Extend, _) => self.reserve_successor(spare).ok_or(ResolveError::NeedsProducerId)?,
             (TransactionUse::Produce(at), Phase::Open(open)) if open.participants.partitions.contains(&at) => {}
             (TransactionUse::CommitOffsets(group), Phase::Open(open)) if open.participants.groups.contains(&group) => {}
             // A late request must not begin a transaction.
             (TransactionUse::Produce(_) | TransactionUse::CommitOffsets(_), _) => {
-                return Err(TransactionError::UnknownTransaction);
+                return Err(TransactionError::UnknownTransaction.into());
             }
         }
         Ok(Progress::Done(self.record.producer))

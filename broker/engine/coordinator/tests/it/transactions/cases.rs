@@ -1,6 +1,6 @@
 //! A transaction coordinator that fails, and transactions without a producer.
 
-use levada_coordinator::{TransactionError, TransactionOutcome, TransactionState};
+use levada_coordinator::{EndError, TransactionError, TransactionOutcome, TransactionState};
 
 use super::kit::{TIMEOUT_MS, World, participants};
 
@@ -39,7 +39,7 @@ fn a_group_waits_for_the_offsets_of_a_stopped_producer_until_the_time_out() {
         world.write_all();
         assert_eq!(world.marked(transaction), Some((participants(&[], &["g"]), TransactionOutcome::Abort)));
         let ended = TransactionError::TransactionEnded { outcome: TransactionOutcome::Abort };
-        assert_eq!(world.end(transaction, TransactionOutcome::Commit), Err(ended));
+        assert_eq!(world.end(transaction, TransactionOutcome::Commit), Err(EndError::Transaction(ended)));
     }
 }
 

@@ -1,6 +1,8 @@
 //! Transactions of one request: all or nothing, and with a key once.
 
-use levada_coordinator::{Executing, Progress, TransactionCoordinator, TransactionError, TransactionOutcome};
+use levada_coordinator::{
+    EndError, ExecuteError, Executing, Progress, TransactionCoordinator, TransactionError, TransactionOutcome,
+};
 use levada_model::limits;
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, body, handle, participants, transactional_id};
@@ -11,7 +13,7 @@ fn wait<T>(id: &str) -> Progress<T> {
     Progress::Wait(transactional_id(id))
 }
 
-fn replayed(answer: &'static [u8]) -> Result<Progress<Executing>, TransactionError> {
+fn replayed(answer: &'static [u8]) -> Result<Progress<Executing>, ExecuteError> {
     Ok(Progress::Done(Executing::Replayed(answer.into())))
 }
 
@@ -36,7 +38,7 @@ fn a_transaction_that_a_restart_left_open_is_aborted_first() {
     world.restart();
     assert_eq!(world.execute("__execute-1", None), Ok(wait("__execute-1")));
     let fenced = TransactionError::ProducerFenced;
-    assert_eq!(world.end(old, TransactionOutcome::Commit), Err(fenced));
+    assert_eq!(world.end(old, TransactionOutcome::Commit), Err(EndError::Transaction(fenced)));
     world.write_all();
     let new = world.executing("__execute-1", None);
     assert!(new > old);
@@ -69,13 +71,13 @@ fn a_repeated_request_with_the_same_key_gets_the_stored_response() {
 fn another_body_with_the_same_key_is_rejected() {
     let mut world = World::new();
     let transaction = world.executing(KEY, Some(body(1)));
-    assert_eq!(world.execute(KEY, Some(body(2))), Err(TransactionError::KeyReused), "while it is in progress");
+    assert_eq!(world.execute(KEY, Some(body(2))), Err(ExecuteError::KeyReused), "while it is in progress");
     world.add(transaction, &[0]).expect("it is open");
-    assert_eq!(world.execute(KEY, Some(body(2))), Err(TransactionError::KeyReused));
+    assert_eq!(world.execute(KEY, Some(body(2))), Err(ExecuteError::KeyReused));
     world.commit_execution(transaction, body(1), b"done").expect("it is open");
-    assert_eq!(world.execute(KEY, Some(body(2))), Err(TransactionError::KeyReused));
+    assert_eq!(world.execute(KEY, Some(body(2))), Err(ExecuteError::KeyReused));
     world.write_all();
-    assert_eq!(world.execute(KEY, Some(body(2))), Err(TransactionError::KeyReused));
+    assert_eq!(world.execute(KEY, Some(body(2))), Err(ExecuteError::KeyReused));
     assert_eq!(world.execute(KEY, Some(body(1))), replayed(b"done"));
 }
 
@@ -86,7 +88,7 @@ fn another_body_is_rejected_even_if_a_restart_left_the_first_one_open() {
     world.add(left, &[0]).expect("it is open");
     world.restart();
     for _ in 0..2 {
-        assert_eq!(world.execute(KEY, Some(body(2))), Err(TransactionError::KeyReused));
+        assert_eq!(world.execute(KEY, Some(body(2))), Err(ExecuteError::KeyReused));
     }
     assert_eq!(world.execute(KEY, Some(body(1))), Ok(wait(KEY)), "the same request gives it up");
     world.write_all();
@@ -193,7 +195,7 @@ fn a_response_that_is_too_large_is_rejected_and_the_transaction_stays_open() {
     let transaction = world.executing(KEY, Some(body(1)));
     world.add(transaction, &[0]).expect("it is open");
     let limit = limits::EXECUTE_ANSWER_BYTES_MAX;
-    let refused = Err(TransactionError::AnswerTooLarge { limit });
+    let refused = Err(EndError::AnswerTooLarge { limit });
     assert_eq!(world.commit_execution(transaction, body(1), &vec![b'x'; limit + 1]), refused);
     world.check_log();
     assert_eq!(world.commit_execution(transaction, body(1), &vec![b'x'; limit]), Ok(wait(KEY)));

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use levada_coordinator::{
-    CoordinatorRecord, Now, Participants, Producer, Progress, TransactionCoordinator, TransactionError,
-    TransactionHandle, TransactionOutcome, TransactionStep, WriteMarkers,
+    BeginError, CoordinatorRecord, EndError, InitError, Now, Participants, Producer, Progress, TransactionCoordinator,
+    TransactionError, TransactionHandle, TransactionOutcome, TransactionStep, WriteMarkers,
 };
 use levada_model::{ProducerEpoch, ProducerId, Tick, Timestamp, TransactionalId};
 use stateright::{Model, Property};
@@ -68,9 +68,9 @@ struct Waiting {
 #[derive(Clone, Debug)]
 enum Answer {
     Start(Progress<Producer>),
-    Begin(Result<TransactionHandle, TransactionError>),
+    Begin(Result<TransactionHandle, BeginError>),
     Add(u32, bool),
-    End(Result<Progress<Producer>, TransactionError>),
+    End(Result<Progress<Producer>, EndError>),
 }
 
 /// A process that produces with the transactional id.
@@ -186,7 +186,7 @@ impl State {
                 self.started = self.started.max(producer.epoch.0);
             }
             Answer::Begin(Ok(transaction)) => client.transaction = Some(transaction),
-            Answer::Begin(Err(TransactionError::ConcurrentTransactions)) | Answer::Start(Progress::Wait(_)) => {}
+            Answer::Begin(Err(BeginError::ConcurrentTransactions)) | Answer::Start(Progress::Wait(_)) => {}
             Answer::Add(index, true) => client.added[index as usize] = true,
             Answer::End(Ok(Progress::Wait(_))) => {}
             Answer::End(Ok(Progress::Done(next))) => {
@@ -197,7 +197,7 @@ impl State {
                 }
                 *client = Client { producer: Some(next), ..Client::default() };
             }
-            Answer::End(Err(TransactionError::TransactionEnded { outcome })) => {
+            Answer::End(Err(EndError::Transaction(TransactionError::TransactionEnded { outcome }))) => {
                 // The transaction has timed out. The client learns the next epoch by an abort.
                 if outcome == TransactionOutcome::Commit {
                     self.broken = Some("another client committed its transaction");
@@ -215,7 +215,7 @@ impl State {
         let id = self.id.clone();
         let spare = Some(PRODUCER);
         let step = self.coordinator.init(now, &id, TIMEOUT_MS, None);
-        let step = if matches!(step.result, Err(TransactionError::NeedsProducerId)) {
+        let step = if matches!(step.result, Err(InitError::NeedsProducerId)) {
             self.coordinator.init(now, &id, TIMEOUT_MS, spare)
         } else {
             step

@@ -2,12 +2,14 @@
 //! epoch.
 
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
-use levada_coordinator::{KafkaTransaction, Producer, Progress, TransactionError, TransactionHandle, TransactionUse};
+use levada_coordinator::{
+    InitError, KafkaTransaction, Producer, Progress, ResolveError, TransactionError, TransactionHandle, TransactionUse,
+};
 
 use super::kit::{TIMEOUT_MS, World, partition, transactional_id};
 
 impl World {
-    pub(super) fn init_kafka(&mut self, old: Option<Producer>) -> Result<Progress<Producer>, TransactionError> {
+    pub(super) fn init_kafka(&mut self, old: Option<Producer>) -> Result<Progress<Producer>, InitError> {
         let spare = self.spare();
         let step = self.coordinator.init_kafka(self.now(), &transactional_id("t"), TIMEOUT_MS, old, spare);
         self.take(step)
@@ -18,7 +20,7 @@ impl World {
         is_older: bool,
         pair: Producer,
         purpose: TransactionUse,
-    ) -> Result<Progress<TransactionHandle>, TransactionError> {
+    ) -> Result<Progress<TransactionHandle>, ResolveError> {
         let transaction = KafkaTransaction { id: transactional_id("t"), is_older };
         let spare = self.spare();
         let step = self.coordinator.resolve(self.now(), &transaction, pair, purpose, spare);
@@ -48,7 +50,7 @@ fn while_a_transaction_ends_an_older_client_waits_for_the_next_one_also_after_a_
     world.restart();
     assert_eq!(world.resolve(true, pair, TransactionUse::Extend), Ok(Progress::Wait(transactional_id("t"))));
     for purpose in [TransactionUse::End(Abort), TransactionUse::Produce(partition(0))] {
-        assert_eq!(world.resolve(true, pair, purpose), Err(TransactionError::UnknownTransaction));
+        assert_eq!(world.resolve(true, pair, purpose), Err(TransactionError::UnknownTransaction.into()));
     }
     assert_eq!(done(world.resolve(true, pair, TransactionUse::End(Commit))), first);
     world.ended(first, Commit).expect("it was decided");
@@ -64,10 +66,10 @@ fn a_request_for_a_new_epoch_survives_a_restart_but_not_a_newer_producer() {
         assert_eq!(world.init_kafka(Some(pair)), Ok(Progress::Wait(transactional_id("t"))));
         world.restart();
         world.write_some();
-        assert_eq!(world.resolve(true, pair, TransactionUse::Extend), Err(TransactionError::ProducerFenced));
+        assert_eq!(world.resolve(true, pair, TransactionUse::Extend), Err(TransactionError::ProducerFenced.into()));
         if has_rival {
             world.started("t");
-            assert_eq!(world.init_kafka(Some(pair)), Err(TransactionError::ProducerFenced));
+            assert_eq!(world.init_kafka(Some(pair)), Err(InitError::ProducerFenced));
         } else {
             assert!(done(world.init_kafka(Some(pair))) > pair);
         }

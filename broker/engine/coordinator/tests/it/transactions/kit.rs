@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use levada_coordinator::{
-    BodyDigest, Executing, Now, Participants, Producer, Progress, TransactionCoordinator, TransactionError,
-    TransactionHandle, TransactionOptions, TransactionOutcome, TransactionState, TransactionStep, TransactionView,
-    WriteMarkers,
+    AddError, BeginError, BodyDigest, EndError, ExecuteError, Executing, InitError, Now, Participants, Producer,
+    Progress, TransactionCoordinator, TransactionHandle, TransactionOptions, TransactionOutcome, TransactionState,
+    TransactionStep, TransactionView, WriteMarkers,
 };
 use levada_extension::TopicPartition;
 use levada_model::{
@@ -81,12 +81,12 @@ impl World {
         Some(ProducerId(self.next_producer_id - 1))
     }
 
-    pub(super) fn init(&mut self, id: &str) -> Result<Progress<Producer>, TransactionError> {
+    pub(super) fn init(&mut self, id: &str) -> Result<Progress<Producer>, InitError> {
         let now = self.now();
         let id = transactional_id(id);
         let step = self.coordinator.init(now, &id, TIMEOUT_MS, None);
         match self.take(step) {
-            Err(TransactionError::NeedsProducerId) => {
+            Err(InitError::NeedsProducerId) => {
                 let spare = self.spare();
                 let step = self.coordinator.init(now, &id, TIMEOUT_MS, spare);
                 self.take(step)
@@ -105,11 +105,11 @@ impl World {
         }
     }
 
-    pub(super) fn begin(&mut self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
+    pub(super) fn begin(&mut self, producer: Producer) -> Result<TransactionHandle, BeginError> {
         let now = self.now();
         let step = self.coordinator.begin(now, producer.id, producer.epoch, None);
         match self.take(step) {
-            Err(TransactionError::NeedsProducerId) => {
+            Err(BeginError::NeedsProducerId) => {
                 let spare = self.spare();
                 let step = self.coordinator.begin(now, producer.id, producer.epoch, spare);
                 self.take(step)
@@ -118,13 +118,13 @@ impl World {
         }
     }
 
-    pub(super) fn add(&mut self, transaction: TransactionHandle, partitions: &[u32]) -> Result<(), TransactionError> {
+    pub(super) fn add(&mut self, transaction: TransactionHandle, partitions: &[u32]) -> Result<(), AddError> {
         let partitions: Vec<_> = partitions.iter().map(|index| partition(*index)).collect();
         let step = self.coordinator.add_partitions(self.now(), transaction, &partitions);
         self.take(step)
     }
 
-    pub(super) fn add_group(&mut self, transaction: TransactionHandle, name: &str) -> Result<(), TransactionError> {
+    pub(super) fn add_group(&mut self, transaction: TransactionHandle, name: &str) -> Result<(), AddError> {
         let step = self.coordinator.add_offsets(self.now(), transaction, &group(name));
         self.take(step)
     }
@@ -133,7 +133,7 @@ impl World {
         &mut self,
         transaction: TransactionHandle,
         outcome: TransactionOutcome,
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, EndError> {
         let step = self.coordinator.end(self.now(), transaction, outcome);
         self.take(step)
     }
@@ -143,7 +143,7 @@ impl World {
         &mut self,
         transaction: TransactionHandle,
         outcome: TransactionOutcome,
-    ) -> Result<Producer, TransactionError> {
+    ) -> Result<Producer, EndError> {
         loop {
             match self.end(transaction, outcome)? {
                 Progress::Done(producer) => return Ok(producer),
@@ -152,16 +152,12 @@ impl World {
         }
     }
 
-    pub(super) fn execute(
-        &mut self,
-        id: &str,
-        body: Option<BodyDigest>,
-    ) -> Result<Progress<Executing>, TransactionError> {
+    pub(super) fn execute(&mut self, id: &str, body: Option<BodyDigest>) -> Result<Progress<Executing>, ExecuteError> {
         let now = self.now();
         let id = transactional_id(id);
         let step = self.coordinator.execute(now, &id, TIMEOUT_MS, body, None);
         match self.take(step) {
-            Err(TransactionError::NeedsProducerId) => {
+            Err(ExecuteError::NeedsProducerId) => {
                 let spare = self.spare();
                 let step = self.coordinator.execute(now, &id, TIMEOUT_MS, body, spare);
                 self.take(step)
@@ -182,7 +178,7 @@ impl World {
         transaction: TransactionHandle,
         body: BodyDigest,
         answer: &[u8],
-    ) -> Result<Progress<Producer>, TransactionError> {
+    ) -> Result<Progress<Producer>, EndError> {
         let answer = Bytes::copy_from_slice(answer);
         let step = self.coordinator.commit_execution(self.now(), transaction, body, answer);
         self.take(step)

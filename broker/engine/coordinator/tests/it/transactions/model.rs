@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_coordinator::{Participants, Producer, TransactionError, TransactionOutcome};
+use levada_coordinator::{BeginError, Participants, Producer, TransactionError, TransactionOutcome};
 
 use levada_model::ProducerEpoch;
 
@@ -108,7 +108,7 @@ impl Model {
         named.fates.insert(producer, Fate::Given);
     }
 
-    pub(super) fn begin(&mut self, now: (u64, i64), producer: Producer) -> Result<(), TransactionError> {
+    pub(super) fn begin(&mut self, now: (u64, i64), producer: Producer) -> Result<(), BeginError> {
         let fate = self.fate(producer);
         match fate {
             Fate::Given => {
@@ -116,9 +116,9 @@ impl Model {
                 Ok(())
             }
             Fate::Open { .. } => Ok(()),
-            Fate::Ending { fences: false, .. } => Err(TransactionError::ConcurrentTransactions),
-            Fate::Ending { .. } | Fate::Ended { .. } | Fate::Fenced => Err(TransactionError::ProducerFenced),
-            Fate::Forgotten => Err(TransactionError::UnknownProducer(producer)),
+            Fate::Ending { fences: false, .. } => Err(BeginError::ConcurrentTransactions),
+            Fate::Ending { .. } | Fate::Ended { .. } | Fate::Fenced => Err(BeginError::ProducerFenced),
+            Fate::Forgotten => Err(BeginError::UnknownProducer),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Starts of producers: fencing, the epochs and ids that they get, and the expiration of ids.
 
 use levada_coordinator::{
-    Producer, Progress, TransactionCoordinator, TransactionError, TransactionOutcome, TransactionState,
+    AddError, BeginError, EndError, InitError, Producer, Progress, TransactionCoordinator, TransactionError,
+    TransactionOutcome, TransactionState,
 };
 use levada_model::{ProducerEpoch, ProducerId};
 
@@ -27,11 +28,11 @@ fn a_producer_that_starts_fences_those_before_it() {
     let transaction = world.begin(old).expect("it may begin");
     let new = world.started("t");
     assert!(new > old);
-    assert_eq!(world.begin(old), Err(TransactionError::ProducerFenced));
-    assert_eq!(world.add(transaction, &[0]), Err(FENCED));
-    assert_eq!(world.add_group(transaction, "g"), Err(FENCED));
+    assert_eq!(world.begin(old), Err(BeginError::ProducerFenced));
+    assert_eq!(world.add(transaction, &[0]), Err(AddError::Transaction(FENCED)));
+    assert_eq!(world.add_group(transaction, "g"), Err(AddError::Transaction(FENCED)));
     for outcome in [TransactionOutcome::Commit, TransactionOutcome::Abort] {
-        assert_eq!(world.end(transaction, outcome), Err(FENCED));
+        assert_eq!(world.end(transaction, outcome), Err(EndError::Transaction(FENCED)));
     }
     world.begin(new).expect("it may begin");
 }
@@ -47,17 +48,17 @@ fn a_start_first_aborts_the_open_transaction() {
     assert_eq!(world.init("t"), wait);
     assert_eq!(world.init("t"), wait, "a repeated call changes nothing");
     assert_eq!(world.sent.len(), 1);
-    let refused = Err(FENCED);
+    let refused = Err(EndError::Transaction(FENCED));
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), refused, "it cannot continue");
     assert_eq!(world.end(transaction, TransactionOutcome::Commit), refused);
-    assert_eq!(world.begin(old), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(old), Err(BeginError::ProducerFenced));
     world.write_all();
     assert_eq!(world.completed, [transactional_id("t")]);
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), refused);
     assert_eq!(world.marked(transaction), Some((participants(&[0, 1], &["g"]), TransactionOutcome::Abort)));
     let new = world.started("t");
     assert_eq!(new, off(old, 2), "no client gets the epoch of the markers");
-    assert_eq!(world.begin(off(old, 1)), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(off(old, 1)), Err(BeginError::ProducerFenced));
     world.begin(new).expect("it may begin");
 }
 
@@ -71,7 +72,7 @@ fn of_concurrent_starts_the_last_one_wins() {
     world.write_all();
     let one = world.started("t");
     let two = world.started("t");
-    assert_eq!(world.begin(one), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(one), Err(BeginError::ProducerFenced));
     world.begin(two).expect("it may begin");
 }
 
@@ -88,7 +89,7 @@ fn a_start_waits_for_a_commit_and_does_not_revert_it() {
     assert_eq!(world.marked(transaction), Some((participants(&[0], &[]), TransactionOutcome::Commit)));
     let answered = world.ended(transaction, TransactionOutcome::Commit).expect("it was committed");
     assert!(answered < new);
-    assert_eq!(world.begin(answered), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(answered), Err(BeginError::ProducerFenced));
 }
 
 #[test]
@@ -109,9 +110,9 @@ fn after_the_last_epoch_a_commit_returns_a_new_producer_id() {
     let mut world = World::new();
     let last = at_epoch(&mut world, "t", i16::MAX - 1);
     let bare = world.add(handle(last), &[0]);
-    assert_eq!(bare, Err(TransactionError::UnknownTransaction), "it has to begin first");
+    assert_eq!(bare, Err(AddError::Transaction(TransactionError::UnknownTransaction)), "it has to begin first");
     let step = world.coordinator.begin(world.now(), last.id, last.epoch, None);
-    assert_eq!(world.take(step), Err(TransactionError::NeedsProducerId));
+    assert_eq!(world.take(step), Err(BeginError::NeedsProducerId));
     let transaction = world.begin(last).expect("it may begin");
     world.restart();
     world.add(transaction, &[0]).expect("it is open");
@@ -122,7 +123,7 @@ fn after_the_last_epoch_a_commit_returns_a_new_producer_id() {
     assert!(next.id != last.id && next.epoch == ProducerEpoch(0), "{next:?}");
     world.restart();
     assert_eq!(world.ended(transaction, TransactionOutcome::Commit), Ok(next));
-    assert_eq!(world.begin(last), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(last), Err(BeginError::ProducerFenced));
     let two = world.begin(next).expect("it may begin");
     world.ended(two, TransactionOutcome::Commit).expect("it is open");
     assert!(!world.coordinator.knows_producer(last.id), "it was deleted");
@@ -150,7 +151,7 @@ fn a_producer_that_starts_near_the_last_epoch_gets_a_new_id() {
             world.add(transaction, &[0]).expect("it is open");
             world.init("t").expect("it may start");
             world.write_all();
-            assert_eq!(world.begin(off(old, 1)), Err(TransactionError::ProducerFenced), "no client has it");
+            assert_eq!(world.begin(off(old, 1)), Err(BeginError::ProducerFenced), "no client has it");
             world.restart();
         }
         let new = world.started("t");
@@ -168,9 +169,9 @@ fn time_outs_have_limits_and_the_ids_of_the_broker_are_reserved() {
     let id = transactional_id("t");
     for timeout_ms in [0, 99, 86_400_001, u64::MAX] {
         let step = world.coordinator.init(world.now(), &id, timeout_ms, Some(ProducerId(1)));
-        assert_eq!(world.take(step), Err(TransactionError::InvalidTimeout { min: 100, max: 86_400_000 }));
+        assert_eq!(world.take(step), Err(InitError::InvalidTimeout { min: 100, max: 86_400_000 }));
     }
-    assert_eq!(world.init("__execute-1"), Err(TransactionError::ReservedId));
+    assert_eq!(world.init("__execute-1"), Err(InitError::ReservedId));
     for timeout_ms in [100, 86_400_000] {
         let step = world.coordinator.init(world.now(), &id, timeout_ms, Some(ProducerId(1)));
         let Ok(Progress::Done(producer)) = world.take(step) else { panic!("it may start") };
@@ -195,10 +196,9 @@ fn an_unused_id_is_deleted() {
     world.ended(transaction, TransactionOutcome::Commit).expect("it is still known");
     world.pass(1);
     assert!(world.log.is_empty() && world.coordinator.records().is_empty());
-    let stranger = off(producer, 1);
-    assert_eq!(world.begin(stranger), Err(TransactionError::UnknownProducer(stranger)));
+    assert_eq!(world.begin(off(producer, 1)), Err(BeginError::UnknownProducer));
     let unknown = TransactionError::UnknownTransaction;
-    assert_eq!(world.end(transaction, TransactionOutcome::Commit), Err(unknown));
+    assert_eq!(world.end(transaction, TransactionOutcome::Commit), Err(EndError::Transaction(unknown)));
     assert_ne!(world.started("t").id, producer.id);
     assert_eq!(world.coordinator.next_due().map(|due| due.0), Some(world.tick + OPTIONS.id_expiration_ms));
 }

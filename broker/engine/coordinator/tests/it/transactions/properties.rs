@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_coordinator::{Participants, Producer, Progress, TransactionOutcome, WriteMarkers};
+use levada_coordinator::{AddError, EndError, Participants, Producer, Progress, TransactionOutcome, WriteMarkers};
 use levada_model::{ProducerEpoch, ProducerId};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_oneof, proptest};
 
@@ -151,11 +151,11 @@ impl Both {
             }
             Event::Add { partition, .. } => {
                 let expected = self.model.add(now, producer, &participants(&[partition], &[]));
-                assert_eq!(self.real.add(transaction, &[partition]), expected);
+                assert_eq!(self.real.add(transaction, &[partition]), expected.map_err(AddError::from));
             }
             Event::AddGroup { .. } => {
                 let expected = self.model.add(now, producer, &participants(&[], &["g"]));
-                assert_eq!(self.real.add_group(transaction, "g"), expected);
+                assert_eq!(self.real.add_group(transaction, "g"), expected.map_err(AddError::from));
             }
             Event::End { commits, .. } => {
                 self.end(producer, if commits { TransactionOutcome::Commit } else { TransactionOutcome::Abort })
@@ -196,7 +196,7 @@ impl Both {
             (Ok(Progress::Wait(id)), Ok(Answer::Wait)) => {
                 assert_eq!(Some(id), self.model.find(producer).map(transactional_id));
             }
-            (answer, expected) => assert_eq!(answer.err(), expected.err()),
+            (answer, expected) => assert_eq!(answer.err(), expected.err().map(EndError::from)),
         }
     }
 

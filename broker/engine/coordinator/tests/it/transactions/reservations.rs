@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_coordinator::TransactionOutcome::{Abort, Commit};
-use levada_coordinator::{Participants, ProcessorsView, Producer, TransactionError, TransactionHandle};
+use levada_coordinator::{BeginError, Participants, ProcessorsView, Producer, TransactionHandle};
 use levada_model::limits::DELETED_PROCESSOR_ID_MS;
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants};
@@ -140,7 +140,7 @@ fn a_task_that_was_idle_since_a_load_continues_unless_another_one_has_started() 
     world.write_all();
     assert_eq!(world.begin(producer), Ok(handle(off(producer, 1))));
     world.started(TASK);
-    assert_eq!(world.begin(producer), Err(TransactionError::ProducerFenced));
+    assert_eq!(world.begin(producer), Err(BeginError::ProducerFenced));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A new coordinator of transactions continues where the last one stopped.
 
-use levada_coordinator::{Producer, Progress, TransactionError, TransactionOutcome, TransactionState};
+use levada_coordinator::{EndError, Producer, Progress, TransactionError, TransactionOutcome, TransactionState};
 use levada_model::TransactionalId;
 
 use super::kit::{OPTIONS, TIMEOUT_MS, World, handle, off, participants, transactional_id};
@@ -48,7 +48,7 @@ fn the_outcome_of_the_last_transaction_survives_a_restart() {
     world.restart();
     assert_eq!(world.end(transaction, TransactionOutcome::Commit), Ok(Progress::Done(next)));
     let ended = TransactionError::TransactionEnded { outcome: TransactionOutcome::Commit };
-    assert_eq!(world.end(transaction, TransactionOutcome::Abort), Err(ended));
+    assert_eq!(world.end(transaction, TransactionOutcome::Abort), Err(EndError::Transaction(ended)));
     assert_eq!(world.begin(next), Ok(handle(next)));
 }
 
@@ -61,7 +61,7 @@ fn a_producer_is_fenced_even_if_the_coordinator_fails_during_the_abort() {
     assert_eq!(world.init("t"), Ok(Progress::Wait(transactional_id("t"))));
     for _ in 0..2 {
         world.restart();
-        let refused = Err(TransactionError::ProducerFenced);
+        let refused = Err(EndError::Transaction(TransactionError::ProducerFenced));
         assert_eq!(world.end(transaction, TransactionOutcome::Abort), refused);
         world.write_all();
     }

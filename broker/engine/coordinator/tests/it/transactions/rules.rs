@@ -1,7 +1,9 @@
 //! The rules of transactions, one by one.
 
 use bytes::Bytes;
-use levada_coordinator::{Producer, Progress, TransactionError, TransactionOutcome, TransactionState};
+use levada_coordinator::{
+    AddError, BeginError, EndError, Producer, Progress, TransactionError, TransactionOutcome, TransactionState,
+};
 use levada_model::{ProducerId, TransactionalId, limits};
 
 use super::kit::{PATIENCE_MS, TIMEOUT_MS, World, handle, off, participants, transactional_id};
@@ -62,7 +64,7 @@ fn a_repeated_end_returns_the_same_and_the_other_outcome_is_rejected() {
         let transaction = world.begin(producer).expect("it may begin");
         world.add(transaction, &[0]).expect("it is open");
         world.end(transaction, outcome).expect("it is open");
-        let refused = Err(ended(outcome));
+        let refused = Err(EndError::Transaction(ended(outcome)));
         assert_eq!(world.end(transaction, other), refused, "while it is ending");
         let next = world.ended(transaction, outcome).expect("it is being ended");
         assert_eq!(world.ended(transaction, outcome), Ok(next));
@@ -73,7 +75,7 @@ fn a_repeated_end_returns_the_same_and_the_other_outcome_is_rejected() {
             Ok(next),
             "its producer gets the outcome although it is fenced now"
         );
-        assert_eq!(world.begin(next), Err(TransactionError::ProducerFenced));
+        assert_eq!(world.begin(next), Err(BeginError::ProducerFenced));
     }
 }
 
@@ -86,12 +88,19 @@ fn a_late_end_of_a_transaction_never_changes_the_next_one() {
     let next = world.ended(old, TransactionOutcome::Commit).expect("it is open");
     let new = world.begin(next).expect("it may begin");
     world.add(new, &[0]).expect("it is open");
-    assert_eq!(world.end(old, TransactionOutcome::Abort), Err(ended(TransactionOutcome::Commit)));
+    assert_eq!(
+        world.end(old, TransactionOutcome::Abort),
+        Err(EndError::Transaction(ended(TransactionOutcome::Commit)))
+    );
     assert_eq!(world.end(old, TransactionOutcome::Commit), Ok(Progress::Done(next)));
-    assert_eq!(world.add(old, &[1]), Err(ended(TransactionOutcome::Commit)));
+    assert_eq!(world.add(old, &[1]), Err(AddError::Transaction(ended(TransactionOutcome::Commit))));
     assert_eq!((world.open(), world.state("t")), (vec![new], Some(TransactionState::Ongoing)));
     let last = world.ended(new, TransactionOutcome::Abort).expect("it is open");
-    assert_eq!(world.end(old, TransactionOutcome::Commit), Err(FENCED), "only the last transaction is known");
+    assert_eq!(
+        world.end(old, TransactionOutcome::Commit),
+        Err(EndError::Transaction(FENCED)),
+        "only the last transaction is known"
+    );
     assert_eq!(world.begin(last), Ok(handle(last)));
 }
 
@@ -103,8 +112,8 @@ fn an_ended_or_ending_transaction_accepts_nothing() {
     world.add(transaction, &[0]).expect("it is open");
     world.end(transaction, TransactionOutcome::Commit).expect("it is open");
     for _ in 0..2 {
-        assert_eq!(world.add(transaction, &[1]), Err(ended(TransactionOutcome::Commit)));
-        assert_eq!(world.add_group(transaction, "g"), Err(ended(TransactionOutcome::Commit)));
+        assert_eq!(world.add(transaction, &[1]), Err(AddError::Transaction(ended(TransactionOutcome::Commit))));
+        assert_eq!(world.add_group(transaction, "g"), Err(AddError::Transaction(ended(TransactionOutcome::Commit))));
         world.write_all();
     }
     assert_eq!(world.marked(transaction), Some((participants(&[0], &[]), TransactionOutcome::Commit)));
@@ -118,13 +127,11 @@ fn a_repeated_begin_returns_the_same_and_waits_for_the_previous_transaction() {
     world.add(transaction, &[0]).expect("it is open");
     assert_eq!(world.begin(producer), Ok(transaction));
     world.end(transaction, TransactionOutcome::Commit).expect("it is open");
-    assert_eq!(world.begin(producer), Err(TransactionError::ConcurrentTransactions));
+    assert_eq!(world.begin(producer), Err(BeginError::ConcurrentTransactions));
     world.write_all();
-    assert_eq!(world.begin(producer), Err(TransactionError::ProducerFenced));
-    let stranger = off(producer, 2);
-    assert_eq!(world.begin(stranger), Err(TransactionError::UnknownProducer(stranger)), "no client has it");
-    let stranger = Producer { id: ProducerId(5), ..producer };
-    assert_eq!(world.begin(stranger), Err(TransactionError::UnknownProducer(stranger)));
+    assert_eq!(world.begin(producer), Err(BeginError::ProducerFenced));
+    assert_eq!(world.begin(off(producer, 2)), Err(BeginError::UnknownProducer), "no client has it");
+    assert_eq!(world.begin(Producer { id: ProducerId(5), ..producer }), Err(BeginError::UnknownProducer));
 }
 
 #[test]
@@ -138,9 +145,9 @@ fn an_invented_transaction_is_unknown() {
     unknown_producer.producer_id.0 += 50;
     let later = handle(off(producer, 1));
     for wrong in [elsewhere, unknown_producer, later] {
-        assert_eq!(world.add(wrong, &[0]), Err(UNKNOWN), "{wrong}");
-        assert_eq!(world.end(wrong, TransactionOutcome::Commit), Err(UNKNOWN), "{wrong}");
-        assert_eq!(world.end(wrong, TransactionOutcome::Abort), Err(UNKNOWN), "{wrong}");
+        assert_eq!(world.add(wrong, &[0]), Err(AddError::Transaction(UNKNOWN)), "{wrong}");
+        assert_eq!(world.end(wrong, TransactionOutcome::Commit), Err(EndError::Transaction(UNKNOWN)), "{wrong}");
+        assert_eq!(world.end(wrong, TransactionOutcome::Abort), Err(EndError::Transaction(UNKNOWN)), "{wrong}");
     }
 }
 
@@ -177,14 +184,14 @@ fn the_partitions_and_groups_of_a_transaction_are_limited() {
     let most = u32::try_from(limits::TRANSACTION_PARTITIONS_MAX).expect("a small number");
     world.add(transaction, &(1..most).collect::<Vec<_>>()).expect("so many");
     let limit = limits::TRANSACTION_PARTITIONS_MAX;
-    assert_eq!(world.add(transaction, &[0, most]), Err(TransactionError::TooManyPartitions { limit }));
+    assert_eq!(world.add(transaction, &[0, most]), Err(AddError::TooManyPartitions { limit }));
     world.add(transaction, &[0, 1, 2]).expect("one more");
-    assert_eq!(world.add(transaction, &[most]), Err(TransactionError::TooManyPartitions { limit }));
+    assert_eq!(world.add(transaction, &[most]), Err(AddError::TooManyPartitions { limit }));
     let limit = limits::TRANSACTION_GROUPS_MAX;
     for n in 0..limit {
         world.add_group(transaction, &format!("{n}-{}", "g".repeat(240))).expect("so many");
     }
-    assert_eq!(world.add_group(transaction, "g"), Err(TransactionError::TooManyGroups { limit }));
+    assert_eq!(world.add_group(transaction, "g"), Err(AddError::TooManyGroups { limit }));
     let largest = world.log.values().map(|value| value.len()).max().expect("there is a record");
     assert!(largest + limits::EXECUTE_ANSWER_BYTES_MAX < limits::MESSAGE_BYTES_MAX, "{largest} bytes");
     world.end(transaction, TransactionOutcome::Commit).expect("it is open");
@@ -201,9 +208,9 @@ fn a_transaction_is_aborted_after_its_time_out_and_its_producer_can_continue() {
     assert_eq!(world.state("t"), Some(TransactionState::Ongoing));
     world.pass(1);
     assert_eq!(world.state("t"), Some(TransactionState::Prepared(TransactionOutcome::Abort)));
-    let refused = Err(ended(TransactionOutcome::Abort));
+    let refused = Err(EndError::Transaction(ended(TransactionOutcome::Abort)));
     assert_eq!(world.end(transaction, TransactionOutcome::Commit), refused, "while it is aborting");
-    assert_eq!(world.add(transaction, &[1]), Err(ended(TransactionOutcome::Abort)));
+    assert_eq!(world.add(transaction, &[1]), Err(AddError::Transaction(ended(TransactionOutcome::Abort))));
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), Ok(Progress::Wait(transactional_id("t"))));
     world.write_all();
     assert_eq!(world.end(transaction, TransactionOutcome::Commit), refused);
@@ -218,7 +225,7 @@ fn an_empty_transaction_ends_after_its_time_out_too() {
     let transaction = world.begin(producer).expect("it may begin");
     world.pass(TIMEOUT_MS);
     assert!(world.open().is_empty());
-    assert_eq!(world.add(transaction, &[0]), Err(ended(TransactionOutcome::Abort)));
+    assert_eq!(world.add(transaction, &[0]), Err(AddError::Transaction(ended(TransactionOutcome::Abort))));
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), Ok(Progress::Done(off(producer, 1))));
 }
 
@@ -246,7 +253,10 @@ fn an_operator_can_list_open_transactions_in_pages_and_abort_them() {
     assert_eq!(view.markers_missing, Some(4));
     world.write_all();
     let next = world.ended(open[1], TransactionOutcome::Abort).expect("a repeated call returns the same");
-    assert_eq!(world.end(open[1], TransactionOutcome::Commit), Err(ended(TransactionOutcome::Abort)));
+    assert_eq!(
+        world.end(open[1], TransactionOutcome::Commit),
+        Err(EndError::Transaction(ended(TransactionOutcome::Abort)))
+    );
     assert_eq!(world.ended(open[1], TransactionOutcome::Abort), Ok(next), "its producer gets the next epoch");
     world.begin(next).expect("its producer continues");
     assert_eq!(world.view("c"), None, "it is not open");
@@ -294,7 +304,7 @@ fn an_operator_cannot_abort_a_committing_transaction() {
     let transaction = world.begin(producer).expect("it may begin");
     world.add(transaction, &[0]).expect("it is open");
     world.end(transaction, TransactionOutcome::Commit).expect("it is open");
-    let refused = Err(ended(TransactionOutcome::Commit));
+    let refused = Err(EndError::Transaction(ended(TransactionOutcome::Commit)));
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), refused);
     world.write_all();
     assert_eq!(world.end(transaction, TransactionOutcome::Abort), refused);
