@@ -183,7 +183,7 @@ def describe_results(main_rows: list[Row]) -> str:
 - **Throughput:** one node writes {synced} records/s with fsync, against {kafka_synced} for Kafka with the same guarantee.
 - **Latency:** at 500 records/s, the median write takes {latency} with fsync, against {kafka_latency} for Kafka with fsync.
 - **Failover:** in a three-node cluster, writes resume {failover} after a partition's leader is killed.
-- **The main loss:** Kafka skips fsync by default, and then writes {kafka_cached} records/s. That beats both Levada's default
+- **Where Kafka is faster:** By default it skips fsync, and writes {kafka_cached} records/s. That beats both Levada's default
   ({synced}) and Levada without fsync ({cached}).
 """
 
