@@ -351,6 +351,7 @@ impl Session {
         match frame {
             ClientFrame::Ping { id } => self.respond(&ServerFrame::Pong { id }),
             ClientFrame::Produce(produce) => {
+                self.socket.note_produce();
                 let begun = produce::begin(&self.engine, &self.state, &self.who, produce, size_bytes);
                 tokio::select! {
                     biased;
@@ -406,6 +407,7 @@ impl Session {
 
     fn query(&mut self, id: FrameId, request: QueryRequest, knows_versions: bool) -> Result<(), Box<BadFrame>> {
         let channels = self.open_channels(id)?;
+        self.socket.note_query();
         self.tasks.spawn(query::serve(
             self.state.clone(),
             self.who.clone(),

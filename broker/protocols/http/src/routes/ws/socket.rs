@@ -32,6 +32,8 @@ use transport::Transport;
 
 /// Bytes that are read at a time, and kept for an idle socket.
 const READ_BUFFER_BYTES: usize = 8 << 10;
+/// The same for a socket that has queries and has not produced. A node has many of them, and they send little.
+const QUERY_READ_BUFFER_BYTES: usize = 1 << 10;
 /// Largest frame that is sent: usually one piece of records, which ends with the record that fills it.
 const FRAME_BYTES: usize = PIECE_BYTES + PIECE_BYTES / 4;
 /// Messages that are ready are written together, up to about this many bytes.
@@ -101,6 +103,8 @@ pub(super) struct Socket {
     buffered_bytes: usize,
     /// Whether a large message has made the library's buffer grow.
     is_buffer_large: bool,
+    /// The size that the library's buffer should have, once a query or a produce has decided it.
+    read_buffer_bytes: Option<usize>,
     sending: Option<Sending>,
     /// Whether the peer has sent its close. The response to it is the last frame.
     has_peer_closed: bool,
@@ -120,6 +124,7 @@ impl Socket {
             receiving: InputMemory::new(all),
             buffered_bytes: 0,
             is_buffer_large: false,
+            read_buffer_bytes: None,
             sending: None,
             has_peer_closed: false,
         }
@@ -153,6 +158,18 @@ impl Socket {
     /// Restarts the age of the message that is being received, after the server did not read.
     pub(super) fn restart_receiving(&mut self) {
         self.receiving.restart_time(running_now());
+    }
+
+    /// Shrinks the read buffer, unless the peer has produced.
+    pub(super) fn note_query(&mut self) {
+        self.read_buffer_bytes.get_or_insert(QUERY_READ_BUFFER_BYTES);
+        self.renew_buffer();
+    }
+
+    /// Gives the socket its full read buffer for good.
+    pub(super) fn note_produce(&mut self) {
+        self.read_buffer_bytes = Some(READ_BUFFER_BYTES);
+        self.renew_buffer();
     }
 
     /// Sends a message, while [`event`](Self::event) is awaited.
@@ -240,7 +257,7 @@ impl Socket {
             Some(Ok(Message::Text(text))) => {
                 self.receiving.end();
                 self.is_buffer_large |= text.len() > INCOMING_BYTES_FREE;
-                self.free_large_buffer();
+                self.renew_buffer();
                 Event::Text(text.into())
             }
             Some(Ok(Message::Binary(_))) => Event::Broken(Close { code: 1003, reason: "frames of a client are text" }),
@@ -264,11 +281,13 @@ impl Socket {
         })
     }
 
-    /// The library keeps a buffer for its largest frame for ever. So a new instance replaces it, when it has no unread
-    /// bytes.
-    fn free_large_buffer(&mut self) {
-        if self.is_buffer_large && self.buffered_bytes == 0 {
-            let config = *self.inner.get_config();
+    /// The library keeps a buffer for its largest frame for ever, and cannot change its size. So a new instance
+    /// replaces it, when it has no unread bytes.
+    fn renew_buffer(&mut self) {
+        let old = self.inner.get_config();
+        let bytes = self.read_buffer_bytes.unwrap_or(READ_BUFFER_BYTES);
+        if (self.is_buffer_large || bytes != old.read_buffer_size) && self.buffered_bytes == 0 {
+            let config = old.read_buffer_size(bytes);
             let renewed = WebSocketStream::from_raw_socket(self.inner.get_mut().take(), Role::Server, Some(config));
             self.inner = renewed.now_or_never().expect("without a handshake, it does not wait");
             self.is_buffer_large = false;
