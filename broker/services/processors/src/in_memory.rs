@@ -37,7 +37,7 @@ use crate::page_times::PageTimes;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::slices::{SliceSize, Slices};
 use crate::tasks::mixed_sources::{has_mixed_source, may_reorder_groups};
-pub use compiled::CompiledDocument;
+pub use compiled::{CompiledDocument, SharedOperators};
 use flaws::TracedResult;
 pub use groups::KeptGroups;
 use state::State;

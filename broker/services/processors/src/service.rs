@@ -14,6 +14,7 @@ use levada_threads::boxed;
 
 use crate::dry_runs::DryRunSlots;
 use crate::error::ProcessorError;
+use crate::in_memory::SharedOperators;
 use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};
 use crate::options::ProcessorOptions;
 use crate::registry::processors::Processors;
@@ -33,6 +34,7 @@ pub struct ProcessorService {
     pub(crate) processors: Arc<Processors>,
     pub(crate) dry_runs: DryRunSlots,
     pub(crate) reports: NodeReports,
+    pub operators: SharedOperators,
 }
 
 impl ProcessorService {
@@ -45,7 +47,7 @@ impl ProcessorService {
     pub fn with_options(engine: EngineHandle, options: ProcessorOptions) -> Self {
         let processors = Arc::new(Processors::new(engine.clone(), options));
         let reports = NodeReports::new(engine.clone(), processors.clone());
-        Self { engine, processors, dry_runs: DryRunSlots::new(), reports }
+        Self { engine, processors, dry_runs: DryRunSlots::new(), reports, operators: SharedOperators::default() }
     }
 
     /// The engine below it, for a part of the node that stands above both.

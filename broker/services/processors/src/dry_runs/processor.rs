@@ -18,7 +18,7 @@ use super::rules::Documents;
 use super::stored_rows::convert_rows;
 use super::types::{DryRunLimit, ProcessorDryRun};
 use crate::error::ProcessorError;
-use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
+use crate::in_memory::{SharedOperators, CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
 use crate::page_times::PageTimes;
@@ -143,7 +143,7 @@ async fn run_document(
     let tasks = own.iter().map(|history| history.topic.state().active_count).max().unwrap_or(1);
     let present = until.map_or(engine.now(), |until| until.max(engine.now()));
     let mode = RunMode::DryRun { tasks, until, present };
-    let compiled = CompiledDocument::new(slices, user, spec, mode).await?;
+    let compiled = CompiledDocument::new(slices, user, spec, mode, &SharedOperators::default()).await?;
     let mut run = MemoryRun::new(engine, slices, user, spec, &compiled, mode).await?;
     // For each input: the index of its history, and the records that the run has not taken.
     let mut inputs = Vec::new();

@@ -46,6 +46,7 @@ impl Stages {
         }
         let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
         let slices = service.processors.slices(&permissions.who);
+        let operators = &service.processors.operators;
         let histories = plan::Stage::history_topics(&plan.stages);
         for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
             let gives_history = histories.contains(&&planned.document.sink.topic);
@@ -75,7 +76,7 @@ impl Stages {
             }
             let for_this_run = OnceCell::new();
             let cell = compiled.get(stage).map_or(&for_this_run, Arc::as_ref);
-            let document = cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode)).await?;
+            let document = cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode, operators)).await?;
             let mut run = MemoryRun::new(engine, &slices, &user, spec, document, mode).await?;
             let mut origins = Vec::new();
             if gives_history {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use levada_api::LiveClock;
+use levada_api::{LiveClock, SqlRequest};
 use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_model::Offset;
 use serde_json::json;
 
 use super::{Page, TABLE, costs, now_ms};
-use crate::support::{Cluster, Node, on_one_node, record_at, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, record_at, sql_request, warnings_of};
 
 const STREAM: &str = "CREATE STREAM s (g JSON, n DOUBLE, ts TIMESTAMP) WITH (PARTITIONS=1)";
 
@@ -20,6 +20,27 @@ async fn middle_of_second(node: &Node) -> i64 {
 
 async fn records_read(node: &Node) -> u64 {
     node.queries.running(&me()).await.0[0].read
+}
+
+#[test]
+fn customers_whose_aggregates_share_an_operator_get_their_own_rows() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM hits (shop INT, n INT); INSERT INTO hits VALUES (7, 1), (8, 10), (8, 20)").await;
+        let sql = "LIVE SELECT SUM(n) + ? AS n FROM hits WHERE shop = ? HAVING COUNT(*) >= ?";
+        let mut pages = Vec::new();
+        // The first two differ only in their filters. The others have operators of their own.
+        for params in ["[0, 7, 1]", "[0, 8, 1]", "[100, 7, 1]", "[0, 7, 2]"] {
+            let request = SqlRequest { params: serde_json::from_str(params).unwrap(), ..sql_request(sql) };
+            pages.push(Page::open_as(&node, &me(), request).await);
+        }
+        let rows: Vec<_> = pages.iter().map(|page| page.column("n")).collect();
+        assert_eq!(json!(rows), json!([[1], [30], [101], []]));
+        node.sql("INSERT INTO hits VALUES (7, 2), (8, 40)").await;
+        for (page, rows) in pages.iter_mut().zip([[3], [70], [103], [3]]) {
+            page.sync().await;
+            assert_eq!(page.column("n"), json!(rows));
+        }
+    });
 }
 
 #[test]
