@@ -73,7 +73,9 @@ pub use dry_runs::{
     DryRunSide, DryRunTopic, Explanation, ProcessorDryRun,
 };
 pub use error::ProcessorError;
-pub use in_memory::{CompiledDocument, InputRole, KeptGroups, MemoryRun, RunError, RunMode, RunStep, SharedOperators, SinkRecord};
+pub use in_memory::{
+    CompiledDocument, InputRole, KeptGroups, MemoryRun, RunError, RunMode, RunStep, SharedOperators, SinkRecord,
+};
 pub use levada_metadata::{
     Clock, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, OperatorKind, OperatorSpec, ProcessorSpec,
     ProcessorStep, QuerySpec, SinkKey, SourceKey, SourceSpec, SourceTime, SqlSpec, StatefulSpec, Then, WindowShape,

@@ -18,7 +18,7 @@ use super::rules::Documents;
 use super::stored_rows::convert_rows;
 use super::types::{DryRunLimit, ProcessorDryRun};
 use crate::error::ProcessorError;
-use crate::in_memory::{SharedOperators, CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
+use crate::in_memory::{CompiledDocument, DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep, SharedOperators};
 use crate::kinds::properties::OperatorInput;
 use crate::kinds::properties_of;
 use crate::page_times::PageTimes;

@@ -46,7 +46,12 @@ impl CompiledDocument {
         slices.run_brief(move || Self::compile(user, &spec, mode, &operators)).await
     }
 
-    fn compile(user: ModuleUser, spec: &ProcessorSpec, mode: RunMode, operators: &SharedOperators) -> Result<Self, ProcessorError> {
+    fn compile(
+        user: ModuleUser,
+        spec: &ProcessorSpec,
+        mode: RunMode,
+        operators: &SharedOperators,
+    ) -> Result<Self, ProcessorError> {
         let pipelines = spec.sources.iter().map(|source| match mode {
             RunMode::DryRun { .. } => Pipeline::for_task(spec, &source.topic),
             RunMode::Bounded { .. } | RunMode::Push => Pipeline::new(spec, &source.topic),

@@ -150,6 +150,8 @@ fn compact_copy(service: &QueryService, prepared: &PreparedQuery) -> PreparedQue
         let hash = service.indexes.hasher.hash(&text);
         stage.document = DOCUMENTS.get_or_insert_with(hash, || ProcessorDocument::clone(&stage.document));
         *spec = SPECS.get_or_insert_with(hash, || ProcessorSpec::clone(spec));
+        // Only `EXPLAIN` shows them, and it plans for itself.
+        stage.relations = String::new();
     }
     copy
 }

@@ -76,7 +76,8 @@ impl Stages {
             }
             let for_this_run = OnceCell::new();
             let cell = compiled.get(stage).map_or(&for_this_run, Arc::as_ref);
-            let document = cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode, operators)).await?;
+            let document =
+                cell.get_or_try_init(|| CompiledDocument::new(&slices, &user, spec, mode, operators)).await?;
             let mut run = MemoryRun::new(engine, &slices, &user, spec, document, mode).await?;
             let mut origins = Vec::new();
             if gives_history {
