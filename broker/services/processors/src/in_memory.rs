@@ -24,7 +24,7 @@ use levada_metadata::ProcessorSpec;
 use levada_model::{CollectTree, ModuleDigest, ModuleRef, Offset, Timestamp, TopicName};
 use levada_streams::{PendingRows, supports_merge};
 use levada_threads::{boxed, run_blocking};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::error::ProcessorError;
@@ -135,11 +135,10 @@ impl MemoryRun {
             if state.operator_plan.depends_on_order() && may_reorder_groups(&engine.image(), spec) {
                 state.order_check = Some(OrderCheck { began: engine.now() });
             }
-            let state = Arc::new(Mutex::new(state));
             operator = Some(OperatorPart {
                 aggregator,
                 module,
-                state,
+                state: Arc::new(Mutex::new(state)),
                 after,
                 results: VecDeque::new(),
                 result_batches: 0,
@@ -164,7 +163,7 @@ impl MemoryRun {
     /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic
     /// may be the stream's too.
     pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
-        let state = self.operator.as_ref().map(|operator| operator.state.lock());
+        let state = self.state();
         let Some(join) = state.as_ref().and_then(|state| state.operator_plan.stream_table()) else {
             return vec![InputRole::All];
         };
@@ -184,26 +183,25 @@ impl MemoryRun {
     pub fn add_input(&mut self, topic: &TopicName, role: InputRole, ahead_ms: i64) {
         let steps = self.steps.iter().position(|(source, _)| source == topic).expect("the topic is a source");
         self.inputs.push(Input { steps, role, batches: VecDeque::new(), has_more: false });
-        if let Some(operator) = &self.operator {
-            operator.state.lock().queues.add_input(ahead_ms);
+        if let Some(mut state) = self.state() {
+            state.queues.add_input(ahead_ms);
         }
     }
 
     /// Lets a join of tables give each change in its first round too, in place of its current rows. It is for
     /// [`RunMode::Push`].
     pub fn give_history(&mut self) {
-        if let Some(operator) = &self.operator {
-            operator.state.lock().clock.end_history();
+        if let Some(mut state) = self.state() {
+            state.clock.end_history();
         }
     }
 
     /// Limits the times of pages, if there may be any. Call it before each round, after the round's inputs are added.
     pub fn limit_page_times(&self, page_times: &PageTimes) {
-        let Some(operator) = &self.operator else { return };
         if !page_times.are_possible() {
             return;
         }
-        let mut state = operator.state.lock();
+        let Some(mut state) = self.state() else { return };
         state.page_times_max = Some(self.engine.now());
         for (index, input) in self.inputs.iter().enumerate() {
             if !self.steps[input.steps].0.is_internal() {
@@ -220,8 +218,8 @@ impl MemoryRun {
     /// `has_more` says which inputs may have records in this round.
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
-        if let Some(operator) = &self.operator {
-            operator.state.lock().clock.begin_round(Instant::now());
+        if let Some(mut state) = self.state() {
+            state.clock.begin_round(Instant::now());
         }
     }
 
@@ -252,8 +250,8 @@ impl MemoryRun {
             input.has_more = false;
             input.batches.clear();
         }
-        if let Some(operator) = &self.operator {
-            operator.state.lock().queues.clear();
+        if let Some(mut state) = self.state() {
+            state.queues.clear();
         }
     }
 
@@ -263,7 +261,7 @@ impl MemoryRun {
         if self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty()) {
             return self.finish_results().await;
         }
-        let has_work = self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_work());
+        let has_work = self.state().is_some_and(|state| state.has_work());
         if !has_work && let Some(index) = self.empty_input() {
             let input = &self.inputs[index];
             return match input.batches.is_empty() {
@@ -321,7 +319,7 @@ impl MemoryRun {
     /// Groups need all records anyway, and a read that ends inside a stored batch makes the next one read that batch
     /// again.
     fn read_records(&self, input: &Input) -> usize {
-        match self.operator.as_ref().is_some_and(|operator| operator.state.lock().group_aggregates().is_some()) {
+        match self.state().is_some_and(|state| state.groups.is_some()) {
             true => SliceSize::MAX.0,
             false => self.steps[input.steps].1.slice_records(),
         }
@@ -329,7 +327,7 @@ impl MemoryRun {
 
     /// The input that must give outputs before the merge can continue.
     fn empty_input(&self) -> Option<usize> {
-        let state = self.operator.as_ref().map(|operator| operator.state.lock());
+        let state = self.state();
         let open = self.inputs.iter().enumerate().filter(|(_, input)| input.is_open());
         let empty = open.filter(|(index, _)| state.as_ref().is_none_or(|state| state.queues.is_empty(*index)));
         empty.min_by_key(|(_, input)| input.role != InputRole::Copy).map(|(index, _)| index)
@@ -368,7 +366,7 @@ impl MemoryRun {
     async fn finish_results(&mut self) -> Result<RunStep, RunError> {
         let operator = self.operator.as_mut().expect("only an operator has results");
         let judged = operator.after.run_next(&self.slices, &mut operator.results).await?;
-        self.tally.lock().add_results(&judged, &operator.causes)?;
+        self.tally.lock().add(&judged, &|index| operator.causes[index.0 as usize].place)?;
         let causes = std::mem::take(&mut operator.causes);
         let step = self.give(judged, &|index| causes[index.0 as usize].clone());
         self.operator.as_mut().expect("it has one").causes = causes;
@@ -392,6 +390,11 @@ impl MemoryRun {
         RunStep::Gave(records)
     }
 
+    /// Locks the state of the operator, if there is one.
+    fn state(&self) -> Option<MutexGuard<'_, State>> {
+        Some(self.operator.as_ref()?.state.lock())
+    }
+
     fn moment(&self) -> Moment {
         match self.mode {
             RunMode::Bounded { now, .. } => Moment { time: now, seed: 0 },
@@ -408,21 +411,20 @@ impl MemoryRun {
     /// Notes that the run reads the results of an earlier stage: before its first round, and when that stage has ended
     /// a round.
     pub fn follow_stage(&self, earlier: &Self) {
-        if let Some((operator, earlier)) = self.operator.as_ref().zip(earlier.operator.as_ref()) {
-            operator.state.lock().follow_stage(&earlier.state.lock());
+        if let Some((mut state, earlier)) = self.state().zip(earlier.state()) {
+            state.follow_stage(&earlier);
         }
     }
 
     /// Whether the next round could advance stream time, and must wait for the writers of the sources first.
     pub fn needs_writers(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.state.lock().clock.needs_writers(Instant::now()))
+        self.state().is_some_and(|state| state.clock.needs_writers(Instant::now()))
     }
 
     /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind.
     /// Stream time is held only while the state has fewer than `state_bytes_max` bytes.
     pub fn note_writers(&self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
-        if let Some(operator) = &self.operator {
-            let mut state = operator.state.lock();
+        if let Some(mut state) = self.state() {
             state.clock.note_writers(waited);
             state.held_bytes_max = state_bytes_max;
         }

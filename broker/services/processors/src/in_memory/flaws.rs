@@ -1,6 +1,7 @@
 //! Notes the [values](FlawedValues) of the records for which the steps of a materialized view's run warn.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use levada_api::ProcessorDocument;
 use levada_extension::CallBatch;
@@ -14,14 +15,14 @@ use crate::views::FlawedValues;
 
 /// The only stage of a view, and the columns of its result.
 pub(super) struct TracedResult {
-    stage: ProcessorDocument,
+    stage: Arc<ProcessorDocument>,
     columns: Vec<Column>,
 }
 
 impl MemoryRun {
     /// Call it before the first record, if the run is the only stage of the plan.
     pub fn trace_flaws(&mut self, plan: &QueryPlan) {
-        let stage = (*plan.stages[0].document).clone();
+        let stage = plan.stages[0].document.clone();
         self.traced = Some(Box::new(TracedResult { stage, columns: plan.columns.clone() }));
     }
 

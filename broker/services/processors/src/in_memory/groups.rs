@@ -39,7 +39,7 @@ pub(super) struct Groups {
     /// The changed groups. Set only while the run omits the rows of earlier groups that have no new records.
     changed: Option<Box<ChangedGroups>>,
     /// The rows that arrived after a later row of their group, with their times. Set only while the run checks order.
-    overtaken: Option<Vec<(Offset, Timestamp)>>,
+    pub(super) overtaken: Option<Vec<(Offset, Timestamp)>>,
 }
 
 /// A row with the key of its group.
@@ -74,15 +74,6 @@ impl Groups {
 
     pub(super) fn has_rows(&self) -> bool {
         self.finished < self.groups.len() || self.changed.as_ref().is_some_and(|changed| !changed.waiting.is_empty())
-    }
-
-    /// Notes the overtaken rows among the next ones, until [`take_overtaken`](Self::take_overtaken).
-    pub(super) fn note_overtaken(&mut self) {
-        self.overtaken = Some(Vec::new());
-    }
-
-    pub(super) fn take_overtaken(&mut self) -> impl Iterator<Item = (Offset, Timestamp)> {
-        self.overtaken.take().into_iter().flatten()
     }
 
     /// The rows get consecutive offsets, from `offset` on. Returns the offsets of those that failed.

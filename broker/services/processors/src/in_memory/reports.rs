@@ -17,12 +17,12 @@ use crate::operator::QUIET_WRITER;
 impl MemoryRun {
     /// When a round must begin even without records, because stream time advances.
     pub fn due_at(&self) -> Option<Instant> {
-        self.operator.as_ref()?.state.lock().due_at(self.engine.now())
+        self.state()?.due_at(self.engine.now())
     }
 
     /// The first offset of an input that was pushed, and still waits for the steps or for the merge.
     pub fn first_unused(&self, input: usize) -> Option<Offset> {
-        let queued = self.operator.as_ref().and_then(|operator| operator.state.lock().queues.first_offset(input));
+        let queued = self.state().and_then(|state| state.queues.first_offset(input));
         queued.or_else(|| Some(self.inputs[input].batches.front()?.records().next()?.ok()?.offset))
     }
 
@@ -36,13 +36,11 @@ impl MemoryRun {
         let results = self.operator.iter().flat_map(|operator| &operator.results);
         let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
         let waiting: usize = batches.flat_map(|batch| &batch.sections).map(|section| section.records.len()).sum();
-        waiting
-            + self.operator.as_ref().map_or(0, |operator| operator.state.lock().waiting_bytes())
-            + self.state_bytes()
+        waiting + self.state().map_or(0, |state| state.waiting_bytes() + state.state_bytes())
     }
 
     pub(crate) fn state_bytes(&self) -> usize {
-        self.operator.as_ref().map_or(0, |operator| operator.state.lock().state_bytes())
+        self.state().map_or(0, |state| state.state_bytes())
     }
 
     /// The records that had no effect, because they were skipped or have failed.
@@ -54,9 +52,9 @@ impl MemoryRun {
     /// Why records are not used, or expressions fail, in the words of SQL.
     pub fn warnings(&self) -> Vec<Warning> {
         let mut warnings = self.record_warnings();
-        if self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_passed_writer()) {
-            warnings
-                .insert(0, warning_in_sql_words(Warning::new(WarningCode::Misread, format!("records {QUIET_WRITER}"))));
+        if self.state().is_some_and(|state| state.has_passed_writer()) {
+            let warning = Warning::new(WarningCode::Misread, format!("records {QUIET_WRITER}"));
+            warnings.insert(0, warning_in_sql_words(warning));
         }
         warnings
     }
@@ -74,12 +72,12 @@ impl MemoryRun {
 
     /// Whether stream time has an effect on the results.
     pub(crate) fn has_stream_time(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.state.lock().operator_plan.has_stream_time())
+        self.state().is_some_and(|state| state.operator_plan.has_stream_time())
     }
 
     /// The highest stream time of all tasks.
     pub(crate) fn stream_time(&self) -> Option<Timestamp> {
-        self.operator.as_ref()?.state.lock().stream_time()
+        self.state()?.stream_time()
     }
 
     /// What the aggregator or the stateful module of a dry run has used.
@@ -108,6 +106,6 @@ impl MemoryRun {
 
     /// The number of these keys, and of the records that wait to be sorted.
     pub(crate) fn part_count(&self) -> usize {
-        self.operator.as_ref().map_or(0, |operator| operator.state.lock().part_count())
+        self.state().map_or(0, |state| state.part_count())
     }
 }

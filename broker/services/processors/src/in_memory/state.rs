@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use levada_extension::CallBatch;
 use levada_model::{PartitionIndex, Timestamp};
-use levada_sql::AggregatePlan;
 use levada_streams::{Operator, OperatorOptions, StageClock, Windows};
 use tokio::time::Instant;
 
@@ -76,11 +75,6 @@ impl State {
             held_bytes_max: usize::MAX,
             page_times_max: None,
         }
-    }
-
-    /// The aggregates of the groups, if groups replace the operator.
-    pub(super) fn group_aggregates(&self) -> Option<&AggregatePlan> {
-        self.groups.as_ref().and(self.operator_plan.aggregator.aggregates())
     }
 
     /// Fills the empty queue of an input. Copies of a table's rows need no merge.

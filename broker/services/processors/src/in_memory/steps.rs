@@ -41,13 +41,8 @@ impl Steps {
         // The host ends the slices of modules.
         let has_modules = pipeline.digests(&versions).next().is_some();
         let size = if has_modules { SliceSize::MAX } else { SliceSize::FIRST };
-        Ok(Self {
-            pipeline,
-            versions,
-            size,
-            was_brief: true,
-            quota_user: (has_modules && !is_dry_run).then(|| Box::new(user.clone())),
-        })
+        let quota_user = (has_modules && !is_dry_run).then(|| Box::new(user.clone()));
+        Ok(Self { pipeline, versions, size, was_brief: true, quota_user })
     }
 
     pub(super) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
@@ -65,8 +60,7 @@ impl Steps {
         slices: &Slices,
         batches: &mut VecDeque<CallBatch>,
     ) -> Result<BatchOutcome, ProcessorError> {
-        let has_modules = self.pipeline.digests(&self.versions).next().is_some();
-        if !has_modules
+        if self.modules().next().is_none()
             && let Some(first) = batches.front()
             && let Ok((front, back)) = first.split_at(self.size.0)
         {

@@ -128,11 +128,6 @@ impl Tally {
         self.add(judged, &|offset| InputOffset { input, offset })
     }
 
-    /// Counts the outcome for the results of the operator, whose offsets are indexes of their causes.
-    pub(super) fn add_results(&mut self, judged: &BatchOutcome, causes: &[Cause]) -> Result<(), RunError> {
-        self.add(judged, &|index| causes[index.0 as usize].place)
-    }
-
     pub(super) fn add(
         &mut self,
         judged: &BatchOutcome,
@@ -144,7 +139,7 @@ impl Tally {
         if let Some(flawed) = &mut self.flawed {
             flawed.extend(judged.flawed_offsets().map(place_of));
         }
-        judged.rejected.iter().try_for_each(|(offset, rejection)| self.reject(place_of(*offset), rejection))
+        judged.rejected.iter().try_for_each(|(offset, rejection)| self.reject(place_of(*offset), None, None, rejection))
     }
 
     /// Notes the name of the output, if a stateful module has failed because its definition lacks that output.
@@ -162,16 +157,11 @@ impl Tally {
         }
     }
 
-    /// Notes a record that has failed. A query skips it, whatever the document's `on_error` is.
+    /// Notes a record, a window or a timer that has failed. A query skips it, whatever the document's `on_error` is.
     ///
     /// # Errors
     /// If a query is beyond a limit.
-    pub(super) fn reject(&mut self, place: InputOffset, rejection: &Rejection) -> Result<(), RunError> {
-        self.reject_of_key(place, None, None, rejection)
-    }
-
-    /// Rejects a record, a window or a timer of a group key.
-    pub(super) fn reject_of_key(
+    pub(super) fn reject(
         &mut self,
         place: InputOffset,
         key: Option<&str>,

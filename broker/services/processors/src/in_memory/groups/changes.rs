@@ -34,7 +34,7 @@ impl MemoryRun {
     /// The earlier rows of the changed groups, at the end of a run that has [given only
     /// changes](KeptGroups::give_only_changes). None after any other run.
     pub fn take_replaced_rows(&mut self) -> Option<Vec<Bytes>> {
-        Some(self.operator.as_ref()?.state.lock().groups.as_mut()?.changed.take()?.replaced)
+        Some(self.state()?.groups.as_mut()?.changed.take()?.replaced)
     }
 }
 

@@ -64,7 +64,7 @@ impl MemoryRun {
         tally.counts = groups.counts.take().map(|counts| *counts).unwrap_or_default();
         tally.flawed = groups.is_expiring().then(Vec::new);
         drop(tally);
-        let replaced = self.operator.as_ref().and_then(|operator| operator.state.lock().groups.replace(groups));
+        let replaced = self.state().and_then(|mut state| state.groups.replace(groups));
         assert!(replaced.is_some(), "the document has groups");
     }
 
@@ -72,8 +72,8 @@ impl MemoryRun {
     /// offsets.
     pub fn note_ends(&mut self, input: usize, ends: Vec<(Offset, i64)>) {
         if !ends.is_empty()
-            && let Some(operator) = &self.operator
-            && let Some(groups) = &mut operator.state.lock().groups
+            && let Some(mut state) = self.state()
+            && let Some(groups) = &mut state.groups
             && let Expiry::Tracked(partials) = &mut groups.expiry
         {
             partials.note_flawed(&mut self.tally.lock());
@@ -84,7 +84,7 @@ impl MemoryRun {
 
     /// Ends the run. None unless its groups have all records, and can be continued.
     pub fn take_groups(&mut self) -> Option<KeptGroups> {
-        let mut state = self.operator.as_ref()?.state.lock();
+        let mut state = self.state()?;
         if state.clock.is_history() { None } else { state.groups.take()?.into_kept(&mut self.tally.lock()) }
     }
 }

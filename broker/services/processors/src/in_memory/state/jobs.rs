@@ -156,7 +156,7 @@ impl State {
                 tally.note_missing_output(&error);
                 let key = records.first().map(|record| record.group);
                 let rejection = rejection(&self.operator_plan, &error, error.to_string());
-                tally.reject_of_key(merged.last, key, None, &rejection)?;
+                tally.reject(merged.last, key, None, &rejection)?;
                 // A record can be skipped, but a backlog cannot.
                 if with_backlog.is_some() {
                     let reason = format!("closed windows cannot give their rows: {error}");
@@ -171,21 +171,15 @@ impl State {
         for (index, error) in &outcome.exceptions {
             let rejection = rejection(&self.operator_plan, error, error.to_string());
             let place = merged.place_of(outputs[*index].offset);
-            tally.reject_of_key(place, Some(records[*index].group), None, &rejection)?;
+            tally.reject(place, Some(records[*index].group), None, &rejection)?;
         }
         operator.commit_in_memory();
         if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
             self.clock.note_held(time);
         }
-        let mut counts =
-            self.operator_plan.count_unused(outputs, &outcome, &|output| tally.locate(merged.place_of(output.offset)));
-        self.aggregator.count_faults(
-            &outputs[..outcome.used],
-            &tally.locate(merged.last),
-            &|output| tally.locate(merged.place_of(output.offset)),
-            &mut counts,
-        );
         let locate = |output: &Output| tally.locate(merged.place_of(output.offset));
+        let mut counts = self.operator_plan.count_unused(outputs, &outcome, &locate);
+        self.aggregator.count_faults(&outputs[..outcome.used], &tally.locate(merged.last), &locate, &mut counts);
         self.history.count_doubtful(&outputs[..outcome.used], &locate, &mut counts.findings);
         if let Some(check) = self.order_check {
             check.count_reordered(overtaken(outputs, &outcome), calls.moment.time, locate, &mut counts.findings);
@@ -225,9 +219,7 @@ impl State {
         let waiting = &merged.origins[merged.used..];
         let first = Offset(merged.before + merged.used as u64);
         let count = self.size.0.min(waiting.len());
-        if self.order_check.is_some() {
-            groups.note_overtaken();
-        }
+        groups.overtaken = self.order_check.is_some().then(Vec::new);
         let mut failed = if groups.is_expiring() {
             outcome.used = count;
             let records = waiting.iter().map(|(record, _)| *record);
@@ -239,10 +231,10 @@ impl State {
             groups.change(sql, queues.take(&waiting[..count.min(rows_max)]), first, &mut faults, &mut outcome)
         };
         queues.release();
-        if let Some(check) = self.order_check {
+        if let Some((check, rows)) = self.order_check.zip(groups.overtaken.take()) {
             let mut counts = Counts::default();
             let locate = |offset| tally.locate(merged.place_of(offset));
-            check.count_reordered(groups.take_overtaken(), moment.time, locate, &mut counts.findings);
+            check.count_reordered(rows.into_iter(), moment.time, locate, &mut counts.findings);
             tally.counts.add(&counts);
         }
         let mut bytes = 0;

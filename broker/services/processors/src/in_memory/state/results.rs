@@ -78,7 +78,7 @@ impl State {
         if let Some((record, error)) = outcome.failed_record.as_deref() {
             tally.note_missing_output(error);
             let rejection = rejection(&self.operator_plan, error, error.to_string());
-            tally.reject_of_key(tally.place_of(record), Some(&record.group), None, &rejection)?;
+            tally.reject(tally.place_of(record), Some(&record.group), None, &rejection)?;
         }
         for (row, error) in &outcome.failed {
             tally.note_missing_output(error);
@@ -86,7 +86,7 @@ impl State {
             let timer = (unit == FailingUnit::Timer).then_some(row.timestamp);
             let subject = describe_failed(unit, row);
             let rejection = rejection(&self.operator_plan, error, format!("{subject} failed: {error}"));
-            tally.reject_of_key(last, Some(&row.key), timer, &rejection)?;
+            tally.reject(last, Some(&row.key), timer, &rejection)?;
         }
         Ok(())
     }
