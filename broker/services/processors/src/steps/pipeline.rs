@@ -141,9 +141,8 @@ impl Pipeline {
     }
 
     async fn load(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<ModuleVersions, RulesError> {
-        let steps = Vec::new();
-        let setups = Vec::new();
-        let mut versions = ModuleVersions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None };
+        let mut steps = Vec::new();
+        let mut setups = Vec::new();
         for step in self.modules() {
             let module = step.extension.module();
             let version = engine.load_module(module).await;
@@ -154,11 +153,10 @@ impl Pipeline {
                 Some(rules) => Some(Box::pin(rules.current(engine, user, &version, trial.as_ref())).await?),
                 None => None,
             };
-            let seed = user.own_seed(versions.setups.len() as u64);
-            versions.setups.push(StepSetup { trial, with_rules, seed });
-            versions.steps.push(version);
+            setups.push(StepSetup { trial, with_rules, seed: user.own_seed(steps.len() as u64) });
+            steps.push(version);
         }
-        Ok(versions)
+        Ok(ModuleVersions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None })
     }
 
     /// The same versions, with the schemas that the records of a batch have.
@@ -171,15 +169,11 @@ impl Pipeline {
         batch: &CallBatch,
     ) -> Result<Arc<ModuleVersions>, String> {
         let Some(decoding) = &self.decoding else { return Ok(versions.clone()) };
-        match decoding.decoder(&versions.engine, batch).await {
-            Ok(None) => Ok(versions.clone()),
-            Ok(decoder) => {
-                Ok(Arc::new(ModuleVersions { decoder: decoder.map(Box::new), ..ModuleVersions::clone(versions) }))
-            }
-            Err(error) => {
-                Err(format!("this node lacks a schema that the records name, and cannot ask for it: {error}"))
-            }
-        }
+        let decoder = decoding.decoder(&versions.engine, batch).await.map_err(|error| {
+            format!("this node lacks a schema that the records name, and cannot ask for it: {error}")
+        })?;
+        let Some(decoder) = decoder else { return Ok(versions.clone()) };
+        Ok(Arc::new(ModuleVersions { decoder: Some(Box::new(decoder)), ..ModuleVersions::clone(versions) }))
     }
 
     /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module,

@@ -98,7 +98,10 @@ impl Branch {
             }
             outputs = match stage {
                 Stage::Scan(scan) => scan.run(&batch, &mut judged)?,
-                Stage::Module(step) => step.run(versions.next().expect("it has one"), &batch, &mut judged)?,
+                Stage::Module(step) => {
+                    let verdicts = step.verdicts(versions.next().expect("it has one"), &batch)?;
+                    step.apply(&batch, verdicts, &mut judged).map_err(|fault| step.error(fault))?
+                }
                 Stage::Rows(program) => Some(take_rows(program.run(&batch)?, None, &mut judged)?),
                 Stage::Keyed(program, keying) => Some(take_rows(program.run(&batch)?, Some(*keying), &mut judged)?),
                 Stage::Call(step, call) => {
@@ -126,16 +129,6 @@ impl ModuleStep {
         setup.with_rules.as_deref().map_or(&self.extension, |with_rules| &with_rules.extension)
     }
 
-    /// Runs the module on a batch, with the same contract as [`Scan::run`].
-    fn run(
-        &self,
-        version: VersionOfStep<'_>,
-        batch: &CallBatch,
-        judged: &mut BatchOutcome,
-    ) -> Result<Option<Vec<Output>>, StepError> {
-        self.apply(batch, self.verdicts(version, batch)?, judged).map_err(|fault| self.error(fault))
-    }
-
     /// Calls the module once, with the arguments of all rows.
     fn call(
         &self,
@@ -147,11 +140,9 @@ impl ModuleStep {
         let outcome = call.run(batch, |arguments| self.verdicts(version, arguments))?;
         let rejected: Vec<_> = outcome.rejected.iter().map(|rejected| rejected.offset).collect();
         let outputs = take_rows(outcome, None, judged)?;
+        let module = self.extension.module();
         for offset in rejected {
-            judged
-                .rejected
-                .entry(offset)
-                .and_modify(|rejection| rejection.module = Some(self.extension.module().clone()));
+            judged.rejected.entry(offset).and_modify(|rejection| rejection.module = Some(module.clone()));
         }
         Ok(outputs)
     }
@@ -181,6 +172,7 @@ impl ModuleStep {
         }
     }
 
+    /// Applies the verdicts for a batch, with the same contract as [`Scan::run`].
     fn apply(
         &self,
         batch: &CallBatch,
@@ -226,10 +218,8 @@ impl ModuleStep {
 fn take_rows(outcome: RowOutcome, keying: Option<Keying>, judged: &mut BatchOutcome) -> Result<Vec<Output>, StepError> {
     // The task then continues with smaller batches.
     if outcome.is_too_large {
-        return Err(StepError::Failed(Rejection {
-            is_too_large: true,
-            ..Rejection::new("the new rows are too large together")
-        }));
+        let rejection = Rejection { is_too_large: true, ..Rejection::new("the new rows are too large together") };
+        return Err(StepError::Failed(rejection));
     }
     if judged.inputs.is_empty() {
         let inputs = outcome.inputs.into_iter();

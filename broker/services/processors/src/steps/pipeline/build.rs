@@ -11,7 +11,7 @@ use levada_metadata::{
     FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
 use levada_model::{CollectTree, Needs, TopicName};
-use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin};
+use levada_sql::{Columns, RowCall, RowChain, RowJoin, RowProgram};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
 use crate::kinds::plan::{CompiledOperator, Grouping};
@@ -176,12 +176,10 @@ impl Builder {
         let scan = Scan::of_source(spec, topic)?;
         let is_table = properties_of(spec).is_some_and(|properties| properties.results == ResultMeaning::Changes);
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
+        let kind = if is_table { RowKindWord::Table } else { RowKindWord::Stream };
         let builder = match &spec.sql.row {
             Some(row) => Self::of_row(scan, &read_part(row)?)?,
-            None if is_table => {
-                Self::of_row(scan, &ProcessorRow { kind: RowKindWord::Table, ..ProcessorRow::default() })?
-            }
-            None if begins_with_sql => Self::of_row(scan, &ProcessorRow::default())?,
+            None if is_table || begins_with_sql => Self::of_row(scan, &ProcessorRow { kind, ..Default::default() })?,
             None => Self { stages: Vec::new(), step_count: 0, scan, chain: None, columns: Columns::open() },
         };
         builder.add_steps(&spec.steps)
@@ -216,13 +214,10 @@ impl Builder {
             | ProcessorStep::TransformWithOutputs { module, config, .. } => {
                 self.end_pass();
                 let extension = Extension::new(module.clone(), config).emitting(emits_of(step));
-                let rules = step
-                    .rules_topic()
-                    .map(|topic| Box::new(ModuleRules::new(module, config, topic).emitting(emits_of(step))));
-                let earlier = self
-                    .stages
-                    .iter()
-                    .map(|stage| if let Stage::Module(step) = stage { step.outputs.len() } else { 0 });
+                let rules = step.rules_topic().map(|topic| ModuleRules::new(module, config, topic));
+                let rules = rules.map(|rules| Box::new(rules.emitting(emits_of(step))));
+                let stages = self.stages.iter();
+                let earlier = stages.map(|stage| if let Stage::Module(step) = stage { step.outputs.len() } else { 0 });
                 let indexes = (0..=u8::MAX).skip(earlier.sum());
                 let outputs = step.outputs().iter().map(|(name, _)| name.clone()).zip(indexes).collect_tree();
                 self.stages.push(Stage::Module(ModuleStep { index, extension, rules, outputs }));
@@ -238,25 +233,11 @@ impl Builder {
                 let call = RowCall::new(index, &read_part::<CallStep>(text)?, &self.columns)?;
                 self.columns = call.columns();
                 let extension = Extension::new(module.clone(), config).emitting(Emits::One);
-                self.stages.push(Stage::Call(
-                    ModuleStep { index, extension, rules: None, outputs: BTreeMap::new() },
-                    Box::new(call),
-                ));
+                let step = ModuleStep { index, extension, rules: None, outputs: BTreeMap::new() };
+                self.stages.push(Stage::Call(step, Box::new(call)));
             }
         }
         Ok(())
-    }
-
-    fn end_with_partition(
-        mut self,
-        operator: &OperatorSpec,
-        properties: &OperatorProperties,
-        plan: &OverPlan,
-    ) -> Result<Branch, InvalidDocument> {
-        let program = self.take_chain().into_partitions(plan.partition_names());
-        let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(properties.time_use)));
-        Ok(self.end())
     }
 
     fn end_with_changes(self, changes: Changes) -> Result<Branch, InvalidDocument> {
@@ -278,9 +259,8 @@ impl Builder {
 
     fn end_with_key(mut self, spec: &ProcessorSpec) -> Result<Branch, InvalidDocument> {
         let chain = self.take_chain();
-        let program = if encodes_rows(spec)? { chain.writing_whole_rows().into_rows() } else { chain.into_rows() };
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Table));
-        Ok(self.end())
+        let chain = if encodes_rows(spec)? { chain.writing_whole_rows() } else { chain };
+        Ok(self.end_keyed(chain.into_rows(), Keying::Table))
     }
 
     fn end_with_columns(
@@ -294,8 +274,7 @@ impl Builder {
         };
         let program =
             self.take_chain().into_groups(&columns).map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(properties.time_use)));
-        Ok(self.end())
+        Ok(self.end_keyed(program, Keying::Group(properties.time_use)))
     }
 
     fn end_with_pointers(
@@ -306,6 +285,11 @@ impl Builder {
     ) -> Result<Branch, InvalidDocument> {
         self.scan = mem::take(self.scan()).end_with_group(operator, properties, group_by)?;
         Ok(self.end())
+    }
+
+    fn end_keyed(mut self, program: RowProgram, keying: Keying) -> Branch {
+        self.stages.push(Stage::Keyed(Box::new(program), keying));
+        self.end()
     }
 
     fn end(mut self) -> Branch {
@@ -357,9 +341,11 @@ fn branches(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Branch>, Inva
             let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?;
             builder.end_with_changes(changes).map_err(|error| error.at("/aggregate/sql/subtract"))
         }),
-        Grouping::Partitions(plan) => {
-            end_each(spec, topic, |builder| builder.end_with_partition(operator, properties, &plan))
-        }
+        Grouping::Partitions(plan) => end_each(spec, topic, |mut builder| {
+            let program = builder.take_chain().into_partitions(plan.partition_names());
+            let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
+            Ok(builder.end_keyed(program, Keying::Group(properties.time_use)))
+        }),
         Grouping::ChangesOfPartitions(plan) => end_each(spec, topic, |builder| {
             builder.end_with_changes(Changes::OfPartitions(plan.clone())).map_err(|error| error.at("/rank/subtract"))
         }),
@@ -424,8 +410,7 @@ fn side_branch(
         (RowKindWord::Stream, RowKindWord::Stream) => TimeUse::Windows,
     };
     let keying = if join.is_foreign_key() && !is_right { Keying::Referrer } else { Keying::Side { is_right, time } };
-    builder.stages.push(Stage::Keyed(Box::new(program), keying));
-    Ok(builder.end())
+    Ok(builder.end_keyed(program, keying))
 }
 
 /// The steps whose counts the status shows at a topic that the processor reads.
