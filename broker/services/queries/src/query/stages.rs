@@ -157,11 +157,11 @@ impl Stages {
 
     async fn try_next_rows(&mut self) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
         if let Some(sort) = self.short_sort() {
-            self.widen(sort).await?;
+            self.begin_again(Some(sort)).await?;
         } else if !self.look_ups.are_done() {
             Box::pin(self.advance_look_up()).await?;
         } else if self.sources.needs_another_attempt() {
-            self.begin_another_attempt().await?;
+            self.begin_again(None).await?;
         } else {
             // Until it has sorted, a sort gives no rows.
             return self.pull(self.unchecked_sort().unwrap_or(self.stages.len() - 1)).await;
@@ -314,7 +314,7 @@ impl Stages {
         let copies = self.stages.iter().flat_map(|stage| &stage.copies).flat_map(|batch| &batch.sections);
         let runs = self.stages.iter().map(|stage| stage.run.memory_bytes());
         self.sources.memory_bytes()
-            + self.look_ups.memory_bytes()
+            + self.look_ups.results_bytes
             + runs.chain(copies.map(|section| section.records.len())).sum::<usize>()
     }
 

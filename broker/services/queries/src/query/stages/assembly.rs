@@ -8,7 +8,7 @@ use levada_api::RowKindWord;
 use levada_engine::StartPosition;
 use levada_model::Timestamp;
 use levada_processors::{
-    CompiledDocument, InputRole, MemoryRun, PageTimes, ProcessorError, RunMode, SourceSpec, reads_stored,
+    CompiledDocument, InputRole, MemoryRun, PageTimes, ProcessorError, ProcessorSpec, RunMode, SourceSpec, reads_stored,
 };
 use levada_sql::RoutingTerm;
 use levada_sql::plan::{self, QueryPlan};
@@ -55,15 +55,7 @@ impl Stages {
                     spec.sources.iter().filter_map(|source| stages.iter().position(|stage| stage.sink == source.topic));
                 let origins = earlier.map(Origin::Stage).collect();
                 let run = OnceStage::new(operation, now, &slices).await?;
-                let run = Run::Once(Box::new(run));
-                stages.push(Stage {
-                    run,
-                    sink: spec.sink.clone(),
-                    merges: false,
-                    origins,
-                    gives_history,
-                    copies: VecDeque::new(),
-                });
+                stages.push(Stage::new(Run::Once(Box::new(run)), spec, origins, gives_history));
                 continue;
             }
             let mode = if plan.is_push || gives_history {
@@ -140,14 +132,7 @@ impl Stages {
                     });
                 }
             }
-            stages.push(Stage {
-                run: Run::Document(Box::new(run)),
-                merges: spec.operator.is_some(),
-                sink: spec.sink.clone(),
-                origins,
-                gives_history,
-                copies: VecDeque::new(),
-            });
+            stages.push(Stage::new(Run::Document(Box::new(run)), spec, origins, gives_history));
         }
         let joins = plan.stages.iter().filter_map(|stage| stage.document.join.as_ref());
         let delays =
@@ -176,6 +161,13 @@ impl Stages {
             held_bytes: memory_bytes / HELD_PART,
             inputs: may_begin_again.then(|| Box::new(inputs)),
         })
+    }
+}
+
+impl Stage {
+    fn new(run: Run, spec: &ProcessorSpec, origins: Vec<Origin>, gives_history: bool) -> Self {
+        let merges = spec.operator.is_some();
+        Self { run, sink: spec.sink.clone(), merges, origins, gives_history, copies: VecDeque::new() }
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) struct LookUps {
     keys: Keys,
     /// The results of a driver that its join has not taken, by stage.
     results: BTreeMap<usize, VecDeque<Vec<SinkRecord>>>,
-    results_bytes: usize,
+    pub(super) results_bytes: usize,
 }
 
 #[derive(Default)]
@@ -52,10 +52,6 @@ impl LookUps {
         let records = self.results.get_mut(&stage)?.pop_front()?;
         self.results_bytes -= memory_of(&records);
         Some(records)
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.results_bytes
     }
 }
 

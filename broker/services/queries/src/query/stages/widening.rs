@@ -24,25 +24,16 @@ impl Stages {
         self.sources.bounds().map(|(sort, _)| sort).filter(|sort| self.last_rank(*sort).is_none()).min()
     }
 
-    /// Begins again with a wider bound for a sort. After an error it may be called again.
+    /// Begins again with a wider bound for a short sort, or else with rows that have existed together. After an error
+    /// it may be called again.
     #[boxed]
-    pub(super) async fn widen(&mut self, sort: usize) -> Result<(), QueryCause> {
-        let inputs = self.inputs.as_deref().expect("a source has an order");
-        let mut wider = Self::new(&self.service, inputs.clone()).await?;
-        wider.sources.replace(&self.sources, Some(sort));
-        wider.sources.open(None).await?;
-        wider.begin_round().await?;
-        self.replace_with(wider).await;
-        Ok(())
-    }
-
-    /// Begins again with rows that have existed together. After an error it may be called again.
-    #[boxed]
-    pub(super) async fn begin_another_attempt(&mut self) -> Result<(), QueryCause> {
-        let inputs = self.inputs.as_deref().expect("the query has several sources");
+    pub(super) async fn begin_again(&mut self, short_sort: Option<usize>) -> Result<(), QueryCause> {
+        let inputs = self.inputs.as_deref().expect("a source has an order, or the query has several sources");
         let mut next = Self::new(&self.service, inputs.clone()).await?;
-        next.sources.replace(&self.sources, None);
-        next.sources.follow_attempt(&self.sources).await?;
+        next.sources.replace(&self.sources, short_sort);
+        if short_sort.is_none() {
+            next.sources.follow_attempt(&self.sources).await?;
+        }
         next.sources.open(None).await?;
         next.begin_round().await?;
         self.replace_with(next).await;
