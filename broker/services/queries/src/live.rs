@@ -6,7 +6,6 @@
 //! `lines`).
 
 mod clock;
-mod definitions;
 mod members;
 mod owned;
 mod start;
@@ -262,7 +261,7 @@ impl LiveQuery {
             }
             () = self.alarm.until_set() => {}
             () = until_outer_news(self.outer.as_ref()) => {}
-            () = self.service.engine.wait_for_image(|image| definitions::have_changed(&self.prepared, image)) => {}
+            () = self.service.engine.wait_for_image(|image| self.prepared.is_outdated(image)) => {}
             permit = clock_permit(&self.service, &self.run, due_at) => return Some(permit),
         }
         None

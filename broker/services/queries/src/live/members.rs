@@ -13,7 +13,7 @@ use levada_threads::boxed;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use super::{Audience, LiveQuery, definitions};
+use super::{Audience, LiveQuery};
 use crate::error::QueryCause;
 use crate::hidden_records::HiddenSearch;
 use crate::key_index::KeyForm;
@@ -173,7 +173,7 @@ impl LiveQuery {
         }
         let context = RequestContext { members, ..self.context.again_for(self.context.who.clone()) };
         let prepared = self.plan(&context).await;
-        if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
+        if self.prepared.is_outdated(&self.service.engine.image()) {
             self.plan_again().await?;
             return Ok(false);
         }

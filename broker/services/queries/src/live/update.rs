@@ -11,7 +11,7 @@ use levada_threads::boxed;
 use tokio::time::Instant;
 
 use super::clock::{now_of, valid_until};
-use super::{Audience, LiveQuery, computed_queries, computed_topics, definitions};
+use super::{Audience, LiveQuery, computed_queries, computed_topics};
 use crate::error::QueryCause;
 use crate::live_run::{Present, Rows, RowsWriter, Version};
 use crate::mirrors::Commits;
@@ -36,7 +36,7 @@ impl LiveQuery {
         if arrived.is_some() || self.mirror_lag.is_some() {
             self.check_mirrors().await;
         }
-        if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
+        if self.prepared.is_outdated(&self.service.engine.image()) {
             self.plan_again().await?;
         } else if self.prepared.is_sampled && self.version.is_some() {
             self.follow_sample().await?;
@@ -45,7 +45,7 @@ impl LiveQuery {
             self.check_writers(arrived.is_some()).await;
         }
         // The text of a warning depends on permissions, which may have changed.
-        if arrived.is_some() && self.has_warnings() {
+        if arrived.is_some() && self.version.as_ref().is_some_and(|version| !version.warnings.is_empty()) {
             self.alarm.set();
         }
         let present = self.present_version(arrived.is_some()).await?;
@@ -124,7 +124,7 @@ impl LiveQuery {
                 Err(cause @ QueryCause::CommitGone(_)) => {
                     gone = Some(cause);
                     self.alarm.set();
-                    if definitions::have_changed(&self.prepared, &self.service.engine.image()) {
+                    if self.prepared.is_outdated(&self.service.engine.image()) {
                         self.plan_again().await?;
                     }
                 }
@@ -326,8 +326,8 @@ impl LiveQuery {
     ) -> Result<Computation, QueryCause> {
         let prepared = computed_queries(&self.prepared, self.audience)[index].clone();
         let earlier = Earlier { compiled: self.compiled_stages(index), groups: self.kept.take() };
-        let rows = RowsWriter::new(&prepared, &self.service.row_secret);
-        let rows = if self.audience.confirms(&self.prepared) { rows.without_size_limits() } else { rows };
+        let has_viewers = !prepared.is_materialized && !self.audience.confirms(&self.prepared);
+        let rows = RowsWriter::new(&prepared.plan, &self.service.row_secret, has_viewers);
         let permissions = permissions(&self.service, &self.context.who, &prepared, false);
         let service = self.service.clone();
         let share = self.new_share();
@@ -364,10 +364,8 @@ impl LiveQuery {
     /// All warnings of a version: about the text, these, about the writers, and those of the last computation.
     pub(super) fn warnings_after(&self, earlier: &[Warning]) -> Vec<Warning> {
         let who = &self.context.who;
-        let of_writer = self
-            .writer_lag
-            .as_ref()
-            .map(|lag| permissions(&self.service, who, &self.prepared, false).writer_warning(lag));
+        let writer_lag = self.writer_lag.as_ref();
+        let of_writer = writer_lag.map(|lag| permissions(&self.service, who, &self.prepared, false).writer_warning(lag));
         let of_mirror = self.mirror_lag.as_ref().map(|lag| self.service.mirrors.lag_warning(who, lag));
         let of_waits = of_mirror.iter().chain(&of_writer);
         let warnings =
@@ -381,9 +379,5 @@ impl LiveQuery {
         } else {
             Vec::new()
         }
-    }
-
-    fn has_warnings(&self) -> bool {
-        self.version.as_ref().is_some_and(|version| !version.warnings.is_empty())
     }
 }

@@ -9,11 +9,11 @@ use std::sync::{Arc, OnceLock};
 use levada_api::{SqlChunk, SqlColumn, SqlLine, SqlLineType, SqlVersion};
 use levada_model::{Principal, Record, Timestamp, Warning};
 use levada_sql::limits::{SQL_LIVE_BYTES_MAX, SQL_LIVE_ROWS_MAX};
+use levada_sql::plan::QueryPlan;
 use levada_threads::{CpuWork, run_for};
 
 use crate::error::QueryCause;
 use crate::memory::Share;
-use crate::prepared::PreparedQuery;
 
 /// A key has 12 hexadecimal digits.
 const KEY_BITS: u32 = 48;
@@ -162,22 +162,16 @@ impl Changes {
 }
 
 impl RowsWriter {
-    /// All versions of a run need the same secret.
-    pub(crate) fn new(prepared: &PreparedQuery, secret: &RandomState) -> Self {
-        let plan = &prepared.plan;
+    /// All versions of a run need the same secret. Rows that no viewer gets need no size limits.
+    pub(crate) fn new(plan: &QueryPlan, secret: &RandomState, has_size_limits: bool) -> Self {
         Self {
             rows: Rows { is_sorted: plan.is_sorted, ..Rows::default() },
             secret: secret.clone(),
             shows_key: plan.is_table && plan.columns.iter().any(|column| column.is_key),
             repeats: HashMap::new(),
             limit: plan.limit.unwrap_or(u64::MAX),
-            has_size_limits: !prepared.is_materialized,
+            has_size_limits,
         }
-    }
-
-    /// Removes the size limits, for rows that no viewer gets.
-    pub(crate) fn without_size_limits(self) -> Self {
-        Self { has_size_limits: false, ..self }
     }
 
     /// Whether `LIMIT` is reached.
