@@ -11,7 +11,6 @@ use levada_model::Needs;
 
 pub(crate) use self::scope::pseudo_column;
 use super::excess::may_have_excess;
-use super::fields::Fields;
 use super::program::{Column, ColumnSource, Load, Operation, Reader, Spread};
 use crate::binder::bind_as;
 use crate::error::SqlError;
@@ -284,20 +283,8 @@ impl RowChain {
     }
 
     fn new(is_table: bool, key: Option<KeyLayout>) -> Self {
-        let fields = Fields::default();
         Self {
-            reader: Reader {
-                is_source: false,
-                is_table,
-                key: None,
-                value: None,
-                value_columns: None,
-                decodes_payload: false,
-                warns_of_json_null: false,
-                watched_digits: WatchedDigits::default(),
-                fields,
-                time: None,
-            },
+            reader: Reader { is_table, ..Reader::default() },
             key,
             items: Vec::new(),
             is_unchanged: false,

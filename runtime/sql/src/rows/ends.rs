@@ -58,11 +58,8 @@ impl RowChain {
                 let is_record = layout == ValueLayout::Object;
                 let mut columns = if is_record { self.fields_of(schema, &sink.key)? } else { columns };
                 columns.iter_mut().for_each(|column| column.slot = self.pass_whole(column.slot));
-                self.into_program(
-                    key,
-                    ValueEnd::Encoded { columns, is_record, as_text: schema.as_text.clone() },
-                    GroupEnd::None,
-                )
+                let value = ValueEnd::Encoded { columns, is_record, as_text: schema.as_text.clone() };
+                self.into_program(key, value, GroupEnd::None)
             }
             ValueLayout::Object => self.into_objects(key, GroupEnd::None),
             layout => {

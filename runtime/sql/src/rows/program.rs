@@ -36,6 +36,7 @@ pub struct RowProgram {
 }
 
 /// How records are read.
+#[derive(Default)]
 pub(super) struct Reader {
     /// Whether they are stored in a source, and not the rows of an earlier step.
     pub(super) is_source: bool,

@@ -205,13 +205,8 @@ impl<'a> Run<'a> {
         match layout {
             ValueLayout::Kafka => return Ok(()),
             ValueLayout::Delimited(delimiter) => {
-                let split = delimited::split(
-                    value,
-                    LineRole::Value,
-                    delimiter,
-                    reader.value_columns.unwrap_or(0),
-                    &mut self.cells,
-                );
+                let columns = reader.value_columns.unwrap_or(0);
+                let split = delimited::split(value, LineRole::Value, delimiter, columns, &mut self.cells);
                 return split.map_err(|cause| format!("the value does not fit the format DELIMITED: {cause}"));
             }
             ValueLayout::Object | ValueLayout::Unwrapped => (),
@@ -389,11 +384,8 @@ impl<'a> Run<'a> {
     /// What a column has that does not fit its type.
     #[cold]
     fn example(&mut self, load: &Load) -> Value<'a> {
-        let ty = if matches!(load.place, ColumnSource::Member(_) | ColumnSource::JsonValue) {
-            Type::Json
-        } else {
-            Type::String
-        };
+        let is_json = matches!(load.place, ColumnSource::Member(_) | ColumnSource::JsonValue);
+        let ty = if is_json { Type::Json } else { Type::String };
         self.load(&load.with_type(ty)).unwrap_or_default()
     }
 
@@ -480,11 +472,8 @@ impl<'a> Run<'a> {
     /// there.
     fn sink_time(&mut self) -> Timestamp {
         let Some((slot, pattern)) = &self.program.time else { return self.input.timestamp };
-        match to_time(
-            self.slots[*slot].borrowed(),
-            pattern.as_ref(),
-            &mut Doubts::counted(Role::Column, "the sink's TIMESTAMP", &mut self.faults),
-        ) {
+        let doubts = &mut Doubts::counted(Role::Column, "the sink's TIMESTAMP", &mut self.faults);
+        match to_time(self.slots[*slot].borrowed(), pattern.as_ref(), doubts) {
             Ok(Value::Timestamp(ms, _)) if ms >= 0 => Timestamp(ms),
             _ => self.input.timestamp,
         }

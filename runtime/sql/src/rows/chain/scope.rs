@@ -31,9 +31,7 @@ static PSEUDO_COLUMNS: [(&str, Type, ColumnSource); 7] = [
 impl RowChain {
     /// A column of the row hides a pseudo column, and that hides a field.
     pub(in crate::rows) fn column(&mut self, name: &Name) -> Result<Column, SqlError> {
-        if let Some(column) =
-            name.find(self.named().map(|column| &*column.name))?.and_then(|index| self.named().nth(index))
-        {
+        if let Some(column) = self.find_named(name)? {
             return Ok(column.clone());
         }
         let pseudo = find_pseudo_column(name, self.key.as_ref().is_some_and(|key| key.is_windowed));
@@ -64,6 +62,10 @@ impl RowChain {
         Ok(column)
     }
 
+    fn find_named(&self, name: &Name) -> Result<Option<&Column>, SqlError> {
+        Ok(name.find(self.named().map(|column| &*column.name))?.and_then(|index| self.named().nth(index)))
+    }
+
     fn find_among(&mut self, name: &Name, among: Vec<Spread>) -> Column {
         among.iter().for_each(|spread| self.need(spread.slot));
         let slot = self.new_slot();
@@ -89,10 +91,8 @@ impl RowChain {
                     if let Some(column) = self.column_with_excess(name) =>
                 {
                     self.read(column.slot);
-                    items.push(Item::Column(Column {
-                        name: alias.as_ref().map_or(column.name, |alias| alias.text.clone()),
-                        ..column
-                    }));
+                    let name = alias.as_ref().map_or(column.name, |alias| alias.text.clone());
+                    items.push(Item::Column(Column { name, ..column }));
                 }
                 SelectItem::Value { value, alias } => {
                     let bound = bind(value, self)?;
@@ -101,11 +101,8 @@ impl RowChain {
                         (None, ExprKind::Column { name, .. }) => self.column(name)?.name,
                         (None, _) => format!("col_{index}"),
                     };
-                    items.push(Item::Column(Column {
-                        name,
-                        ty: bound.ty().clone(),
-                        slot: self.place(bound, &mut computations),
-                    }));
+                    let ty = bound.ty().clone();
+                    items.push(Item::Column(Column { name, ty, slot: self.place(bound, &mut computations) }));
                 }
             }
             if items.len() > SQL_COLUMNS_MAX {
@@ -125,7 +122,7 @@ impl RowChain {
     }
 
     fn column_with_excess(&self, name: &Name) -> Option<Column> {
-        let column = self.named().nth(name.find(self.named().map(|column| &*column.name)).ok()??)?;
+        let column = self.find_named(name).ok()??;
         column.ty.contains(|ty| *ty == Type::Double || ty.is_time()).then(|| column.clone())
     }
 
