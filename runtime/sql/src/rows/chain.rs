@@ -75,7 +75,7 @@ pub(super) struct Unread {
     name: String,
     ty: Type,
     /// The column's location, or `None` for a field of the value, which is searched only if it is used.
-    place: Option<ColumnSource>,
+    source: Option<ColumnSource>,
     is_exact: bool,
 }
 
@@ -120,7 +120,7 @@ impl RowChain {
             let ty = &column.sql_type;
             let has_case_variant =
                 columns.iter().any(|other| other.name.text != *name && differs_only_by_case(&other.name.text, name));
-            let place = match (&column.role, value) {
+            let source = match (&column.role, value) {
                 // The text of a key does not say whether JSON was a string.
                 (ColumnRole::Key | ColumnRole::PrimaryKey, ValueLayout::Object) if is_text_key && *ty == Type::Json => {
                     keys.next().map(|index| ColumnSource::MemberOrKeyColumn(chain.reader.fields.add(name, true), index))
@@ -135,7 +135,7 @@ impl RowChain {
                     ValueLayout::Kafka => Some(ColumnSource::KafkaValue),
                 }),
             };
-            let column = chain.declare(name, ty, place, column.name.is_quoted || has_case_variant);
+            let column = chain.declare(name, ty, source, column.name.is_quoted || has_case_variant);
             chain.items.push(Item::Column(column));
         }
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
@@ -317,22 +317,28 @@ impl RowChain {
         self.slots.len() - 1
     }
 
-    fn declare(&mut self, name: &str, ty: &Type, place: Option<ColumnSource>, is_exact: bool) -> Column {
-        self.slots.push(Some(Unread { name: name.to_owned(), ty: ty.clone(), place, is_exact }));
+    fn declare(&mut self, name: &str, ty: &Type, source: Option<ColumnSource>, is_exact: bool) -> Column {
+        self.slots.push(Some(Unread { name: name.to_owned(), ty: ty.clone(), source, is_exact }));
         Column { name: name.to_owned(), ty: ty.clone(), slot: self.slots.len() - 1 }
     }
 
     /// Prepares the reader for a column.
-    fn load(&mut self, Unread { name, ty, place, is_exact }: &Unread) -> Load {
-        let place = place.clone().unwrap_or_else(|| ColumnSource::Member(self.reader.fields.add(name, *is_exact)));
-        match place {
+    fn load(&mut self, Unread { name, ty, source, is_exact }: &Unread) -> Load {
+        let source = source.clone().unwrap_or_else(|| ColumnSource::Member(self.reader.fields.add(name, *is_exact)));
+        match source {
             ColumnSource::KeyColumn(_) | ColumnSource::MemberOrKeyColumn(..) => self.reader.key.clone_from(&self.key),
             ColumnSource::Member(_) | ColumnSource::JsonValue => {
                 _ = self.reader.value.get_or_insert(ValueLayout::Object)
             }
             _ => (),
         }
-        Load { place, ty: ty.clone(), label: excerpt(&Name::exact(name)), is_passed: false, cut_parts: BTreeSet::new() }
+        Load {
+            source,
+            ty: ty.clone(),
+            label: excerpt(&Name::exact(name)),
+            is_passed: false,
+            cut_parts: BTreeSet::new(),
+        }
     }
 
     /// The column of `TIMESTAMP`, with the pattern of `TIMESTAMP_FORMAT`.

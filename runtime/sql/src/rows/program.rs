@@ -58,7 +58,7 @@ pub(super) struct Reader {
 
 /// A column that is read from the record.
 pub(super) struct Load {
-    pub(super) place: ColumnSource,
+    pub(super) source: ColumnSource,
     pub(super) ty: Type,
     pub(super) label: String,
     /// Whether no expression uses it, so that it can keep NaN and the infinities, which no `DOUBLE` has.
@@ -169,7 +169,13 @@ pub(super) enum GroupEnd {
 impl Load {
     /// The same place, read as another type.
     pub(super) fn with_type(&self, ty: Type) -> Self {
-        Self { place: self.place.clone(), ty, label: self.label.clone(), is_passed: false, cut_parts: BTreeSet::new() }
+        Self {
+            source: self.source.clone(),
+            ty,
+            label: self.label.clone(),
+            is_passed: false,
+            cut_parts: BTreeSet::new(),
+        }
     }
 }
 

@@ -387,7 +387,7 @@ fn grouped_by(mut chain: RowChain, values: Vec<Bound>) -> RowProgram {
 /// A header of a table's row can change, and only the whole record says whether it replaces the row.
 fn needs_value(program: &RowProgram) -> bool {
     program.operations.iter().any(|operation| match operation {
-        Operation::Load(_, load) => match load.place {
+        Operation::Load(_, load) => match load.source {
             ColumnSource::KeyColumn(_) | ColumnSource::KeyText => false,
             ColumnSource::Header(_) => program.reader.is_table,
             _ => true,

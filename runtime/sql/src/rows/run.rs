@@ -269,9 +269,9 @@ impl<'a> Run<'a> {
         self.write(true);
     }
 
-    fn load(&mut self, Load { place, ty, label, .. }: &Load) -> Result<Value<'a>, Failure> {
+    fn load(&mut self, Load { source, ty, label, .. }: &Load) -> Result<Value<'a>, Failure> {
         let doubts = &mut doubts_of(label, &self.program.reader, &mut self.faults);
-        match place {
+        match source {
             ColumnSource::Member(index) => self.found[*index]
                 .get()
                 .map_err(Failure::Invalid)?
@@ -323,7 +323,7 @@ impl<'a> Run<'a> {
     }
 
     fn warn_of_json_null(&mut self, load: &Load) {
-        if let (ColumnSource::Member(index), Type::Json) = (&load.place, &load.ty)
+        if let (ColumnSource::Member(index), Type::Json) = (&load.source, &load.ty)
             && matches!(self.found[*index].get(), Ok(Some(&"null")))
         {
             let reason = "that is JSON's null, which counts as NULL here, unlike in PostgreSQL";
@@ -359,7 +359,7 @@ impl<'a> Run<'a> {
     #[inline]
     fn warn_of_cut_times(&mut self, load: &Load) {
         for path in &load.cut_parts {
-            let written = match load.place {
+            let written = match load.source {
                 ColumnSource::Member(index) if let Ok(Some(json)) = self.found[index].get() => *json,
                 ColumnSource::JsonValue => self.json,
                 _ => return,
@@ -370,7 +370,7 @@ impl<'a> Run<'a> {
 
     /// The JSON of a column, if it is a payload that its schema changes.
     fn decode_payload(&mut self, load: &Load) -> Option<String> {
-        match load.place {
+        match load.source {
             ColumnSource::Member(index)
                 if self.program.reader.decodes_payload && load.label.eq_ignore_ascii_case(PAYLOAD) =>
             {
@@ -384,7 +384,7 @@ impl<'a> Run<'a> {
     /// What a column has that does not fit its type.
     #[cold]
     fn example(&mut self, load: &Load) -> Value<'a> {
-        let is_json = matches!(load.place, ColumnSource::Member(_) | ColumnSource::JsonValue);
+        let is_json = matches!(load.source, ColumnSource::Member(_) | ColumnSource::JsonValue);
         let ty = if is_json { Type::Json } else { Type::String };
         self.load(&load.with_type(ty)).unwrap_or_default()
     }

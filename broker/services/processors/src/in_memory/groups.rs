@@ -26,7 +26,7 @@ const ROWS_AHEAD: usize = 32;
 #[derive(Default)]
 pub(super) struct Groups {
     /// The hash of each key, and the index of its group.
-    places: HashTable<(u64, usize)>,
+    indexes: HashTable<(u64, usize)>,
     hasher: RandomState,
     groups: Vec<Group>,
     /// The number of those that have given their rows.
@@ -65,7 +65,7 @@ struct Group {
 
 impl Groups {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.places.allocation_size()
+        self.indexes.allocation_size()
             + self.groups.capacity() * size_of::<Group>()
             + self.bytes
             + self.expiry.memory_bytes()
@@ -93,9 +93,9 @@ impl Groups {
             if next.is_empty() {
                 return failed;
             }
-            for (row, place) in next.iter().zip(self.find_ahead(&next)) {
-                let place = place.unwrap_or_else(|| self.find_or_insert(sql, row.key));
-                if let Err(error) = self.add_to(place, sql, row, offset, &mut scratch, faults) {
+            for (row, index) in next.iter().zip(self.find_ahead(&next)) {
+                let index = index.unwrap_or_else(|| self.find_or_insert(sql, row.key));
+                if let Err(error) = self.add_to(index, sql, row, offset, &mut scratch, faults) {
                     failed.push((offset, error));
                 }
                 offset = offset.advance(1);
@@ -119,9 +119,9 @@ impl Groups {
         for row in rows {
             let offset = first.advance(outcome.used as u64);
             outcome.used += 1;
-            let place = self.find_or_insert(sql, row.key);
-            let added = self.add_to(place, sql, &row, offset, &mut scratch, faults);
-            match added.and_then(|()| self.groups[place].next_result(sql, faults)) {
+            let index = self.find_or_insert(sql, row.key);
+            let added = self.add_to(index, sql, &row, offset, &mut scratch, faults);
+            match added.and_then(|()| self.groups[index].next_result(sql, faults)) {
                 Ok(Some(change)) => {
                     bytes += change.value.as_ref().map_or(0, Bytes::len);
                     outcome.rows.push(change);
@@ -157,16 +157,16 @@ impl Groups {
     #[inline]
     fn add_to<'a>(
         &mut self,
-        place: usize,
+        index: usize,
         sql: &SqlAggregator,
         row: &KeyedRow<'a>,
         offset: Offset,
         scratch: &mut Vec<Value<'a>>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        let group = &mut self.groups[place];
+        let group = &mut self.groups[index];
         if let Some(changed) = &mut self.changed {
-            changed.note(place, group, sql);
+            changed.note(index, group, sql);
         }
         let added = row.add_to(&mut group.state, sql, offset, scratch, faults);
         let state_bytes = group.state.memory_bytes() - size_of::<GroupState>();
@@ -185,34 +185,34 @@ impl Groups {
     /// each after the one before. In stages, the CPU waits for those of all rows at the same time.
     fn find_ahead(&self, rows: &[KeyedRow<'_>]) -> [Option<usize>; ROWS_AHEAD] {
         let mut hashes = [0; ROWS_AHEAD];
-        let mut places = [None; ROWS_AHEAD];
+        let mut indexes = [None; ROWS_AHEAD];
         for (hash, row) in hashes.iter_mut().zip(rows) {
             *hash = self.hash(row.key);
         }
-        for (place, hash) in places.iter_mut().zip(&hashes[..rows.len()]) {
-            *place = self.places.find(*hash, |(other, _)| other == hash).map(|(_, place)| *place);
+        for (index, hash) in indexes.iter_mut().zip(&hashes[..rows.len()]) {
+            *index = self.indexes.find(*hash, |(other, _)| other == hash).map(|(_, index)| *index);
         }
-        for place in places.iter().flatten() {
-            let group = &self.groups[*place];
+        for index in indexes.iter().flatten() {
+            let group = &self.groups[*index];
             black_box((group.key.len(), group.time));
             group.state.load_into_cache();
         }
-        for (place, row) in places.iter_mut().zip(rows) {
-            *place = place.filter(|place| self.groups[*place].key.as_bytes() == row.key);
+        for (index, row) in indexes.iter_mut().zip(rows) {
+            *index = index.filter(|index| self.groups[*index].key.as_bytes() == row.key);
         }
-        places
+        indexes
     }
 
-    /// The place of the group with this key.
+    /// The index of the group with this key.
     fn find_or_insert(&mut self, sql: &SqlAggregator, key: &[u8]) -> usize {
         let hash = self.hash(key);
         let found =
-            self.places.find(hash, |(other, place)| *other == hash && self.groups[*place].key.as_bytes() == key);
-        if let Some((_, place)) = found {
-            return *place;
+            self.indexes.find(hash, |(other, index)| *other == hash && self.groups[*index].key.as_bytes() == key);
+        if let Some((_, index)) = found {
+            return *index;
         }
         self.bytes += key.len();
-        self.places.insert_unique(hash, (hash, self.groups.len()), |(hash, _)| *hash);
+        self.indexes.insert_unique(hash, (hash, self.groups.len()), |(hash, _)| *hash);
         let key = GroupKey::from(&*String::from_utf8_lossy(key));
         self.groups.push(Group { key, state: sql.new_state(), state_bytes: 0, time: Timestamp(0), has_row: false });
         self.groups.len() - 1

@@ -33,7 +33,7 @@ pub(super) struct Outer {
 }
 
 impl LiveQuery {
-    /// The present version of the outer run, if the holder may see it. None if there is a new plan, or if a membership
+    /// The present version of the outer run, if the bearer may see it. None if there is a new plan, or if a membership
     /// has changed meanwhile. `attempt` counts from 0 for each version.
     #[boxed]
     pub(super) async fn confirm_outer_version(
@@ -56,7 +56,7 @@ impl LiveQuery {
         if is_stale && !self.compute_memberships().await? {
             return Ok(None);
         }
-        // An older version may be from a time when the holder was no member.
+        // An older version may be from a time when the bearer was no member.
         let present = match self.outer_version(has_arrival || is_stale).await {
             Ok(present) => present,
             Err(QueryCause::NamesChanged) => {
@@ -68,7 +68,7 @@ impl LiveQuery {
                 return Err(cause);
             }
         };
-        // After the outer computation, so that it has read no row that was written after the holder's removal.
+        // After the outer computation, so that it has read no row that was written after the bearer's removal.
         if !keeps_member_joins && self.may_have_lost_membership().await? {
             return Ok(None);
         }

@@ -365,7 +365,8 @@ impl LiveQuery {
     pub(super) fn warnings_after(&self, earlier: &[Warning]) -> Vec<Warning> {
         let who = &self.context.who;
         let writer_lag = self.writer_lag.as_ref();
-        let of_writer = writer_lag.map(|lag| permissions(&self.service, who, &self.prepared, false).writer_warning(lag));
+        let of_writer =
+            writer_lag.map(|lag| permissions(&self.service, who, &self.prepared, false).writer_warning(lag));
         let of_mirror = self.mirror_lag.as_ref().map(|lag| self.service.mirrors.lag_warning(who, lag));
         let of_waits = of_mirror.iter().chain(&of_writer);
         let warnings =
@@ -373,7 +374,7 @@ impl LiveQuery {
         if !who.acts_for_ticket() {
             return warnings;
         }
-        // Otherwise a holder would get a version whenever a count in a warning changes.
+        // Otherwise a bearer would get a version whenever a count in a warning changes.
         if warnings.iter().any(|warning| warning.code.affects_rows()) {
             vec![HolderLine::warning()]
         } else {

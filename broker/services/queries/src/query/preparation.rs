@@ -171,7 +171,7 @@ pub(crate) fn request_hash(service: &QueryService, context: &RequestContext) -> 
     service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&context.who), context.page_params).as_bytes())
 }
 
-/// Equal for the holders of tickets whose plans differ only in their memberships, and not in the values that these have
+/// Equal for the bearers of tickets whose plans differ only in their memberships, and not in the values that these have
 /// given.
 pub(crate) fn outer_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery) -> KeyHash {
     let rest = json!([scope(who), &*prepared.sql, prepared.used_names, prepared.wait, prepared.interval_ms]);

@@ -36,13 +36,13 @@ impl RowChain {
         }
         let pseudo = find_pseudo_column(name, self.key.as_ref().is_some_and(|key| key.is_windowed));
         let spreads: Vec<_> = self.spreads().cloned().collect();
-        let (text, ty, place) = match (pseudo, &spreads[..]) {
+        let (text, ty, source) = match (pseudo, &spreads[..]) {
             (Some((_, _, ColumnSource::JsonValue)), _)
                 if matches!(self.reader.value, Some(ValueLayout::Delimited(_) | ValueLayout::Kafka)) =>
             {
                 return Err(SqlError::invalid(name.span, "ROWVALUE needs the VALUE_FORMAT JSON: name the columns"));
             }
-            (Some((text, ty, place)), _) => (*text, ty, Some(place.clone())),
+            (Some((text, ty, source)), _) => (*text, ty, Some(source.clone())),
             (None, []) => return Err(name.unknown("column", self.named().map(|column| &*column.name))),
             (None, [Spread { is_record: true, .. }]) => (&*name.text, &Type::Json, None),
             (None, _) => return Ok(self.find_among(name, spreads)),
@@ -57,7 +57,7 @@ impl RowChain {
                 format!("a query may name {SQL_COLUMNS_MAX} fields of a source"),
             ));
         }
-        let column = self.declare(text, ty, place, name.is_quoted);
+        let column = self.declare(text, ty, source, name.is_quoted);
         self.implicit.push((column.clone(), name.is_quoted));
         Ok(column)
     }
@@ -83,7 +83,7 @@ impl RowChain {
                 SelectItem::All { .. } => items.extend_from_slice(&self.items),
                 SelectItem::Fields { value, prefix } => {
                     let object = bind_as(value, &Type::Json, self)?;
-                    let slot = self.place(object, &mut computations);
+                    let slot = self.slot_for(object, &mut computations);
                     let prefix = prefix.as_ref().map(|prefix| format!("{}_", prefix.text)).unwrap_or_default();
                     items.push(Item::Spread(Spread { slot, prefix, is_record: false }));
                 }
@@ -102,7 +102,7 @@ impl RowChain {
                         (None, _) => format!("col_{index}"),
                     };
                     let ty = bound.ty().clone();
-                    items.push(Item::Column(Column { name, ty, slot: self.place(bound, &mut computations) }));
+                    items.push(Item::Column(Column { name, ty, slot: self.slot_for(bound, &mut computations) }));
                 }
             }
             if items.len() > SQL_COLUMNS_MAX {
@@ -147,7 +147,7 @@ impl RowChain {
     }
 
     /// The slot for an expression of a select list. A plain column stays in its own.
-    fn place(&mut self, bound: Bound, computations: &mut Vec<Operation>) -> usize {
+    fn slot_for(&mut self, bound: Bound, computations: &mut Vec<Operation>) -> usize {
         bound.slot().unwrap_or_else(|| {
             let slot = self.new_slot();
             computations.push(Operation::Compute(slot, bound));
@@ -203,7 +203,7 @@ pub(crate) fn pseudo_column(name: &Name, is_windowed: bool) -> Option<(&'static 
 fn find_pseudo_column(name: &Name, is_windowed: bool) -> Option<&'static (&'static str, Type, ColumnSource)> {
     PSEUDO_COLUMNS
         .iter()
-        .find(|(word, _, place)| name.is(word) && (is_windowed || !matches!(place, ColumnSource::Window(_))))
+        .find(|(word, _, source)| name.is(word) && (is_windowed || !matches!(source, ColumnSource::Window(_))))
 }
 
 fn unknown_source(source: &Name) -> SqlError {

@@ -12,7 +12,7 @@ use crate::in_memory::MemoryRun;
 pub(super) struct ChangedGroups {
     /// Whether each of these groups has changed.
     is_changed: Vec<bool>,
-    /// The places of the changed groups that have not given their new rows.
+    /// The indexes of the changed groups that have not given their new rows.
     pub(super) waiting: Vec<usize>,
     /// The rows that they had.
     replaced: Vec<Bytes>,
@@ -39,12 +39,12 @@ impl MemoryRun {
 }
 
 impl ChangedGroups {
-    /// Call it before the group at this place gets a record.
-    pub(super) fn note(&mut self, place: usize, group: &Group, sql: &SqlAggregator) {
-        if self.is_changed.get_mut(place).is_none_or(|is_changed| std::mem::replace(is_changed, true)) {
+    /// Call it before the group at this index gets a record.
+    pub(super) fn note(&mut self, index: usize, group: &Group, sql: &SqlAggregator) {
+        if self.is_changed.get_mut(index).is_none_or(|is_changed| std::mem::replace(is_changed, true)) {
             return;
         }
-        self.waiting.push(place);
+        self.waiting.push(index);
         // An earlier run has made the same row, and reported its faults.
         if let Ok(Some(row)) = sql.finish(&group.state, &group.key, None, &mut Faults::new(Timestamp(0))) {
             self.bytes += row.len() + size_of::<Bytes>();

@@ -173,12 +173,12 @@ impl Groups {
         let mut scratch = Vec::new();
         let mut failed = Vec::new();
         for ((row, record), offset) in rows.zip((first.0..).map(Offset)) {
-            let place = self.find_or_insert(sql, row.key);
-            if let Err(error) = self.add_to(place, sql, &row, offset, &mut scratch, faults) {
+            let index = self.find_or_insert(sql, row.key);
+            if let Err(error) = self.add_to(index, sql, &row, offset, &mut scratch, faults) {
                 failed.push((offset, error));
             }
             let Expiry::Tracked(partials) = &mut self.expiry else { continue };
-            let is_added = partials.find_or_insert(sql, place, record).is_some_and(|partial| {
+            let is_added = partials.find_or_insert(sql, index, record).is_some_and(|partial| {
                 partial.time = partial.time.max(row.time);
                 row.add_to(&mut partial.state, sql, offset, &mut scratch, faults).is_ok()
             });
@@ -217,12 +217,12 @@ impl Groups {
     }
 
     fn index_again(&mut self) {
-        self.places.clear();
+        self.indexes.clear();
         self.bytes = 0;
-        for (place, group) in self.groups.iter().enumerate() {
+        for (index, group) in self.groups.iter().enumerate() {
             let key = group.key.as_bytes();
             let hash = self.hash(key);
-            self.places.insert_unique(hash, (hash, place), |(hash, _)| *hash);
+            self.indexes.insert_unique(hash, (hash, index), |(hash, _)| *hash);
             self.bytes += key.len() + group.state_bytes;
         }
     }
@@ -256,24 +256,24 @@ impl Partials {
         self.warning_end = flawed.filter_map(|record| self.end_of(record)).chain(self.warning_end).min();
     }
 
-    /// Returns the partial for a row of the group at `place`, or `None` if its record has no end or memory is short.
-    fn find_or_insert(&mut self, sql: &SqlAggregator, place: usize, record: InputOffset) -> Option<&mut Partial> {
+    /// Returns the partial for a row of the group at `index`, or `None` if its record has no end or memory is short.
+    fn find_or_insert(&mut self, sql: &SqlAggregator, index: usize, record: InputOffset) -> Option<&mut Partial> {
         let end = self.end_of(record)?;
-        if place == self.of_groups.len() {
+        if index == self.of_groups.len() {
             self.of_groups.push(VecDeque::new());
         }
-        let of_group = &mut self.of_groups[place];
-        let index = of_group.binary_search_by_key(&end, |partial| partial.end).unwrap_or_else(|index| {
+        let of_group = &mut self.of_groups[index];
+        let position = of_group.binary_search_by_key(&end, |partial| partial.end).unwrap_or_else(|position| {
             let partial = Partial { end, state: sql.new_state(), time: Timestamp(0) };
             self.bytes += partial.memory_bytes();
             // Most groups have one or two ends, and a list would grow to four at once.
             if of_group.len() == of_group.capacity() {
                 of_group.reserve_exact(of_group.len() / 2 + 1);
             }
-            of_group.insert(index, partial);
-            index
+            of_group.insert(position, partial);
+            position
         });
-        if self.bytes <= self.bytes_max { of_group.get_mut(index) } else { None }
+        if self.bytes <= self.bytes_max { of_group.get_mut(position) } else { None }
     }
 }
 
