@@ -121,7 +121,7 @@ pub(crate) async fn prepare_plan(
         memberships: Vec::new(),
         description: OnceCell::new(),
         image: image.clone(),
-        used_names: used_names.clone(),
+        used_names: used_names.iter().cloned().collect(),
         is_sampled: false,
         is_live: statement.is_live,
         is_materialized: false,
