@@ -23,6 +23,22 @@ async fn produce_frames_get_responses_in_order_with_positions() {
 }
 
 #[tokio::test]
+async fn no_frame_is_lost_when_a_query_and_a_produce_resize_the_read_buffer() {
+    let harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    let mut client = Client::open(&harness).await;
+    client.send(json!({ "type": "subscribe", "id": "s", "sql": "SELECT * FROM t EMIT CHANGES" })).await;
+    client.until("sql").await;
+    for n in 0..20 {
+        let records = json!([{ "value": { "text": "x".repeat(700 * n) } }]);
+        client.send(json!({ "type": "produce", "id": n, "topic": "t", "records": records })).await;
+    }
+    for n in 0..20 {
+        assert_eq!(client.until("produced").await["id"], n);
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_record_rejects_its_request_and_nothing_is_stored() {
     let harness = Harness::start(|_| {}).await;
     harness.topic("t").await;
